@@ -9,11 +9,11 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use std::hint::black_box;
 use std::time::Duration;
-use tidelog_broker::protocols::kafka::api::records::fetch_encode::{
+use tidelog_broker_kafka::api::records::fetch_encode::{
     FetchResult, PartitionResult, TopicResult, encode,
 };
-use tidelog_broker::protocols::kafka::wire::response::EncodedResponse;
-use tidelog_broker::protocols::kafka::wire::response::Head;
+use tidelog_broker_kafka::wire::response::EncodedResponse;
+use tidelog_broker_kafka::wire::response::Head;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::log::{AppendBatch, BatchOrigin, LogConfig, PartitionLog};
 

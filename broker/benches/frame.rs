@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, ProduceRequest, RequestHead
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use std::hint::black_box;
 use std::time::Duration;
-use tidelog_broker::protocols::kafka::dispatch::decode_frame;
+use tidelog_broker_kafka::dispatch::decode_frame;
 
 const PRODUCE_VERSION: i16 = 12;
 const FETCH_VERSION: i16 = 12;

@@ -1,26 +1,28 @@
 //! Handles RPCs from other brokers.
 
-use crate::background::in_background;
-use crate::broker::Broker;
-use crate::controller::admission::{probe, sponsor};
-use crate::controller::{catalog, quorum};
-use crate::coordinator::group::share;
-use crate::coordinator::transaction::{markers, remote};
-use crate::dead_letters::send;
-use crate::housekeeping::{balance, consumed, preferred};
-use crate::messaging::{serve, serve_topic, transactions};
-use crate::protocols::kafka::forwarding::{self, PendingResponses};
-use crate::recovery::participant::Participant;
-use crate::rpc::{self, PeerCall, PeerReply, PeerRequest, QueueReply, QueueStatus};
-use crate::shares::leaders;
-use crate::state_topic::leader::{self, Turns};
-use crate::stats;
-use crate::tiering::delete;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use std::sync::{Arc, Weak};
+use tidelog_broker_cluster::controller::admission::{probe, sponsor};
+use tidelog_broker_cluster::controller::{catalog, quorum};
+use tidelog_broker_cluster::rpc::{
+    self, PeerCall, PeerReply, PeerRequest, QueueReply, QueueStatus,
+};
+use tidelog_broker_coordinator::group::share;
+use tidelog_broker_coordinator::transaction::{markers, remote};
+use tidelog_broker_kafka::forwarding::{self, PendingResponses};
+use tidelog_broker_messaging_core::{serve, serve_topic, transactions};
+use tidelog_broker_metadata::background::in_background;
+use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::dead_letters::send;
+use tidelog_broker_services::housekeeping::{balance, consumed, preferred};
+use tidelog_broker_services::recovery::participant::Participant;
+use tidelog_broker_services::shares::leaders;
+use tidelog_broker_services::state_topic::leader::{self, Turns};
+use tidelog_broker_services::stats;
+use tidelog_broker_services::tiering::delete;
 use tidelog_replication::{Admission, BrokerId, RpcHandler};
 
 /// The RPC handler of a broker.

@@ -5,11 +5,11 @@ use kafka_protocol::messages::{DescribeClusterRequest, DescribeTopicPartitionsRe
 use proptest::prelude::*;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use tidelog_broker::protocols::kafka::api::supported;
-use tidelog_broker::protocols::kafka::api::table::Api;
-use tidelog_broker::protocols::kafka::dispatch::decode_frame;
-use tidelog_broker::protocols::kafka::wire::bounds_check::{self, Malformed};
-use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind, Layout as _};
+use tidelog_broker_kafka::api::supported;
+use tidelog_broker_kafka::api::table::Api;
+use tidelog_broker_kafka::dispatch::decode_frame;
+use tidelog_broker_kafka::wire::bounds_check::{self, Malformed};
+use tidelog_broker_kafka::wire::layout::{Field, Kind, Layout as _};
 
 thread_local! {
     static ALLOCATED_BYTES: Cell<usize> = const { Cell::new(0) };

@@ -16,9 +16,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tidelog_broker::RunningBroker;
-use tidelog_broker::acl::Principal;
-use tidelog_broker::config::BrokerConfig;
-use tidelog_broker::protocols::kafka::forwarding::{ForwardedClient, MESSAGE_BYTES_MAX};
+use tidelog_broker_kafka::forwarding::{ForwardedClient, MESSAGE_BYTES_MAX};
+use tidelog_broker_metadata::acl::Principal;
+use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_replication::BrokerId;
 use tidelog_replication::host::Host;
 

@@ -3,12 +3,7 @@
 
 mod session;
 
-use crate::broker::Broker;
-use crate::budget;
-use crate::config::Service;
 use crate::http::{self, Caller};
-use crate::listeners::accept::{self, Admitter};
-use crate::listeners::listener::Bound;
 use axum::Router;
 use axum::http::Extensions;
 use futures_util::FutureExt as _;
@@ -16,6 +11,11 @@ use futures_util::future::{BoxFuture, pending};
 use session::AdapterSession;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_broker_cluster::budget;
+use tidelog_broker_cluster::listeners::accept::{self, Admitter};
+use tidelog_broker_cluster::listeners::listener::Bound;
+use tidelog_broker_metadata::config::Service;
+use tidelog_broker_services::broker::Broker;
 use tidelog_messaging::{Accepted, Session};
 use tidelog_net::Stream;
 use tidelog_replication::tasks;

@@ -1,17 +1,5 @@
 //! Authenticates the client of an adapter, and tells when its credentials have ended.
 
-use crate::acl::Principal;
-use crate::broker::Broker;
-use crate::budget::owner_of;
-use crate::config::Mechanism;
-use crate::connections::{Connection, Credential};
-use crate::listeners::authentication::SaslListener;
-use crate::listeners::session::Session;
-use crate::listeners::tls::certificate_expires_at_ms;
-use crate::metadata::access::Access;
-use crate::metadata::access::keys::AccessKeyRecord;
-use crate::security::access_keys;
-use crate::security::sasl::{AuthContext, AuthSuccess, Exchange, Step};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -19,6 +7,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tidelog_broker_cluster::budget::owner_of;
+use tidelog_broker_cluster::connections::{Connection, Credential};
+use tidelog_broker_cluster::listeners::authentication::SaslListener;
+use tidelog_broker_cluster::listeners::session::Session;
+use tidelog_broker_cluster::listeners::tls::certificate_expires_at_ms;
+use tidelog_broker_cluster::security::access_keys;
+use tidelog_broker_cluster::security::sasl::{AuthContext, AuthSuccess, Exchange, Step};
+use tidelog_broker_metadata::acl::Principal;
+use tidelog_broker_metadata::config::Mechanism;
+use tidelog_broker_metadata::metadata::access::Access;
+use tidelog_broker_metadata::metadata::access::keys::AccessKeyRecord;
+use tidelog_broker_services::broker::Broker;
 use tidelog_budget::Account;
 use tidelog_messaging::{Credentials, User};
 use tidelog_net::Stream;

@@ -1,9 +1,9 @@
 //! Authentication metrics of SASL listeners.
 
-use crate::listeners::authentication::SaslListener;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tidelog_broker_cluster::listeners::authentication::SaslListener;
 
 type Count = fn(&SaslListener) -> &AtomicU64;
 

@@ -1,9 +1,9 @@
 //! Metrics of the memory of clients, and of the catalog.
 
-use crate::broker::Broker;
-use crate::metrics::label::escaped;
 use std::cmp::Reverse;
 use std::fmt::Write as _;
+use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::metrics::label::escaped;
 
 /// Only the largest users get a series.
 const USERS_MAX: usize = 20;

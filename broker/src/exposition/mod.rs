@@ -1,4 +1,4 @@
-//! Renders the broker's metrics for Prometheus: the counters of [`crate::metrics`], and the gauges
+//! Renders the broker's metrics for Prometheus: the counters of [`tidelog_broker_services::metrics`], and the gauges
 //! that are read for each scrape.
 
 mod authentication;

@@ -4,8 +4,8 @@ use super::{
     authentication, budget, front_end, links, process, quotas, records, registry, remote, renamed,
     rest, scalars, shares, tls,
 };
-use crate::broker::Broker;
 use std::fmt::Write as _;
+use tidelog_broker_services::broker::Broker;
 use tidelog_storage::journal::JournalMetrics;
 
 /// The name of the journal sync latency histogram.

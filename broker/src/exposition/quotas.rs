@@ -1,8 +1,8 @@
 //! Throttling metrics by quota entity.
 
-pub(super) use crate::metrics::label::escaped;
-use crate::quotas::{QuotaTracker, ThrottleTotals};
 use std::fmt::Write as _;
+use tidelog_broker_cluster::quotas::{QuotaTracker, ThrottleTotals};
+pub(super) use tidelog_broker_services::metrics::label::escaped;
 
 type Read = fn(&ThrottleTotals) -> String;
 
@@ -51,8 +51,8 @@ pub fn render(text: &mut String, quotas: &QuotaTracker) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::BrokerConfig;
-    use crate::quotas::{Quota, QuotaEntity};
+    use tidelog_broker_cluster::quotas::{Quota, QuotaEntity};
+    use tidelog_broker_metadata::config::BrokerConfig;
 
     #[test]
     fn names_cannot_break_out_of_their_labels() {

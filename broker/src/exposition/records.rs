@@ -2,9 +2,9 @@
 //! bounds the number of series.
 
 use super::quotas::escaped;
-use crate::metadata::MetadataImage;
-use crate::stats::Stats;
 use std::fmt::{Display, Write as _};
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_services::stats::Stats;
 
 /// Name, help text, label.
 type Gauge = (&'static str, &'static str, &'static str);

@@ -1,8 +1,8 @@
 //! The metrics of tiered storage. A broker without it has none of them.
 
-use crate::remote::RemoteStorage;
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tidelog_broker_cluster::remote::RemoteStorage;
 
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&RemoteStorage) -> u64);

@@ -1,15 +1,15 @@
 //! Broker-wide metrics without labels, read at scrape time.
 
-use crate::audit;
-use crate::broker::Broker;
-use crate::cluster::Cluster;
-use crate::connections::adapters::AdapterTotals;
-use crate::health::Health;
-use crate::metadata::image::PartitionMeta;
-use crate::telemetry;
-use crate::traces::Traces;
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tidelog_broker_cluster::audit;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::connections::adapters::AdapterTotals;
+use tidelog_broker_cluster::health::Health;
+use tidelog_broker_metadata::metadata::image::PartitionMeta;
+use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::telemetry;
+use tidelog_broker_services::traces::Traces;
 use tidelog_replication::NodeMetrics;
 
 /// The state that the metrics are read from.

@@ -2,11 +2,11 @@
 //! topic, regardless of the number of members and partitions.
 
 use super::quotas::escaped;
-use crate::broker::Broker;
-use crate::queues::discards_of;
-use crate::shares::SharePartitionStatus;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use tidelog_broker_queues::discards_of;
+use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::shares::SharePartitionStatus;
 use tidelog_messaging::{DiscardReason, Discards};
 use tidelog_values::clock::now_ms;
 use uuid::Uuid;

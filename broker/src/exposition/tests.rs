@@ -1,10 +1,10 @@
 use super::*;
-use crate::metrics::Metrics;
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
+use tidelog_broker_services::metrics::Metrics;
 
 /// The type and the help text of every metric family, by name.
 fn families() -> BTreeMap<String, (String, String)> {

@@ -1,9 +1,9 @@
 //! Metrics of TLS listeners.
 
-use crate::listeners::tls::Tls;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tidelog_broker_cluster::listeners::tls::Tls;
 
 type Read = fn(&Tls) -> i64;
 

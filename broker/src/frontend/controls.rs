@@ -1,14 +1,6 @@
 //! Tokens, audited authorization and quotas for front ends with an API of their own.
 
 use super::FrontEnd;
-use crate::acl::{Operation, Permission, Principal, ResourceType};
-use crate::audit::Change;
-use crate::budget;
-use crate::listeners::replaceable::replaceable;
-use crate::listeners::session::Session;
-use crate::rpc::{PeerCall, PeerReply, PeerRequest};
-use crate::security::access_keys;
-use crate::security::oauth::TokenValidator;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -16,6 +8,14 @@ use prost::Message as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tidelog_broker_api::{ApiHandle, AuditedChange, User};
+use tidelog_broker_cluster::audit::Change;
+use tidelog_broker_cluster::budget;
+use tidelog_broker_cluster::listeners::replaceable::replaceable;
+use tidelog_broker_cluster::listeners::session::Session;
+use tidelog_broker_cluster::rpc::{PeerCall, PeerReply, PeerRequest};
+use tidelog_broker_cluster::security::access_keys;
+use tidelog_broker_cluster::security::oauth::TokenValidator;
+use tidelog_broker_metadata::acl::{Operation, Permission, Principal, ResourceType};
 use tidelog_budget::Account;
 use tidelog_replication::BrokerId;
 use tokio::time::sleep;

@@ -2,15 +2,6 @@
 
 use super::FrontEnd;
 use super::link_replica::Led;
-use crate::acl::Principal;
-use crate::api_error::ApiError;
-use crate::cluster::Cluster;
-use crate::controller::changes::{CATCH_UP_TIMEOUT, propose};
-use crate::controller::mirrors;
-use crate::metadata::command::{AlterLinks, Command, Reply};
-use crate::metadata::version::FIRST_WITH_STANDBYS;
-use crate::partitions::find::find_replica;
-use crate::topic_name::is_internal;
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use std::io;
@@ -19,6 +10,15 @@ use std::sync::Arc;
 use tidelog_broker_api::link::{
     Change, HostError, LedReplica, LinkHost, LinkService, LinkView, LocalTopic, TopicShape,
 };
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::controller::changes::{CATCH_UP_TIMEOUT, propose};
+use tidelog_broker_cluster::controller::mirrors;
+use tidelog_broker_cluster::partitions::find::find_replica;
+use tidelog_broker_metadata::acl::Principal;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::command::{AlterLinks, Command, Reply};
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_STANDBYS;
+use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_link::{Coverage, Link, Mirror, Seal};
 use tidelog_replication::Role;
 use tidelog_replication::tasks;

@@ -1,7 +1,5 @@
 //! The leader of a linked partition, as the link service sees it.
 
-use crate::cluster::Cluster;
-use crate::metadata::version::FIRST_WITH_STANDBYS;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
@@ -10,6 +8,8 @@ use std::time::Duration;
 use tidelog_broker_api::link::{
     Change, CopiedProgress, HostError, LedReplica, LogSummary, StoredLag,
 };
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_STANDBYS;
 use tidelog_proto_link::{Mirror, Mode};
 use tidelog_replication::{Partition, Proposal, ProposeError};
 use tidelog_storage::batch::{EndTxnMarker, HEADER_BYTES};

@@ -1,9 +1,5 @@
 //! In-process connections, and the forwarding of their requests to other brokers.
 
-use crate::broker::Broker;
-use crate::protocols::kafka::forwarding::{
-    ForwardedClient, MESSAGE_BYTES_MAX, ResponseParts, WAIT_MAX,
-};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -11,6 +7,10 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tidelog_broker_kafka::forwarding::{
+    ForwardedClient, MESSAGE_BYTES_MAX, ResponseParts, WAIT_MAX,
+};
+use tidelog_broker_services::broker::Broker;
 use tidelog_net::{SimulatedStream, Stream};
 use tidelog_replication::BrokerId;
 use tokio::io::{

@@ -1,22 +1,22 @@
 //! The state of the whole cluster, as the link service exports and imports it.
 
 use super::FrontEnd;
-use crate::coordinator::keyed::{self, PARTITIONS};
-use crate::messaging::Core;
-use crate::metadata::catalog::backup::is_exported;
-use crate::metadata::catalog::copies::original_id;
-use crate::metadata::command::{AlterLinks, Outcome, Rejection};
-use crate::metadata::state_machine::had_topic;
-use crate::metadata::{MetadataImage, definitions};
-use crate::queues::{copies, led_replica, partitions_of};
-use crate::rpc::{self, PeerCall, StateFetch, StateStatus};
-use crate::security::tokens::hmac_of;
-use crate::topic_name::KEYED_STATE;
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_api::link::{Change, Definitions, HostError, StandbyHost};
+use tidelog_broker_cluster::rpc::{self, PeerCall, StateFetch, StateStatus};
+use tidelog_broker_cluster::security::tokens::hmac_of;
+use tidelog_broker_coordinator::keyed::{self, PARTITIONS};
+use tidelog_broker_messaging_core::Core;
+use tidelog_broker_metadata::metadata::catalog::backup::is_exported;
+use tidelog_broker_metadata::metadata::catalog::copies::original_id;
+use tidelog_broker_metadata::metadata::command::{AlterLinks, Outcome, Rejection};
+use tidelog_broker_metadata::metadata::state_machine::had_topic;
+use tidelog_broker_metadata::metadata::{MetadataImage, definitions};
+use tidelog_broker_metadata::topic_name::KEYED_STATE;
+use tidelog_broker_queues::{copies, led_replica, partitions_of};
 use tidelog_messaging::SEALED_PREFIX;
 use tidelog_messaging::catalog::{Queue, QueueKind};
 use tidelog_proto_link::{

@@ -1,12 +1,12 @@
 //! The statistics of the cluster, limited to what a user is authorized to describe.
 
 use super::FrontEnd;
-use crate::acl::{CLUSTER, Operation, ResourceType};
-use crate::rpc::{ReplicasQuery, StatsQuery};
-use crate::stats::{checks, cluster};
 use std::collections::HashMap;
 use tidelog_broker_api::stats::{Cluster, Finding, Replica, Series};
 use tidelog_broker_api::{BrokerHandle as _, User};
+use tidelog_broker_cluster::rpc::{ReplicasQuery, StatsQuery};
+use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
+use tidelog_broker_services::stats::{checks, cluster};
 use tidelog_proto_kafka::TopicPartition;
 
 impl FrontEnd {

@@ -1,9 +1,9 @@
 //! Opens connections on the HTTP port. A port with TLS also accepts plaintext, so that health
 //! probes need no certificates.
 
-use crate::acl::Principal;
-use crate::listeners::tls::Tls;
 use std::net::SocketAddr;
+use tidelog_broker_cluster::listeners::tls::Tls;
+use tidelog_broker_metadata::acl::Principal;
 use tidelog_net::Stream;
 use tidelog_net::tls::HANDSHAKE;
 

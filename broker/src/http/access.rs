@@ -1,13 +1,13 @@
 //! Access control for `/metrics`.
 
 use super::accept::Caller;
-use crate::config::ports::HttpCertificates;
-use crate::config::{Address, BrokerConfig, Secret};
-use crate::security::sasl::credential::constant_time_eq;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use tidelog_broker_cluster::security::sasl::credential::constant_time_eq;
+use tidelog_broker_metadata::config::ports::HttpCertificates;
+use tidelog_broker_metadata::config::{Address, BrokerConfig, Secret};
 
 /// The credentials that `/metrics` requires.
 pub struct Access {

@@ -7,9 +7,6 @@
 
 use super::accept::{self, Caller};
 use super::parking::{self, Handling};
-use crate::budget;
-use crate::listeners::replaceable::ACTIVITY;
-use crate::listeners::tls::Tls;
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::Extensions;
@@ -25,6 +22,9 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use tidelog_broker_cluster::budget;
+use tidelog_broker_cluster::listeners::replaceable::ACTIVITY;
+use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_budget::{Account, Budget, Owner};
 use tidelog_net::{Activity, Busy, ConnectionLimiter, Stream};
 use tidelog_replication::tasks;

@@ -9,14 +9,7 @@ mod access;
 mod connection;
 mod parking;
 
-use crate::acl::Principal;
-use crate::blocking::blocking;
-use crate::broker::Broker;
-use crate::config::HTTP;
 use crate::exposition::page;
-use crate::health::{Detail, Health};
-use crate::listeners::listener::Listener;
-use crate::listeners::replaceable::replaceable;
 pub use accept::Caller;
 use access::{Access, Denied};
 use axum::Router;
@@ -27,6 +20,13 @@ use axum::routing::get;
 pub(crate) use connection::serve_connection;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_broker_cluster::health::{Detail, Health};
+use tidelog_broker_cluster::listeners::listener::Listener;
+use tidelog_broker_cluster::listeners::replaceable::replaceable;
+use tidelog_broker_metadata::acl::Principal;
+use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::config::HTTP;
+use tidelog_broker_services::broker::Broker;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

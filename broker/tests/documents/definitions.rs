@@ -4,8 +4,8 @@
 use kafka_protocol::messages::ApiKey;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tidelog_broker::protocols::kafka::api::supported;
-use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind};
+use tidelog_broker_kafka::api::supported;
+use tidelog_broker_kafka::wire::layout::{Field, Kind};
 use tidelog_proto_kafka::TABLES;
 
 /// Requests and responses by name.

@@ -5,11 +5,11 @@ mod definitions;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use tidelog_broker::config::ALIASES;
-use tidelog_broker::config::table::{
+use tidelog_broker_kafka::api::supported;
+use tidelog_broker_metadata::config::ALIASES;
+use tidelog_broker_metadata::config::table::{
     BROKER, CLIENT_METRICS, GROUP, Kind, Scope, TOPIC, TopicSetting,
 };
-use tidelog_broker::protocols::kafka::api::supported;
 
 /// The APIs of a Kafka 4.4 broker listener: key, name, lowest and highest version (checked by
 /// [`definitions`]), and a remark on Tidelog's implementation.

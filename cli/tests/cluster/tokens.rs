@@ -20,7 +20,7 @@ use super::RECOVERY_TIMEOUT;
 use crate::registry::{Registry, avro};
 
 /// Keys of an identity provider, and tokens for `ann` signed with them.
-const OAUTH_FIXTURE: &str = include_str!("../../../broker/src/security/oauth/known.json");
+const OAUTH_FIXTURE: &str = include_str!("../../../broker/cluster/src/security/oauth/known.json");
 
 /// A broker with an authorizer. The anonymous user and `ann` are super users.
 struct Fixture {

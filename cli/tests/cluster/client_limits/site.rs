@@ -27,7 +27,8 @@ pub const PASSWORD: &str = "secret";
 /// has this many messages of this size.
 pub const MESSAGES: usize = 24;
 pub const MESSAGE_BYTES: usize = 250_000;
-const OAUTH_FIXTURE: &str = include_str!("../../../../broker/src/security/oauth/known.json");
+const OAUTH_FIXTURE: &str =
+    include_str!("../../../../broker/cluster/src/security/oauth/known.json");
 
 /// A user, with all kinds of credentials.
 #[derive(Clone)]

@@ -10,7 +10,8 @@ use tidelog_test_certificates::TestCa;
 use tidelog_tests::cluster::free_port;
 
 /// Has the keys of an identity provider, and a token of the user `ann`.
-const OAUTH_FIXTURE: &str = include_str!("../../../../broker/src/security/oauth/known.json");
+const OAUTH_FIXTURE: &str =
+    include_str!("../../../../broker/cluster/src/security/oauth/known.json");
 
 /// Restarts the cluster's only broker with further settings, which replace those of the same names.
 async fn reconfigure(cluster: &mut Cluster, settings: &[(&str, String)]) -> Result<()> {

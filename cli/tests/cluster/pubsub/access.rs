@@ -18,7 +18,7 @@ const DENIED: &str = "PERMISSION_DENIED";
 async fn calls_need_a_token_and_permissions() -> Result<()> {
     let address = ([127, 0, 0, 1], free_port()?).into();
     let known: Json = serde_json::from_str(include_str!(
-        "../../../../broker/src/security/oauth/known.json"
+        "../../../../broker/cluster/src/security/oauth/known.json"
     ))?;
     let endpoint = Endpoint::start().await?;
     let keys = tempfile::NamedTempFile::new()?;

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result};
 use bytes::BufMut;
 use tidelog_broker::connections::limits::{ELEMENTS_MAX, REQUEST_BYTES_MAX, TEXT_BYTES_MAX};
-use tidelog_broker::protocols::kafka::api::table::Api;
-use tidelog_broker::protocols::kafka::wire::bounds_check;
-use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind};
+use tidelog_broker::kafka::api::table::Api;
+use tidelog_broker::kafka::wire::bounds_check;
+use tidelog_broker::kafka::wire::layout::{Field, Kind};
 use uuid::Uuid;
 
 /// The longest string of the protocol.

@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tidelog_broker::protocols::kafka::api::supported;
-use tidelog_broker::protocols::kafka::api::table::Api;
+use tidelog_broker::kafka::api::supported;
+use tidelog_broker::kafka::api::table::Api;
 use tidelog_client::NewTopic;
 use tokio::time::sleep;
 

@@ -1,0 +1,102 @@
+//! The state that most modules need: the broker's id, settings, replicas and cluster metadata.
+
+pub mod catch_up;
+mod rebuild;
+mod recovery;
+
+pub use recovery::RecoveryProgress;
+pub use tidelog_broker_metadata::settings::{LiveSettings, Settings};
+
+use crate::data_dir::DataDir;
+use crate::remote::RemoteStorage;
+use arc_swap::ArcSwap;
+use catch_up::StartupCatchUp;
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tidelog_broker_api::link::LinkService;
+use tidelog_broker_api::{RestApi, SchemaRegistry};
+use tidelog_broker_metadata::config::BrokerConfig;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_messaging::catalog::BrokerSessionId;
+use tidelog_replication::{BrokerId, Node};
+use tidelog_storage::log::RecentCache;
+use tokio::sync::watch;
+
+/// This broker's view of its cluster.
+pub struct Cluster {
+    pub id: BrokerId,
+    /// The configuration that the broker was started with.
+    pub config: Arc<BrokerConfig>,
+    pub settings: Arc<LiveSettings>,
+    pub node: Arc<Node>,
+    /// The produced batches that are kept in memory for consumers at the end of the log.
+    pub recent_batches: RecentCache,
+    /// `None` unless tiered storage is enabled.
+    pub remote: Option<RemoteStorage>,
+    /// The newest applied metadata; replaced as a whole by the metadata state machine.
+    pub metadata: Arc<ArcSwap<MetadataImage>>,
+    /// Metadata index up to which this broker's replicas have been opened; 0 until they are first
+    /// opened.
+    pub opened_index: AtomicU64,
+    /// The index of the newest applied metadata.
+    pub metadata_changes: watch::Receiver<u64>,
+    /// A metadata index that all live brokers are known to have applied.
+    pub applied_everywhere: AtomicU64,
+    /// The broker session that this process has started, if any. The cluster may have ended it.
+    pub broker_session: tokio::sync::Mutex<Option<BrokerSessionId>>,
+    pub registered: watch::Sender<bool>,
+    /// Why the cluster has not admitted this broker's new data directory. It may name topics.
+    pub admission_refusal: parking_lot::Mutex<Option<String>>,
+    pub recovery: RecoveryProgress,
+    /// Weak, because the registry holds a handle to the broker.
+    pub schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,
+    pub rest_api: OnceLock<Weak<dyn RestApi>>,
+    pub link_service: OnceLock<Weak<dyn LinkService>>,
+    pub catch_up: StartupCatchUp,
+    pub data_dir: Arc<DataDir>,
+}
+
+impl Cluster {
+    /// The current dynamic settings of this broker and of topics. Load them once per request, after
+    /// the metadata.
+    pub fn settings(&self) -> Arc<Settings> {
+        self.settings.load()
+    }
+
+    /// The schema registry of this process, once it has started.
+    pub fn schema_registry(&self) -> Option<Arc<dyn SchemaRegistry>> {
+        self.schema_registry.get()?.upgrade()
+    }
+
+    /// The REST API of this process, once it has started.
+    pub fn rest_api(&self) -> Option<Arc<dyn RestApi>> {
+        self.rest_api.get()?.upgrade()
+    }
+
+    /// The link service of this process, once it has started.
+    pub fn link_service(&self) -> Option<Arc<dyn LinkService>> {
+        self.link_service.get()?.upgrade()
+    }
+
+    pub fn data_dir(&self) -> &Path {
+        self.data_dir.path()
+    }
+
+    /// Total and free bytes of the data disk.
+    pub fn disk_space(&self) -> (u64, u64) {
+        rustix::fs::statvfs(self.data_dir()).map_or((0, 0), |s| {
+            (s.f_blocks * s.f_frsize, s.f_bavail * s.f_frsize)
+        })
+    }
+
+    /// Waits until this broker has registered since its start, and has therefore applied everything
+    /// that the metadata group had committed before. Until then, a topic may appear to be missing.
+    /// Returns `false` after `limit`; without a quorum, the broker serves the metadata that it has.
+    pub async fn wait_for_metadata(&self, limit: Duration) -> bool {
+        let mut registered = self.registered.subscribe();
+        let registered = tokio::time::timeout(limit, registered.wait_for(|r| *r)).await;
+        matches!(registered, Ok(Ok(_)))
+    }
+}

@@ -1,0 +1,122 @@
+//! The open Kafka connections of a broker. [`OpenConnections`] closes those whose credentials are
+//! no longer valid, and those that hold on to memory that other clients need.
+//!
+//! [`limits`] bounds one request and its response, and the broker's budget all of them together.
+
+pub mod adapters;
+mod connection;
+pub mod limits;
+pub mod pool;
+
+pub use connection::{Connection, Credential, HeldMemory};
+
+use parking_lot::Mutex;
+use pool::Pool;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::access::Access;
+use tidelog_budget::Budget;
+use tidelog_values::clock::now_ms;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How often expiry times and held memory are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// All connections that are past authentication.
+#[derive(Default)]
+pub struct OpenConnections(Mutex<Registry>);
+
+#[derive(Default)]
+struct Registry {
+    by_number: BTreeMap<u64, Arc<Connection>>,
+    next_number: u64,
+    /// At least as new as any metadata that a client was authenticated with.
+    access: Access,
+}
+
+/// Keeps a connection in [`OpenConnections`] until it is dropped.
+pub struct Registration<'a> {
+    connections: &'a OpenConnections,
+    number: u64,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.connections.0.lock().by_number.remove(&self.number);
+    }
+}
+
+impl OpenConnections {
+    pub fn register(&self, connection: &Arc<Connection>) -> Registration<'_> {
+        let mut registry = self.0.lock();
+        // The user may have been removed while the client was authenticating.
+        connection.check_credentials(&registry.access, now_ms());
+        let number = registry.next_number;
+        registry.next_number += 1;
+        registry.by_number.insert(number, connection.clone());
+        Registration {
+            connections: self,
+            number,
+        }
+    }
+
+    /// Receives each new metadata image before it is published. Checking here, and not only
+    /// periodically, also catches a user that is removed and recreated a moment later.
+    pub fn on_metadata_update(&self, image: &MetadataImage) {
+        let mut registry = self.0.lock();
+        let (old, new) = (&registry.access, &image.access);
+        let is_same = Arc::ptr_eq(&old.users, &new.users)
+            && Arc::ptr_eq(&old.tokens, &new.tokens)
+            && Arc::ptr_eq(&old.keys, &new.keys);
+        registry.access = new.clone();
+        if !is_same {
+            registry.check_credentials();
+        }
+    }
+
+    /// Checks all connections periodically, and reclaims memory, until `stop`.
+    pub async fn run(
+        self: Arc<Self>,
+        (frames, budget): (Arc<Pool>, Budget),
+        mut stop: watch::Receiver<bool>,
+    ) {
+        let checks = async {
+            loop {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                let (is_pool_short, is_budget_short) = (frames.has_waiters(), budget.is_short());
+                let is_short = |connection: &Connection| {
+                    is_pool_short || (is_budget_short && !connection.account.has_room())
+                };
+                self.check(is_short, Instant::now());
+            }
+        };
+        tokio::select! {
+            () = checks => {}
+            () = budget.reclaim() => {}
+            _ = stop.wait_for(|s| *s) => {}
+        }
+    }
+
+    /// `is_short` tells whether others are waiting for the memory of a connection.
+    fn check(&self, is_short: impl Fn(&Connection) -> bool, now: Instant) {
+        let registry = self.0.lock();
+        registry.check_credentials();
+        let needed = registry.by_number.values().filter(|c| is_short(c));
+        needed.for_each(|connection| connection.check_held_memory(now));
+    }
+}
+
+impl Registry {
+    fn check_credentials(&self) {
+        let now_ms = now_ms();
+        for connection in self.by_number.values() {
+            connection.check_credentials(&self.access, now_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,110 @@
+//! Gets this broker's new data directory admitted, unless it helps to form a cluster.
+
+use crate::cluster::Cluster;
+use bytes::Bytes;
+use prost::Message as _;
+use std::time::Duration;
+use tidelog_broker_metadata::escape::printable;
+use tidelog_broker_metadata::metadata::command::{
+    Command, Envelope, RegisterBroker, Rejection, Reply,
+};
+use tidelog_replication::{Admission, BrokerId, NewDirectory};
+use tokio::time::Instant;
+
+/// The interval between checks while no member of a cluster has responded.
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+/// A refusal that lasts is logged at this interval. Most end sooner, and are not logged.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
+/// A broker exits once its id has been in use for this long, plus the time that it takes to suspect
+/// a broker. If it went on waiting, it would replace the other one during that one's next restart.
+const ID_IN_USE_LIMIT: Duration = Duration::from_secs(10);
+
+/// Returns once the data directory is no longer new.
+///
+/// # Errors
+/// Says why the broker must exit.
+pub async fn await_admission(
+    cluster: &Cluster,
+    registration: &RegisterBroker,
+) -> Result<(), String> {
+    let suspicion = Duration::from_millis(cluster.config.fixed.peer_suspicion_timeout_ms);
+    let mut is_new = cluster.node.watch_is_new();
+    let (mut in_use_since, mut next_report) = (None, None);
+    for attempt in 0_usize.. {
+        let sponsors = cluster.node.sponsors();
+        if !*is_new.borrow_and_update() {
+            break;
+        }
+        let admission = match sponsors.get(attempt % sponsors.len().max(1)) {
+            Some(sponsor) => Some(ask(cluster, *sponsor, registration).await),
+            None => match cluster.node.new_directory() {
+                Some(NewDirectory::AwaitsSeeds(_)) | None => None,
+                Some(_) => register(cluster, registration).await,
+            },
+        };
+        let reason = match admission {
+            None => {
+                let _ = tokio::time::timeout(POLL_INTERVAL, is_new.changed()).await;
+                continue;
+            }
+            Some(Admission::Admitted { generation }) => {
+                log_admission(cluster, generation);
+                break;
+            }
+            Some(Admission::Rejected(reason)) => return Err(printable(&reason).to_string()),
+            Some(Admission::IdInUse(reason)) => {
+                let since = in_use_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= ID_IN_USE_LIMIT + suspicion {
+                    return Err(printable(&reason).to_string());
+                }
+                reason
+            }
+            Some(Admission::Wait(reason)) => {
+                in_use_since = None;
+                reason
+            }
+        };
+        let reason = printable(&reason).to_string();
+        let due = next_report.get_or_insert_with(|| Instant::now() + FIRST_REPORT_DELAY);
+        if Instant::now() >= *due {
+            *due = Instant::now() + REPORT_INTERVAL;
+            tracing::warn!("the data directory is empty, and is not admitted yet: {reason}");
+        }
+        *cluster.admission_refusal.lock() = Some(reason);
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+    Ok(())
+}
+
+async fn ask(cluster: &Cluster, sponsor: BrokerId, registration: &RegisterBroker) -> Admission {
+    let registration = Bytes::from(registration.encode_to_vec());
+    let admission = cluster.node.request_admission(sponsor, registration).await;
+    admission.unwrap_or_else(|error| Admission::Wait(error.to_string()))
+}
+
+/// Registers on an ordinary connection: to an older build, or one that was opened before the
+/// cluster formed. `None` if the command was not committed.
+async fn register(cluster: &Cluster, registration: &RegisterBroker) -> Option<Admission> {
+    let command = Envelope::of(Command::RegisterBroker(registration.clone())).encode_to_vec();
+    let reply = cluster.node.forward_registration(command.into());
+    let reply = Reply::decode(reply.await?).ok()?;
+    if reply.refusal() != Rejection::None {
+        return Some(Admission::Rejected(reply.message));
+    }
+    Some(match cluster.node.enter_as_registered().await {
+        Ok(()) => Admission::Admitted { generation: 0 },
+        Err(error) => Admission::Wait(error.to_string()),
+    })
+}
+
+fn log_admission(cluster: &Cluster, generation: u64) {
+    if generation > 0 {
+        tracing::warn!(
+            "the data directory was empty, and is admitted as generation {generation} of broker \
+             {}: its replicas will be rebuilt from the other brokers",
+            cluster.id
+        );
+    }
+}

@@ -1,0 +1,136 @@
+//! Handles the request of a broker that has a new data directory.
+
+use super::decision::{Decision, Facts, decide, is_only_other_voter};
+use super::probe;
+use crate::cluster::Cluster;
+use crate::controller::changes::propose;
+use crate::controller::members::accept_registered_peers;
+use crate::rpc::ProbeReply;
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tidelog_broker_metadata::metadata::command::{
+    Command, RegisterBroker, ReplaceBroker, Replicas, ids_of,
+};
+use tidelog_replication::{Admission, BrokerId, Incarnation, METADATA_GROUP, PeerAddress};
+
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Decides, and commits the registration if the broker is admitted.
+pub async fn admit(cluster: &Cluster, applicant: BrokerId, registration: Bytes) -> Admission {
+    let registration = RegisterBroker::decode(registration).ok();
+    let Some(registration) = registration.filter(|r| r.id == applicant.0) else {
+        return Admission::Rejected(format!(
+            "the registration of broker {applicant} is malformed"
+        ));
+    };
+    let (node, me) = (&cluster.node, cluster.id);
+    let has_tried_all_peers = node.has_tried_all_peers();
+    let fences_alone = is_only_other_voter(me, applicant, &metadata_voters(cluster));
+    let is_current = fences_alone || node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await.is_ok();
+    let probes = probe::ask_all(cluster).await;
+    let (image, voters) = (cluster.metadata.load_full(), metadata_voters(cluster));
+    accept_registered_peers(node, &image);
+    let directory = registration.meta().incarnation.as_u128();
+    let decision = decide(&Facts {
+        sponsor: me,
+        applicant,
+        directory,
+        known: node.incarnation_of(applicant),
+        image: &image,
+        version: cluster.data_dir.format_version(),
+        voters: &voters,
+        probes: &probes,
+    });
+    let (command, generation) = match decision {
+        Decision::Respond(Admission::Wait(reason)) => return Admission::Wait(reason),
+        _ if !is_current => {
+            return Admission::Wait(no_controller(me, applicant, &voters, &probes));
+        }
+        Decision::Respond(admission) => return admission,
+        Decision::Register => (Command::RegisterBroker(registration), 0),
+        Decision::Replace(_) if cluster.is_recovering(&image) => {
+            return Admission::Wait("a forced recovery is in progress".to_owned());
+        }
+        Decision::Replace(_) if !has_tried_all_peers => {
+            return Admission::Wait(format!("broker {me} has only just started"));
+        }
+        Decision::Replace(generation) if fences_alone => {
+            let incarnation = Incarnation {
+                id: directory,
+                generation,
+            };
+            return fence_alone(cluster, &registration, incarnation);
+        }
+        Decision::Replace(generation) => {
+            let registered = image.brokers.get(&applicant);
+            let set = |voters: &Vec<BrokerId>| Replicas {
+                brokers: ids_of(voters),
+                ..Replicas::default()
+            };
+            let command = ReplaceBroker {
+                registration,
+                generation,
+                replaces: registered.map_or_else(Vec::new, |b| b.incarnation.as_bytes().to_vec()),
+                voters: voters.iter().map(set).collect(),
+                is_fenced: false,
+            };
+            (Command::ReplaceBroker(command.into()), generation)
+        }
+    };
+    match propose(cluster, command).await {
+        Ok(_) => admitted(applicant, generation),
+        Err(error) if error.error == ResponseError::UnsupportedVersion => {
+            Admission::Rejected(error.message)
+        }
+        Err(error) => Admission::Wait(error.message),
+    }
+}
+
+fn no_controller(
+    sponsor: BrokerId,
+    applicant: BrokerId,
+    voters: &[Vec<BrokerId>],
+    probes: &BTreeMap<BrokerId, ProbeReply>,
+) -> String {
+    let mut reason = format!("broker {sponsor} cannot reach the controller");
+    let voters: BTreeSet<BrokerId> = voters.iter().flatten().copied().collect();
+    for voter in voters {
+        if voter != applicant && !probes.contains_key(&voter) {
+            reason += &format!("; start broker {voter}, which is down or unreachable");
+        }
+    }
+    reason
+}
+
+fn metadata_voters(cluster: &Cluster) -> Vec<Vec<BrokerId>> {
+    let members = cluster.node.members(METADATA_GROUP);
+    let sets = members.into_iter().flat_map(|members| members.configs);
+    sets.map(Vec::from_iter).collect()
+}
+
+/// Fences the old directory here. The applicant commits its registration once it can vote.
+fn fence_alone(cluster: &Cluster, registration: &RegisterBroker, new: Incarnation) -> Admission {
+    let (broker, address) = (BrokerId(registration.id), registration.peer_address.clone());
+    cluster
+        .node
+        .accept_peer(PeerAddress { broker, address }, new);
+    match cluster.node.incarnation_of(broker) == Some(new) {
+        true => admitted(broker, new.generation),
+        false => Admission::Wait(format!(
+            "another data directory of broker {broker} was admitted first"
+        )),
+    }
+}
+
+fn admitted(broker: BrokerId, generation: u64) -> Admission {
+    if generation > 0 {
+        tracing::warn!(
+            "admitted an empty data directory as broker {broker}, generation {generation}; its \
+             earlier directories can no longer take part"
+        );
+    }
+    Admission::Admitted { generation }
+}

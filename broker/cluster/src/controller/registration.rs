@@ -1,0 +1,203 @@
+//! This broker's registration in the metadata: its identity, its client and peer addresses, and the
+//! features that its build supports.
+
+use super::admission::applicant::await_admission;
+use super::bootstrap_user;
+use super::changes::propose_unchecked;
+use crate::cluster::Cluster;
+use kafka_protocol::error::ResponseError;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::config::Endpoint;
+use tidelog_broker_metadata::metadata::command::{
+    Command, EndpointRecord, Envelope, RegisterBroker, ReplaceBroker, Reply,
+};
+use tidelog_broker_metadata::metadata::version::{
+    FIRST, FIRST_WITH_ENDPOINTS, FIRST_WITH_FEATURES, NEWEST,
+};
+use tidelog_broker_metadata::metadata::{MetadataImage, features};
+use tidelog_replication::BrokerId;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+const RETRY: Duration = Duration::from_millis(50);
+
+/// Builds the registration. `endpoints` has the advertised address of each client listener.
+pub fn build(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> RegisterBroker {
+    let endpoints: Vec<_> = endpoints.iter().map(EndpointRecord::of).collect();
+    let first = endpoints.first().cloned().unwrap_or_default();
+    let rack = Some(cluster.config.fixed.broker_rack.clone()).filter(|r| !r.is_empty());
+    RegisterBroker {
+        id: cluster.id.0,
+        host: first.host,
+        port: first.port,
+        rack,
+        peer_address,
+        incarnation: cluster.data_dir.incarnation.as_bytes().to_vec(),
+        cluster_id: Uuid::new_v4().simple().to_string()[..22].to_owned(),
+        features: features::supported(),
+        endpoints,
+    }
+}
+
+/// Registers the broker, retrying until the cluster is formed. Registers again when a higher
+/// `metadata.version` stores more about brokers: supported features and listener endpoints.
+pub async fn maintain(
+    cluster: Arc<Cluster>,
+    registration: RegisterBroker,
+    mut changed: watch::Receiver<u64>,
+    fail: watch::Sender<Option<String>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let admitted = tokio::select! {
+        admitted = await_admission(&cluster, &registration) => admitted,
+        _ = stop.wait_for(|s| *s) => return,
+    };
+    if let Err(reason) = admitted {
+        let _ = fail.send(Some(reason));
+        return;
+    }
+    let mut registered = false;
+    loop {
+        changed.borrow_and_update();
+        if registered && is_up_to_date(&cluster.metadata.load(), &registration) {
+            tokio::select! {
+                result = changed.changed() => if result.is_err() { return },
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            continue;
+        }
+        let version = version(&cluster);
+        if version > FIRST
+            && let Err(reason) = bootstrap_user::check(&cluster.config)
+        {
+            // Once there is a leader, the other brokers have reported whether a cluster already
+            // exists.
+            if cluster.node.metadata_leader().is_some() {
+                let _ = fail.send(Some(reason));
+                return;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(RETRY) => {}
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            continue;
+        }
+        let envelope = envelope(&cluster, &registration, version);
+        let proposed = propose_unchecked(&cluster, envelope).await;
+        if proposed.is_ok() && !registered {
+            // Clients are served as soon as this broker has joined, and may need the user to
+            // authenticate.
+            bootstrap_user::create(&cluster).await;
+        }
+        match proposed {
+            Ok(reply) => match joined(&cluster, &reply) {
+                Ok(()) => {
+                    if !registered {
+                        warn_if_only_first_listener(&cluster.metadata.load(), &registration);
+                    }
+                    registered = true;
+                }
+                Err(reason) => {
+                    let _ = fail.send(Some(reason));
+                    return;
+                }
+            },
+            Err(ApiError {
+                // The id is registered with another data directory, or this build is too old for
+                // the cluster.
+                error:
+                    ResponseError::DuplicateBrokerRegistration | ResponseError::UnsupportedVersion,
+                message,
+            }) => {
+                let _ = fail.send(Some(message));
+                return;
+            }
+            Err(error) => {
+                tracing::debug!("not registered yet: {}", error.message);
+                tokio::select! {
+                    () = tokio::time::sleep(RETRY) => {}
+                    _ = stop.wait_for(|s| *s) => return,
+                }
+            }
+        }
+    }
+}
+
+/// The command that registers this broker.
+fn envelope(cluster: &Cluster, registration: &RegisterBroker, version: u32) -> Envelope {
+    let generation = cluster.node.incarnation().generation;
+    if generation <= cluster.metadata.load().replacements.generation(cluster.id) {
+        let command = Some(Command::RegisterBroker(registration.clone()));
+        return Envelope { version, command };
+    }
+    // The other of two voters may have admitted this directory without a commit.
+    Envelope::of(Command::ReplaceBroker(Box::new(ReplaceBroker {
+        registration: registration.clone(),
+        generation,
+        is_fenced: true,
+        ..ReplaceBroker::default()
+    })))
+}
+
+/// Whether the metadata has everything that it can store about this broker.
+fn is_up_to_date(image: &MetadataImage, registration: &RegisterBroker) -> bool {
+    let id = BrokerId(registration.id);
+    let Some(known) = image.brokers.get(&id) else {
+        return true;
+    };
+    let version = image.metadata_version();
+    let has_features = || {
+        let features = features::supported_levels(&registration.features);
+        image.broker_features.get(&id) == Some(&features)
+    };
+    (version < FIRST_WITH_FEATURES || has_features())
+        && (version < FIRST_WITH_ENDPOINTS || known.endpoints == registration.meta().endpoints)
+}
+
+/// Warns while clients of all listeners are directed to each broker's first listener.
+fn warn_if_only_first_listener(image: &MetadataImage, registration: &RegisterBroker) {
+    let version = image.metadata_version();
+    if version >= FIRST_WITH_ENDPOINTS || registration.endpoints.len() < 2 {
+        return;
+    }
+    tracing::warn!(
+        "only each broker's first listener is advertised, because the cluster is at \
+         metadata.version {version}: once every broker runs a build that supports \
+         {FIRST_WITH_ENDPOINTS}, raise it with `tidelog cluster feature set metadata.version \
+         {FIRST_WITH_ENDPOINTS}`"
+    );
+}
+
+/// The version of the command. The first registration sets the `metadata.version` of a new cluster.
+fn version(cluster: &Cluster) -> u32 {
+    let seeds = cluster.config.seeds();
+    let is_founder = seeds.is_empty() || seeds.iter().any(|seed| seed.broker == cluster.id);
+    let is_new = cluster.data_dir.cluster_id().is_empty()
+        && cluster.metadata.load().cluster_id.is_empty()
+        && !cluster.node.cluster_exists();
+    if !is_founder || !is_new {
+        return FIRST;
+    }
+    let known = seeds
+        .iter()
+        .filter_map(|seed| cluster.node.supported_metadata_version(seed.broker));
+    known.min().unwrap_or(NEWEST).min(NEWEST)
+}
+
+fn joined(cluster: &Cluster, reply: &Reply) -> Result<(), String> {
+    cluster
+        .data_dir
+        .join_cluster(&reply.cluster_id)
+        .map_err(|e| e.to_string())?;
+    cluster.node.set_cluster(&reply.cluster_id);
+    if !cluster.registered.send_replace(true) {
+        tracing::info!(
+            "registered as broker {} of cluster {}",
+            cluster.id,
+            reply.cluster_id
+        );
+    }
+    Ok(())
+}

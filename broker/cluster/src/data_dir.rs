@@ -1,0 +1,369 @@
+//! The data directory: its owner, and the lock that keeps other broker processes out.
+
+use rustix::fs::{FlockOperation, flock};
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
+use tidelog_replication::BrokerId;
+use uuid::Uuid;
+
+/// Why a data directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    #[error("{}: {source}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error("{} is in use by another broker process", .0.display())]
+    Locked(PathBuf),
+    #[error(
+        "{} belongs to broker {theirs}, not to broker {ours}: set broker.id = {theirs} or use another data.dir",
+        path.display()
+    )]
+    OtherBroker {
+        path: PathBuf,
+        theirs: i32,
+        ours: i32,
+    },
+    #[error(
+        "{} belongs to cluster {theirs}, but its seed.brokers belong to cluster {ours}",
+        path.display()
+    )]
+    OtherCluster {
+        path: PathBuf,
+        theirs: String,
+        ours: String,
+    },
+    #[error("{}: {reason}", path.display())]
+    Unreadable { path: PathBuf, reason: String },
+    #[error(
+        "{} has a journal but no broker.json, so the broker that wrote it is unknown: restore that \
+         file, or start with an empty data.dir; see docs/guides/recovery.md",
+        .0.display()
+    )]
+    NoIdentity(PathBuf),
+    #[error(
+        "{} contains Apache Kafka data, which Tidelog cannot read. Use a new directory for \
+         this broker (data.dir, or log.dirs in a Kafka properties file), and copy the topics \
+         from the running Kafka cluster with MirrorMaker 2 or `tidelog cluster backup`: see \
+         docs/guides/migration.md",
+        .0.display()
+    )]
+    KafkaLogDir(PathBuf),
+}
+
+/// Contents of `broker.json`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Identity {
+    /// The `metadata.version` of the directory's contents.
+    format_version: u32,
+    broker_id: i32,
+    incarnation: Uuid,
+    /// Empty until the broker has joined a cluster.
+    #[serde(default)]
+    cluster_id: String,
+}
+
+/// A locked data directory.
+pub struct DataDir {
+    path: PathBuf,
+    pub incarnation: Uuid,
+    identity: Mutex<Identity>,
+    /// Released when the process exits, also after a crash.
+    _lock: File,
+}
+
+impl DataDir {
+    /// Locks the directory and checks that it belongs to `broker`. Creates the directory if it does
+    /// not exist.
+    pub fn open(path: &Path, broker: BrokerId) -> Result<DataDir, DataDirError> {
+        let io_error = |path: &Path, source| DataDirError::Io {
+            path: path.to_owned(),
+            source,
+        };
+        reject_kafka_log_dir(path)?;
+        std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
+        if let Err(error) = hide_from_others(path) {
+            let path = path.display();
+            tracing::warn!("all users can read data.dir {path}; run `chmod o-rwx` on it: {error}");
+        }
+        let lock_path = path.join("broker.lock");
+        let lock = File::options()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(&lock_path)
+            .map_err(|e| io_error(&lock_path, e))?;
+        flock(&lock, FlockOperation::NonBlockingLockExclusive)
+            .map_err(|_| DataDirError::Locked(path.to_owned()))?;
+        let identity = read_or_create(path, broker)?;
+        let pid = path.join("broker.pid");
+        std::fs::write(&pid, format!("{}\n", std::process::id())).map_err(|e| io_error(&pid, e))?;
+        Ok(DataDir {
+            path: path.to_owned(),
+            incarnation: identity.incarnation,
+            identity: Mutex::new(identity),
+            _lock: lock,
+        })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The id of the cluster that this directory belongs to. Empty until the broker has joined one.
+    pub fn cluster_id(&self) -> String {
+        self.identity().cluster_id.clone()
+    }
+
+    fn identity(&self) -> MutexGuard<'_, Identity> {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The `metadata.version` of the directory's contents. Unlike the metadata, it is current as
+    /// soon as the broker has started.
+    pub fn format_version(&self) -> u32 {
+        self.identity().format_version
+    }
+
+    /// Durably raises the directory's `metadata.version`. Builds that do not support that version
+    /// will refuse to open it.
+    pub fn raise_format(&self, version: u32) -> Result<(), DataDirError> {
+        let mut identity = self.identity();
+        if version <= identity.format_version {
+            return Ok(());
+        }
+        identity.format_version = version;
+        write(&self.path, &identity)
+    }
+
+    /// Records the cluster that this directory belongs to, or checks that it has not changed.
+    pub fn join_cluster(&self, cluster_id: &str) -> Result<(), DataDirError> {
+        let mut identity = self.identity();
+        if identity.cluster_id == cluster_id {
+            return Ok(());
+        }
+        if !identity.cluster_id.is_empty() {
+            return Err(DataDirError::OtherCluster {
+                path: self.path.clone(),
+                theirs: identity.cluster_id.clone(),
+                ours: cluster_id.to_owned(),
+            });
+        }
+        cluster_id.clone_into(&mut identity.cluster_id);
+        write(&self.path, &identity)
+    }
+}
+
+/// Checks that the directory neither contains Apache Kafka data nor lies inside a Kafka log
+/// directory. Kafka treats every subdirectory there as a partition and fails to start if one is
+/// not.
+///
+/// # Errors
+/// Names the Kafka log directory.
+pub fn reject_kafka_log_dir(path: &Path) -> Result<(), DataDirError> {
+    if path.join("broker.json").exists() {
+        return Ok(());
+    }
+    let mut nearest = path.ancestors().take(2);
+    match nearest.find(|data_dir| data_dir.join("meta.properties").exists()) {
+        Some(kafka_dir) => Err(DataDirError::KafkaLogDir(kafka_dir.to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// What a data directory says about itself.
+pub struct Inspected {
+    pub incarnation: Uuid,
+    pub cluster_id: String,
+    pub format_version: u32,
+    /// Whether a broker is running on it.
+    pub is_locked: bool,
+}
+
+/// Reads a directory without changing it. `None` if no broker has used it.
+///
+/// # Errors
+/// Fails if it cannot be read, or belongs to another broker.
+pub fn inspect(path: &Path, broker: BrokerId) -> Result<Option<Inspected>, DataDirError> {
+    let lock = File::open(path.join("broker.lock"));
+    let is_locked =
+        lock.is_ok_and(|lock| flock(&lock, FlockOperation::NonBlockingLockShared).is_err());
+    Ok(read(path, broker)?.map(|identity| Inspected {
+        incarnation: identity.incarnation,
+        cluster_id: identity.cluster_id,
+        format_version: identity.format_version,
+        is_locked,
+    }))
+}
+
+fn read(path: &Path, broker: BrokerId) -> Result<Option<Identity>, DataDirError> {
+    let file = path.join("broker.json");
+    let bytes = match std::fs::read(&file) {
+        Ok(bytes) => bytes,
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(source) => return Err(DataDirError::Io { path: file, source }),
+    };
+    let identity: Identity =
+        serde_json::from_slice(&bytes).map_err(|e| DataDirError::Unreadable {
+            path: file.clone(),
+            reason: e.to_string(),
+        })?;
+    if !(FIRST..=NEWEST).contains(&identity.format_version) {
+        return Err(DataDirError::Unreadable {
+            path: file,
+            reason: format!(
+                "the format version (the cluster's metadata.version) is {}, but this build supports \
+                 {FIRST} to {NEWEST}: start this broker with the build of the other brokers",
+                identity.format_version
+            ),
+        });
+    }
+    if identity.broker_id != broker.0 {
+        return Err(DataDirError::OtherBroker {
+            path: path.to_owned(),
+            theirs: identity.broker_id,
+            ours: broker.0,
+        });
+    }
+    Ok(Some(identity))
+}
+
+fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError> {
+    if let Some(identity) = read(path, broker)? {
+        return Ok(identity);
+    }
+    if path.join("journal").exists() {
+        return Err(DataDirError::NoIdentity(path.to_owned()));
+    }
+    let identity = Identity {
+        format_version: FIRST,
+        broker_id: broker.0,
+        incarnation: Uuid::new_v4(),
+        cluster_id: String::new(),
+    };
+    write(path, &identity)?;
+    Ok(identity)
+}
+
+fn write(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {
+    let file = dir.join("broker.json");
+    let write = || -> io::Result<()> {
+        let text = serde_json::to_vec_pretty(identity)?;
+        let temporary = dir.join("broker.json.tmp");
+        let mut out = File::create(&temporary)?;
+        out.write_all(&text)?;
+        out.sync_all()?;
+        std::fs::rename(&temporary, &file)?;
+        File::open(dir)?.sync_all()
+    };
+    write().map_err(|source| DataDirError::Io { path: file, source })
+}
+
+/// Removes the permissions of other users from the data directory, which holds all records and the
+/// SCRAM credentials. The group keeps its permissions, since backup and monitoring tools use them.
+fn hide_from_others(path: &Path) -> std::io::Result<()> {
+    const OTHERS: u32 = 0o007;
+    const STICKY: u32 = 0o1000;
+    let mode = std::fs::metadata(path)?.permissions().mode();
+    if mode & OTHERS == 0 {
+        return Ok(());
+    }
+    if mode & STICKY != 0 {
+        return Err(std::io::Error::other("it is a shared directory"));
+    }
+    std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !OTHERS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_users_cannot_enter_the_data_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o755)).unwrap();
+        DataDir::open(dir.path(), BrokerId(1)).unwrap();
+        let mode = dir.path().metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o750);
+    }
+
+    #[test]
+    fn a_data_directory_keeps_its_owner() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let first = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
+        let incarnation = first.incarnation;
+        assert!(matches!(
+            DataDir::open(dir.path(), BrokerId(1)),
+            Err(DataDirError::Locked(_))
+        ));
+        first.join_cluster("a").expect("first cluster");
+        drop(first);
+        let again = DataDir::open(dir.path(), BrokerId(1)).expect("same broker");
+        assert_eq!(again.incarnation, incarnation);
+        again.join_cluster("a").expect("same cluster");
+        assert!(matches!(
+            again.join_cluster("b"),
+            Err(DataDirError::OtherCluster { .. })
+        ));
+        drop(again);
+        assert!(matches!(
+            DataDir::open(dir.path(), BrokerId(2)),
+            Err(DataDirError::OtherBroker { .. })
+        ));
+    }
+
+    #[test]
+    fn a_journal_without_its_identity_is_not_adopted() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        std::fs::create_dir(dir.path().join("journal")).expect("created");
+        let opened = DataDir::open(dir.path(), BrokerId(1));
+        assert!(matches!(opened, Err(DataDirError::NoIdentity(_))));
+        assert!(!dir.path().join("broker.json").exists());
+    }
+
+    #[test]
+    fn kafka_log_directories_are_not_modified() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let ours = dir.path().join("ours");
+        drop(DataDir::open(&ours, BrokerId(1)).expect("new directory"));
+        std::fs::write(dir.path().join("meta.properties"), "node.id=1\n").expect("written");
+        for path in [dir.path().to_owned(), dir.path().join("new")] {
+            let result = DataDir::open(&path, BrokerId(1)).map(|_| ());
+            let message = result.expect_err("Kafka's").to_string();
+            assert!(message.contains("MirrorMaker 2"), "{message}");
+        }
+        let left = std::fs::read_dir(dir.path()).expect("readable").count();
+        assert_eq!(left, 2, "the Kafka directory was modified");
+        drop(DataDir::open(&ours, BrokerId(1)).expect("an existing data directory still opens"));
+    }
+
+    #[test]
+    fn a_directory_with_an_unknown_format_version_is_rejected() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let data_dir = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
+        data_dir.raise_format(NEWEST).expect("raised");
+        // The version never decreases.
+        data_dir.raise_format(FIRST).expect("nothing to do");
+        data_dir.join_cluster("a").expect("first cluster");
+        drop(data_dir);
+        let file = dir.path().join("broker.json");
+        let text = std::fs::read_to_string(&file).expect("readable");
+        let stored = format!("\"format_version\": {NEWEST}");
+        assert!(text.contains(&stored), "{text}");
+        drop(DataDir::open(dir.path(), BrokerId(1)).expect("known"));
+
+        let newer = format!("\"format_version\": {}", NEWEST + 1);
+        std::fs::write(&file, text.replace(&stored, &newer)).expect("written");
+        let result = DataDir::open(dir.path(), BrokerId(1)).map(|_| ());
+        let message = result.expect_err("unsupported version").to_string();
+        assert!(
+            message.contains("the build of the other brokers"),
+            "{message}"
+        );
+        let after = std::fs::read_to_string(&file).expect("readable");
+        assert!(after.contains(&newer));
+    }
+}

@@ -1,0 +1,86 @@
+//! Finds unhealthy partitions in a single pass, because each pass over tens of thousands is
+//! expensive.
+
+use super::{Detail, format_names};
+use crate::cluster::Cluster;
+use crate::rpc::TopicIndex;
+use tidelog_broker_metadata::metadata::MetadataImage;
+
+/// The most under-replicated partitions that are listed by name.
+const MAX_LISTED_UNDER_REPLICATED: usize = 20;
+
+/// The health of all partitions known to this broker.
+#[derive(Debug, Default)]
+pub struct Partitions {
+    /// Directory names of the partitions without a leader.
+    leaderless: Vec<String>,
+    /// Partitions led by this broker that reject writes.
+    unwritable: Vec<String>,
+    /// The number of under-replicated partitions that this broker leads.
+    pub under_replicated: u32,
+    pub first_under_replicated: Vec<TopicIndex>,
+    /// The number of partitions that this broker leads with no other replica in sync.
+    pub single_in_sync: u32,
+}
+
+impl Partitions {
+    pub fn of(cluster: &Cluster, image: &MetadataImage) -> Partitions {
+        let (node, settings) = (&cluster.node, cluster.settings());
+        let mut found = Partitions::default();
+        for topic in image.topics.values() {
+            for (index, partition) in topic.partitions.iter().enumerate() {
+                let Some(info) = node.leader_of(partition.group) else {
+                    let name = MetadataImage::partition_dir_name(&topic.name, index);
+                    found.leaderless.push(name);
+                    continue;
+                };
+                if info.leader != cluster.id {
+                    continue;
+                }
+                let replica_count = partition.min_replica_count();
+                if replica_count == 1 {
+                    found.single_in_sync += 1;
+                    continue;
+                }
+                let Some(replica) = node.partition(partition.group) else {
+                    continue;
+                };
+                let in_sync = replica.in_sync_replicas().len();
+                found.single_in_sync += u32::from(in_sync <= 1);
+                if in_sync >= replica_count {
+                    continue;
+                }
+                found.under_replicated += 1;
+                if found.first_under_replicated.len() < MAX_LISTED_UNDER_REPLICATED {
+                    found.first_under_replicated.push(TopicIndex {
+                        topic: topic.name.clone(),
+                        partition: index as i32,
+                    });
+                }
+                let minimum = settings.topic(topic).min_insync_replicas.min(replica_count);
+                if in_sync < minimum.max(cluster.majority_of(partition)) {
+                    let name = MetadataImage::partition_dir_name(&topic.name, index);
+                    found.unwritable.push(name);
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns one line for each kind of problem.
+    pub fn notes(&self, detail: Detail) -> Vec<String> {
+        let mut notes = Vec::new();
+        if !self.leaderless.is_empty() {
+            let leaderless = format_names(&self.leaderless, detail);
+            notes.push(format!("partitions without a leader: {leaderless}"));
+        }
+        if !self.unwritable.is_empty() {
+            let unwritable = format_names(&self.unwritable, detail);
+            notes.push(format!(
+                "partitions led by this broker that reject writes because too few replicas are \
+                 in sync: {unwritable}"
+            ));
+        }
+        notes
+    }
+}

@@ -1,0 +1,68 @@
+//! OAuth authentication: a token signed with a trusted key authenticates the user that it names.
+//!
+//! A [`token`] is parsed and its signature is verified with [`keys`], which a [`source`] keeps up
+//! to date. Its [`claims`] are then validated against the settings.
+
+mod claims;
+mod keys;
+mod source;
+#[cfg(test)]
+mod tests;
+mod token;
+
+use source::KeySource;
+use tidelog_broker_metadata::config::oauth::ClaimSettings;
+use tidelog_broker_metadata::config::{BrokerConfig, ConfigError};
+use tidelog_values::clock::now_ms;
+use token::Token;
+
+/// The identity that a valid token establishes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenIdentity {
+    pub user: String,
+    /// Expiry time in milliseconds since the Unix epoch. Always in the future.
+    pub expires_at_ms: i64,
+}
+
+/// Validates the tokens of one listener's clients.
+#[derive(Debug)]
+pub struct TokenValidator {
+    claims: ClaimSettings,
+    source: KeySource,
+}
+
+impl TokenValidator {
+    /// Creates the validator from a listener's settings, or returns `None` if no JWKS is
+    /// configured. Must be called within a tokio runtime, where it spawns the task that refreshes
+    /// the keys.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid or name a file without keys. An unreachable server is not
+    /// an error, because it may come up later.
+    pub fn of(
+        config: &BrokerConfig,
+        listener: &str,
+    ) -> Result<Option<TokenValidator>, ConfigError> {
+        let Some(settings) = config.oauth_settings(listener)? else {
+            return Ok(None);
+        };
+        let source = KeySource::open(settings.keys);
+        let source = source.map_err(|reason| config.unusable_keys(listener, reason))?;
+        Ok(Some(TokenValidator {
+            claims: settings.claims,
+            source,
+        }))
+    }
+
+    /// Validates `token`, a JWT, and returns its identity. Waits for a key refresh if the signing
+    /// key is unknown.
+    ///
+    /// # Errors
+    /// Returns the reason why the token is invalid. It is for the log and is not sent to the
+    /// client.
+    pub async fn validate(&self, token: &str) -> Result<TokenIdentity, String> {
+        let token = Token::read(token)?;
+        self.source.verify(&token).await?;
+        claims::check(&token.claims, &self.claims, now_ms())
+    }
+}

@@ -1,0 +1,303 @@
+//! Writes the markers of decided transactions to all their partitions.
+//!
+//! For each partition of `__transaction_state` that this broker leads, one task fetches the decided
+//! transactions from the shard. Each transaction gets its own task, so that a partition without a
+//! leader does not delay other transactions. That task retries until every partition has its
+//! marker. Only then can the producer's next transaction begin, and consumers read past this one.
+
+use super::TransactionShard;
+use super::{Ended, Request, Response};
+use crate::Coordinator;
+use crate::group::GroupShard;
+use crate::{Marker, group};
+use futures_util::future::join_all;
+use kafka_protocol::error::ResponseError;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::partitions::find::{PartitionError, find_replica};
+use tidelog_broker_cluster::rpc::{self, Outcome, PeerCall, TopicIndex, WriteMarkers};
+use tidelog_broker_metadata::topic_name::CONSUMER_OFFSETS;
+use tidelog_replication::tasks;
+use tidelog_replication::{BrokerId, ProposeError};
+use tidelog_storage::batch::EndTxnMarker;
+use tidelog_storage::log::ProducerRejection;
+use tidelog_values::clock::now_ms;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_MIN: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+
+/// The marker that ends a transaction, for any of its partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TxnMarker {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub coordinator_epoch: i32,
+    pub commit: bool,
+    /// Whether the epoch is that of the producer's next transaction.
+    pub bumped: bool,
+}
+
+/// The parts of the broker that write transaction markers.
+pub struct MarkerWriter {
+    pub cluster: Arc<Cluster>,
+    pub groups: Arc<Coordinator<GroupShard>>,
+    pub transactions: Arc<Coordinator<TransactionShard>>,
+}
+
+/// Sends the markers of the transactions that this broker coordinates, until `stop`.
+pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
+    // Dropping the set with this task aborts all its tasks.
+    let mut senders = JoinSet::new();
+    let mut by_partition = HashMap::new();
+    loop {
+        let (led, _) = writer.transactions.active_partitions();
+        by_partition.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
+        for partition in led {
+            by_partition.entry(partition).or_insert_with(|| {
+                senders.spawn(tasks::erased(send_for_partition(writer.clone(), partition)))
+            });
+        }
+        tokio::select! {
+            () = writer.transactions.activated() => {}
+            Some(_) = senders.join_next() => {}
+            _ = stop.wait_for(|s| *s) => return,
+        }
+    }
+}
+
+/// Fetches the decided transactions of one partition and sends their markers, until the shard is
+/// lost.
+async fn send_for_partition(writer: Arc<MarkerWriter>, partition: i32) {
+    let mut sending = JoinSet::new();
+    loop {
+        // The decisions of a coordinator that was set back could end a later transaction.
+        while writer.transactions.is_sealed(partition) {
+            tokio::time::sleep(RETRY_MAX).await;
+        }
+        let request = writer
+            .transactions
+            .call_partition(partition, Request::TakeEnded);
+        let ended = match request.await {
+            Ok(Response::Ended(ended)) => ended,
+            Ok(_) => continue,
+            // This also aborts the sends in flight; the next coordinator starts them again.
+            Err(_) => return,
+        };
+        for transaction in ended {
+            sending.spawn(tasks::erased(send(writer.clone(), partition, transaction)));
+        }
+        while sending.try_join_next().is_some() {}
+    }
+}
+
+/// Writes all markers of one transaction and reports completion to the shard.
+async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
+    let marker = TxnMarker {
+        producer_id: ended.identity.0,
+        producer_epoch: ended.identity.1,
+        coordinator_epoch: ended.coordinator_epoch,
+        commit: ended.commit,
+        bumped: ended.bumped,
+    };
+    let mut remaining = ended.partitions;
+    let mut backoff = RETRY_MIN;
+    while !remaining.is_empty() {
+        remaining = match send_once(&writer, marker, remaining).await {
+            SendResult::Remaining(remaining) => remaining,
+            SendResult::Fenced => {
+                tracing::info!(
+                    transactional_id = ended.id,
+                    "another coordinator has taken over writing the transaction markers"
+                );
+                return;
+            }
+        };
+        if !remaining.is_empty() {
+            tracing::debug!(
+                transactional_id = ended.id,
+                ?remaining,
+                "retrying transaction markers"
+            );
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(RETRY_MAX);
+        }
+    }
+    let marked = Request::Marked {
+        id: ended.id,
+        identity: ended.identity,
+    };
+    // If the shard is lost, the next coordinator sends the markers again.
+    let _ = writer.transactions.call_partition(shard, marked).await;
+}
+
+enum SendResult {
+    /// The partitions that still lack a marker.
+    Remaining(Vec<(String, i32)>),
+    /// A coordinator with a later epoch has written markers.
+    Fenced,
+}
+
+async fn send_once(
+    writer: &MarkerWriter,
+    marker: TxnMarker,
+    partitions: Vec<(String, i32)>,
+) -> SendResult {
+    let mut by_leader: BTreeMap<BrokerId, Vec<(String, i32)>> = BTreeMap::new();
+    let mut remaining = Vec::new();
+    for partition in partitions {
+        match leader(&writer.cluster, &partition) {
+            Ok(Some(leader)) => by_leader.entry(leader).or_default().push(partition),
+            // The topic was deleted, and its part of the transaction with it.
+            Ok(None) => {}
+            Err(()) => remaining.push(partition),
+        }
+    }
+    let calls = by_leader
+        .into_iter()
+        .map(|(leader, partitions)| async move {
+            let outcomes = write_at(writer, leader, marker, partitions.clone()).await;
+            (partitions, outcomes)
+        });
+    for (partitions, outcomes) in join_all(calls).await {
+        for (partition, outcome) in partitions.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(()) => {}
+                // The partition has a later producer epoch, so the transaction was ended by other
+                // means.
+                Err(ResponseError::InvalidProducerEpoch) => {
+                    tracing::warn!(
+                        ?partition,
+                        ?marker,
+                        "skipping marker: the transaction has already ended"
+                    );
+                }
+                Err(ResponseError::TransactionCoordinatorFenced) => return SendResult::Fenced,
+                Err(_) => remaining.push(partition),
+            }
+        }
+    }
+    SendResult::Remaining(remaining)
+}
+
+/// Returns `Ok(None)` if the partition no longer exists, and `Err` if its leader is currently
+/// unknown.
+fn leader(cluster: &Cluster, (topic, partition): &(String, i32)) -> Result<Option<BrokerId>, ()> {
+    let image = cluster.metadata.load();
+    let known = image.topic(topic).and_then(|t| {
+        let index = usize::try_from(*partition).ok()?;
+        t.partitions.get(index)
+    });
+    match known {
+        Some(meta) => {
+            let leader = cluster.node.leader_of(meta.group).ok_or(())?;
+            Ok(Some(leader.leader))
+        }
+        // Stale metadata may lack a topic that exists.
+        None if cluster.node.metadata_is_current() => Ok(None),
+        None => Err(()),
+    }
+}
+
+async fn write_at(
+    writer: &MarkerWriter,
+    leader: BrokerId,
+    marker: TxnMarker,
+    partitions: Vec<(String, i32)>,
+) -> Vec<Outcome> {
+    if leader == writer.cluster.id {
+        return write(writer, marker, partitions).await;
+    }
+    let count = partitions.len();
+    let call = PeerCall::WriteMarkers(WriteMarkers {
+        producer_id: marker.producer_id,
+        producer_epoch: i32::from(marker.producer_epoch),
+        coordinator_epoch: marker.coordinator_epoch,
+        commit: marker.commit,
+        bumped: marker.bumped,
+        partitions: partitions
+            .into_iter()
+            .map(|(topic, partition)| TopicIndex { topic, partition })
+            .collect(),
+    });
+    rpc::call(&writer.cluster, leader, call, count, CALL_TIMEOUT)
+        .await
+        .unwrap_or_else(|error| vec![Err(error); count])
+}
+
+/// Writes a marker to partitions that this broker leads, and returns the outcome for each in order.
+pub async fn write(
+    writer: &MarkerWriter,
+    marker: TxnMarker,
+    partitions: Vec<(String, i32)>,
+) -> Vec<Outcome> {
+    let each = partitions
+        .iter()
+        .map(|(topic, partition)| write_one(writer, marker, topic, *partition));
+    join_all(each).await
+}
+
+async fn write_one(
+    writer: &MarkerWriter,
+    marker: TxnMarker,
+    topic: &str,
+    partition: i32,
+) -> Outcome {
+    if topic == CONSUMER_OFFSETS {
+        return write_offsets(writer, marker, partition).await;
+    }
+    let replica = {
+        let image = writer.cluster.metadata.load();
+        let topic = image
+            .topic(topic)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        find_replica(&writer.cluster, topic, partition).map_err(|error| match error {
+            PartitionError::Unknown => ResponseError::UnknownTopicOrPartition,
+            _ => ResponseError::NotLeaderOrFollower,
+        })?
+    };
+    let end = EndTxnMarker {
+        commit: marker.commit,
+        coordinator_epoch: marker.coordinator_epoch,
+    };
+    let batch = end.batch(marker.producer_id, marker.producer_epoch, now_ms());
+    match replica.propose_marker(batch, marker.bumped).await {
+        Ok(_) => Ok(()),
+        Err(ProposeError::Rejected(ProducerRejection::StaleEpoch { .. })) => {
+            Err(ResponseError::InvalidProducerEpoch)
+        }
+        Err(ProposeError::Rejected(ProducerRejection::CoordinatorFenced { .. })) => {
+            Err(ResponseError::TransactionCoordinatorFenced)
+        }
+        Err(ProposeError::Rejected(_)) => Err(ResponseError::UnknownServerError),
+        Err(ProposeError::Timeout) => Err(ResponseError::RequestTimedOut),
+        Err(ProposeError::Storage(_)) => Err(ResponseError::KafkaStorageError),
+        Err(_) => Err(ResponseError::NotLeaderOrFollower),
+    }
+}
+
+/// Markers for committed offsets go through the group coordinator, which is the only writer of its
+/// partitions.
+async fn write_offsets(writer: &MarkerWriter, marker: TxnMarker, partition: i32) -> Outcome {
+    if writer.groups.is_sealed(partition) {
+        return Err(ResponseError::CoordinatorLoadInProgress);
+    }
+    let request = group::Request::EndTransaction {
+        marker: Marker {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            coordinator_epoch: marker.coordinator_epoch,
+            commit: marker.commit,
+        },
+        bumped: marker.bumped,
+    };
+    match writer.groups.call_partition(partition, request).await {
+        Ok(group::GroupResponse::Done(outcome)) => outcome,
+        Ok(_) => Err(ResponseError::UnknownServerError),
+        Err(unavailable) => Err(unavailable.error()),
+    }
+}

@@ -1,0 +1,102 @@
+//! DescribeLogDirs (versions 1 to 5): the data directory, the sizes of its partitions, and its disk
+//! space.
+
+use crate::api::context::RequestContext;
+use crate::wire::layout::{Layout, Shape};
+use crate::wire::text::text;
+use kafka_protocol::error::ResponseError;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::config::remote::Tiering;
+use tidelog_proto_kafka::describe_log_dirs::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use tidelog_proto_kafka::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use tidelog_replication::Partition;
+
+impl Layout for DescribeLogDirsRequest {
+    const LAYOUT: Shape = Self::TABLE.shape;
+}
+
+pub async fn handle(
+    context: &RequestContext,
+    request: DescribeLogDirsRequest,
+    _version: i16,
+) -> DescribeLogDirsResponse {
+    if !context.is_authorized_on_cluster(Operation::Describe) {
+        return DescribeLogDirsResponse {
+            error_code: ResponseError::ClusterAuthorizationFailed.code(),
+            ..DescribeLogDirsResponse::default()
+        };
+    }
+    let cluster = &context.broker.cluster;
+    // Use hash lookups, because both the request and the broker can have many topics.
+    let requested = request.topics.as_ref().map(|topics| {
+        let topics = topics
+            .iter()
+            .map(|t| (t.topic.as_str(), t.partitions.iter().collect()));
+        topics.collect::<HashMap<_, HashSet<_>>>()
+    });
+    let is_requested = |topic: &str, partition: i32| {
+        requested.as_ref().is_none_or(|topics| {
+            let partitions = topics.get(topic);
+            partitions.is_some_and(|indexes| indexes.is_empty() || indexes.contains(&partition))
+        })
+    };
+    let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let (image, settings) = (cluster.metadata.load(), cluster.settings());
+    for replica in cluster.node.partitions() {
+        let spec = replica.spec();
+        if is_requested(&spec.topic, spec.partition) {
+            let topic = image.topic(&spec.topic).filter(|t| t.remote.is_some());
+            let tiering = topic.map(|topic| settings.topic(topic).tiering);
+            let described = describe(&replica, tiering);
+            let topic_partitions = topics.entry(spec.topic.clone()).or_default();
+            topic_partitions.push(described);
+        }
+    }
+    let topics = topics.into_iter().map(|(name, mut partitions)| {
+        partitions.sort_by_key(|p| p.partition_index);
+        DescribeLogDirsTopic {
+            name: text(name),
+            partitions,
+        }
+    });
+    let (total, usable) = cluster.disk_space();
+    let log_dir = DescribeLogDirsResult {
+        log_dir: text(cluster.data_dir().display().to_string()),
+        topics: topics.collect(),
+        total_bytes: total as i64,
+        usable_bytes: usable as i64,
+        // A broker that is being decommissioned gets no new partitions.
+        is_cordoned: image.decommissioning().contains(&cluster.id),
+        ..DescribeLogDirsResult::default()
+    };
+    DescribeLogDirsResponse {
+        results: vec![log_dir],
+        ..DescribeLogDirsResponse::default()
+    }
+}
+
+/// `tiering` is `None` for a topic that has never been tiered.
+fn describe(replica: &Partition, tiering: Option<Tiering>) -> DescribeLogDirsPartition {
+    let log = replica.log();
+    let local = DescribeLogDirsPartition {
+        partition_index: replica.spec().partition,
+        partition_size: log.size_bytes() as i64,
+        ..DescribeLogDirsPartition::default()
+    };
+    let Some(tiering) = tiering.filter(|t| t.is_enabled || log.remote_summary().count > 0) else {
+        return local;
+    };
+    DescribeLogDirsPartition {
+        remote_bytes: log.remote_summary().bytes as i64,
+        upload_lag_bytes: match tiering.is_copying {
+            true => log.upload_lag_bytes() as i64,
+            false => 0,
+        },
+        local_start_offset: log.local_start_offset(),
+        pending_upload_offset: log.pending_upload_offset(),
+        ..local
+    }
+}

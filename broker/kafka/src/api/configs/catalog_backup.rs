@@ -1,0 +1,115 @@
+//! The tagged field that exports and restores the catalog
+//! ([`tidelog_proto_kafka::catalog_backup`]).
+
+use crate::api::context::RequestContext;
+use crate::wire::text::text;
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::protocol::Encodable as _;
+use prost::Message as _;
+use std::collections::BTreeMap;
+use tidelog_broker_cluster::audit::Change;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::controller::catalog::change;
+use tidelog_broker_cluster::security::sealing::has_foreign_secret;
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
+use tidelog_broker_metadata::metadata::catalog::{CatalogRecord, backup};
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
+use tidelog_messaging::Error;
+use tidelog_messaging::catalog::Forwarding;
+use tidelog_proto_kafka::catalog_backup::{CatalogPart, CatalogResponse, TAG};
+
+/// Returns the response's tagged field, if the request has one. `is_read` tells whether the API
+/// only reads.
+pub async fn handle(
+    context: &RequestContext,
+    fields: &BTreeMap<i32, Bytes>,
+    is_read: bool,
+) -> Option<(i32, Bytes)> {
+    let field = fields.get(&TAG)?.clone();
+    let response = match is_read {
+        true => export(context),
+        false => Box::pin(restore(context, field)).await,
+    };
+    let response = response.unwrap_or_else(|rejection| CatalogResponse {
+        error_code: rejection.error.code(),
+        error_message: Some(text(rejection.message)),
+        ..CatalogResponse::default()
+    });
+    let mut encoded = Vec::new();
+    response.encode(&mut encoded, 0).ok()?;
+    Some((TAG, encoded.into()))
+}
+
+fn export(context: &RequestContext) -> Result<CatalogResponse, ApiError> {
+    context.authorize_cluster(Operation::DescribeConfigs)?;
+    let catalog = &context.broker.cluster.metadata.load_full().catalog;
+    // The parameters of a forwarder may hold a secret, such as the one that signs a webhook.
+    if catalog.queues().any(|q| q.settings.forwarding.is_some()) {
+        context.authorize_cluster(Operation::Alter)?;
+    }
+    let part = |entries: Vec<u8>| CatalogPart {
+        entries: entries.into(),
+    };
+    Ok(blocking(|| CatalogResponse {
+        parts: backup::export(catalog).into_iter().map(part).collect(),
+        groups: backup::groups(catalog).map(text).collect(),
+        ..CatalogResponse::default()
+    }))
+}
+
+/// Pauses the forwarders whose secrets this cluster cannot decrypt, and omits the fields that brokers
+/// of its `metadata.version` may not know.
+fn prepare(part: &mut CatalogRecord, cluster: &Cluster) {
+    let broker_secret = cluster.config.fixed.delegation_token_secret_key.reveal();
+    for queue in &mut part.queues {
+        let is_unreadable = has_foreign_secret(broker_secret, &queue.encode_to_vec());
+        let forwarding = queue.settings.as_mut().and_then(|s| s.forwarding.as_mut());
+        if let Some(forwarding) = forwarding.filter(|_| is_unreadable) {
+            forwarding.pause = Some(Forwarding::UNREADABLE.to_owned());
+        }
+    }
+    // The ACLs are restored later, so a subscriber's binding would seem to be forbidden.
+    (part.bindings.iter_mut()).for_each(|binding| binding.subscriber_address = None);
+    if version::require(&cluster.metadata.load(), FIRST_WITH_OWNERS).is_err() {
+        // Streams keep the retention with which their topics are restored.
+        (part.policies.iter_mut()).for_each(|policy| policy.applies_to_streams = false);
+        (part.queues.iter_mut()).for_each(|queue| queue.creator.clear());
+        (part.exchanges.iter_mut()).for_each(|exchange| exchange.creator.clear());
+        (part.bindings.iter_mut()).for_each(|binding| binding.creator.clear());
+    }
+}
+
+/// Bindings and dead letters can move any topic's records, so this needs the right to change ACLs.
+async fn restore(context: &RequestContext, part: Bytes) -> Result<CatalogResponse, ApiError> {
+    context.authorize_cluster(Operation::Alter)?;
+    let invalid = |reason: String| ApiError::new(ResponseError::InvalidRequest, reason);
+    let (bytes, max) = (part.len(), backup::PART_BYTES_MAX);
+    if bytes > max {
+        return Err(invalid(format!(
+            "a part of the catalog may have at most {max} bytes"
+        )));
+    }
+    let mut part = CatalogRecord::decode(part).map_err(|error| invalid(error.to_string()))?;
+    prepare(&mut part, &context.broker.cluster);
+    let restore = CatalogChange::Restore(Box::new(part));
+    let result = change(&context.broker.cluster, restore, None).await;
+    let audit = &context.broker.audit;
+    if audit.is_enabled() {
+        let restored = Change {
+            resource: "Catalog",
+            name: "*".to_owned(),
+            requested: format!("restore {bytes} bytes of a backup"),
+            rejection: result.as_ref().err().map(Error::to_string),
+        };
+        audit.record_change(&context.session, context.api.name(), &restored);
+    }
+    match result {
+        Ok(_) => Ok(CatalogResponse::default()),
+        Err(Error::Unavailable(why)) => Err(ApiError::new(ResponseError::RequestTimedOut, why)),
+        Err(error) => Err(invalid(error.to_string())),
+    }
+}

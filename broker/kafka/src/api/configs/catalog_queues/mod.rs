@@ -1,0 +1,309 @@
+//! The tagged field that manages the queues of the catalog
+//! ([`tidelog_proto_kafka::catalog_queues`]). The messaging core authorizes and audits each action.
+
+mod settings;
+
+use crate::api::context::RequestContext;
+use crate::wire::text::text;
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::protocol::{Decodable as _, Encodable as _};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::catalog::Catalog;
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
+use tidelog_broker_metadata::topic_name::check_topic_name;
+use tidelog_messaging::catalog::{
+    DEFAULT_NAMESPACE, Queue, QueueDefinition, QueueKind, QueueSettings, Subscription,
+    namespace_prefix,
+};
+use tidelog_messaging::filter::Filter;
+use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, User};
+use tidelog_proto_kafka::catalog_queues::{
+    ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
+    LIST_PAUSED, PAUSE, PURGE, QueueDiscards, QueueRequest, QueueResponse, QueueSetting, SEEK, TAG,
+};
+use tokio::time::timeout;
+
+const REQUEST_BYTES_MAX: usize = 16 << 10;
+/// A description omits counts that take longer.
+const COUNT_TIME_MAX: Duration = Duration::from_secs(3);
+
+type TaggedFields = BTreeMap<i32, Bytes>;
+
+/// Returns the response's tagged fields. `is_read` tells whether the API only reads.
+pub async fn handle(
+    context: &RequestContext,
+    fields: &TaggedFields,
+    is_read: bool,
+) -> TaggedFields {
+    let Some(field) = fields.get(&TAG) else {
+        return TaggedFields::new();
+    };
+    let response = Box::pin(respond(context, field.clone(), is_read)).await;
+    let response = response.unwrap_or_else(|rejection| QueueResponse {
+        error_code: rejection.error.code(),
+        error_message: Some(text(rejection.message)),
+        ..QueueResponse::default()
+    });
+    let mut encoded = Vec::new();
+    match response.encode(&mut encoded, 0) {
+        Ok(()) => [(TAG, Bytes::from(encoded))].into(),
+        Err(_) => TaggedFields::new(),
+    }
+}
+
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ResponseError::InvalidRequest, message)
+}
+
+fn rejection(error: Error) -> ApiError {
+    let code = match error {
+        Error::NotFound { .. } => ResponseError::GroupIdNotFound,
+        Error::Forbidden { .. } => ResponseError::TopicAuthorizationFailed,
+        Error::InUse { .. } | Error::NotEmpty(_) => ResponseError::NonEmptyGroup,
+        Error::Unavailable(_) => ResponseError::RequestTimedOut,
+        _ => ResponseError::InvalidRequest,
+    };
+    ApiError::new(code, error.to_string())
+}
+
+async fn respond(
+    context: &RequestContext,
+    mut field: Bytes,
+    is_read: bool,
+) -> Result<QueueResponse, ApiError> {
+    if field.len() > REQUEST_BYTES_MAX {
+        let message = format!("a queue request may have at most {REQUEST_BYTES_MAX} bytes");
+        return Err(invalid(message));
+    }
+    let request = QueueRequest::decode(&mut field, 0).map_err(|e| invalid(e.to_string()))?;
+    let metadata = &context.broker.cluster.metadata;
+    let supported = version::require(&metadata.load_full(), FIRST_WITH_MESSAGING);
+    supported.map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
+    let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
+    let core = context.broker.messaging().ok_or_else(starting)?;
+    let core: &dyn Messaging = &*core;
+    // This waits for current metadata.
+    let current = core.has_namespace(DEFAULT_NAMESPACE).await;
+    current.map_err(rejection)?;
+    let (namespace, name) = locate(&metadata.load_full().catalog, &request.name);
+    let client = &Client {
+        user: User {
+            name: context.session.principal.name().to_owned(),
+            address: context.session.peer,
+        },
+        namespace,
+        listener: context.session.listener.name.clone(),
+        connection: None,
+        account: context.connection.account.clone(),
+    };
+    let mut response = QueueResponse::default();
+    match (request.action, is_read) {
+        (DESCRIBE, true) => {
+            // Commands ask about any share group, and an absent queue is no denial to audit.
+            let image = metadata.load_full();
+            if image.catalog.queue(&client.namespace, &name).is_some() {
+                response.queues.extend(describe(core, client, &name).await?);
+            }
+        }
+        (LIST, true) => {
+            let is_listed = |queue: &Queue| queue.definition.kind == QueueKind::Queue;
+            response.queues = list(core, client, |queue| {
+                is_listed(queue).then(|| listed(queue))
+            });
+        }
+        (LIST_PAUSED, true) => response.queues = list(core, client, paused),
+        (DELETE_MQTT_SESSION, false) => {
+            let deleted = core.delete_mqtt_session(client, &request.name).await;
+            response.removed = deleted.map_err(rejection)?.into();
+        }
+        (CREATE, false) => return create(core, client, name, &request).await,
+        (ALTER, false) => {
+            let queue = core.queue(client, &name).await.map_err(rejection)?;
+            let settings = settings::changed(queue.definition.settings.clone(), &request.settings)?;
+            let altered = core.alter_queue(client, &name, settings).await;
+            altered.map_err(rejection)?;
+        }
+        (PURGE, false) => {
+            response.removed = core.purge(client, &name).await.map_err(rejection)? as i64;
+        }
+        (SEEK, false) => {
+            let target = seek_target(&metadata.load_full().catalog, client, &request)?;
+            core.seek(client, &name, &target).await.map_err(rejection)?;
+        }
+        (DELETE, false) => {
+            core.queue(client, &name).await.map_err(rejection)?;
+            let conditions = DeleteConditions {
+                if_unused: request.if_unused,
+                if_empty: request.if_empty,
+            };
+            let deleted = core.delete_queue(client, &name, conditions).await;
+            response.removed = deleted.map_err(rejection)? as i64;
+        }
+        (action, _) => return Err(invalid(format!("unknown queue action {action}"))),
+    }
+    Ok(response)
+}
+
+/// The namespace and the name of the queue whose share group is `group`, or would be.
+fn locate(catalog: &Catalog, group: &str) -> (String, String) {
+    if let Some(queue) = catalog.queue_of_group(group) {
+        let definition = &queue.definition;
+        return (definition.namespace.clone(), definition.name.clone());
+    }
+    let namespace = catalog.namespace_of_prefix(group);
+    let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE);
+    let name = group.strip_prefix(&namespace_prefix(namespace));
+    (namespace.to_owned(), name.unwrap_or(group).to_owned())
+}
+
+fn seek_target(
+    catalog: &Catalog,
+    client: &Client,
+    request: &QueueRequest,
+) -> Result<SeekTarget, ApiError> {
+    let other = request
+        .seek_queue
+        .as_ref()
+        .map(|group| locate(catalog, group));
+    match (other, request.seek_ms) {
+        (Some((namespace, name)), _) if namespace == client.namespace => {
+            Ok(SeekTarget::Queue { namespace, name })
+        }
+        (Some(_), _) => Err(invalid("the two queues are in different namespaces")),
+        (None, EARLIEST) => Ok(SeekTarget::Oldest),
+        (None, LATEST) => Ok(SeekTarget::End),
+        (None, time_ms) => Ok(SeekTarget::Time(time_ms)),
+    }
+}
+
+fn subscription(request: &QueueRequest) -> Result<Option<Subscription>, ApiError> {
+    let filter = request.filter.as_ref().map(|text| Filter::parse(text));
+    match (&request.topic, filter.transpose().map_err(rejection)?) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(invalid("only a subscription can have a filter")),
+        (Some(topic), filter) => {
+            let topic = topic.to_string();
+            Ok(Some(Subscription { topic, filter }))
+        }
+    }
+}
+
+async fn create(
+    core: &dyn Messaging,
+    client: &Client,
+    name: String,
+    request: &QueueRequest,
+) -> Result<QueueResponse, ApiError> {
+    if check_topic_name(&request.name).is_err() {
+        return Err(invalid(
+            "a queue's name has 1 to 249 letters, digits, periods, underscores and hyphens",
+        ));
+    }
+    let settings = settings::changed(QueueSettings::default(), &request.settings)?;
+    let partitions = u32::try_from(request.partitions);
+    let subscription = subscription(request)?;
+    let definition = QueueDefinition {
+        name,
+        subscription: subscription.clone(),
+        partitions: partitions.map_err(|_| invalid("the number of partitions is negative"))?,
+        settings: settings.clone(),
+        ..QueueDefinition::default()
+    };
+    let partitions = definition.partitions.max(1);
+    let declared = core.declare_queue(client, definition).await;
+    let declared = declared.map_err(rejection)?;
+    let existing = &declared.entry.definition;
+    let is_same = existing.settings == settings
+        && existing.kind == QueueKind::Queue
+        && existing.subscription == subscription
+        && (subscription.is_some() || existing.partitions.max(1) == partitions);
+    if !declared.is_new && !is_same {
+        let message = "the queue exists with other settings";
+        return Err(ApiError::new(ResponseError::TopicAlreadyExists, message));
+    }
+    Ok(QueueResponse {
+        is_new: declared.is_new,
+        queues: vec![listed(&declared.entry)],
+        ..QueueResponse::default()
+    })
+}
+
+fn listed(queue: &Queue) -> DescribedQueue {
+    let subscription = queue.definition.subscription.as_ref();
+    let filter = subscription.and_then(|subscription| subscription.filter.as_ref());
+    DescribedQueue {
+        name: text(queue.resource.clone()),
+        topic: subscription.map(|subscription| text(subscription.topic.clone())),
+        filter: filter.map(|filter| text(filter.text().to_owned())),
+        namespace: text(queue.definition.namespace.clone()),
+        declared_name: text(queue.definition.name.clone()),
+        is_temporary: queue.definition.is_temporary,
+        policy: queue.policy.clone().map(text),
+        ..DescribedQueue::default()
+    }
+}
+
+fn paused(queue: &Queue) -> Option<DescribedQueue> {
+    let reason = queue.settings.forwarding.as_ref()?.pause.clone()?;
+    Some(DescribedQueue {
+        settings: vec![QueueSetting {
+            name: text(PAUSE.to_owned()),
+            value: Some(text(reason)),
+        }],
+        ..listed(queue)
+    })
+}
+
+fn list(
+    core: &dyn Messaging,
+    client: &Client,
+    select: impl Fn(&Queue) -> Option<DescribedQueue>,
+) -> Vec<DescribedQueue> {
+    let mut found = Vec::new();
+    for namespace in core.namespaces(&client.user) {
+        let queues = core.queues(&Client {
+            namespace,
+            ..client.clone()
+        });
+        found.extend(queues.iter().filter_map(|queue| select(queue)));
+    }
+    found
+}
+
+/// A queue that the user may not describe looks like an absent one.
+async fn describe(
+    core: &dyn Messaging,
+    client: &Client,
+    name: &str,
+) -> Result<Option<DescribedQueue>, ApiError> {
+    let queue = match core.queue(client, name).await {
+        Err(Error::NotFound { .. } | Error::Forbidden { .. }) => return Ok(None),
+        found => found.map_err(rejection)?,
+    };
+    let counted = timeout(COUNT_TIME_MAX, core.count(&queue, false)).await;
+    let counted = counted.ok().and_then(Result::ok);
+    let counts = counted.unwrap_or_default();
+    Ok(Some(DescribedQueue {
+        settings: settings::listed(queue.settings.clone()),
+        has_counts: counted.is_some(),
+        ready: counts.ready as i64,
+        in_flight: counts.leased as i64,
+        delayed: counts.delayed as i64,
+        consumers: counts.consumers as i64,
+        waiting_dead_letters: counts.waiting_dead_letters as i64,
+        dead_lettered: counts.dead_lettered as i64,
+        discards: Vec::from_iter(
+            counts
+                .discarded
+                .iter()
+                .map(|(reason, count)| QueueDiscards {
+                    reason: text(reason.name().to_owned()),
+                    messages: count as i64,
+                }),
+        ),
+        ..listed(&queue)
+    }))
+}

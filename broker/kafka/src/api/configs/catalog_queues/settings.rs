@@ -1,0 +1,137 @@
+//! The settings of a queue, as names and texts.
+
+use crate::wire::text::text;
+use kafka_protocol::error::ResponseError;
+use std::str::FromStr;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_messaging::catalog::{Overflow, QueueSettings};
+use tidelog_proto_kafka::catalog_queues::QueueSetting;
+
+trait Field {
+    /// `None` while the feature is off.
+    fn get(&self) -> Option<String>;
+    /// Returns whether the text is valid.
+    fn set(&mut self, text: Option<&str>) -> bool;
+}
+
+impl<T: FromStr + ToString> Field for Option<T> {
+    fn get(&self) -> Option<String> {
+        self.as_ref().map(T::to_string)
+    }
+
+    fn set(&mut self, text: Option<&str>) -> bool {
+        *self = text.and_then(|text| text.parse().ok());
+        self.is_some() == text.is_some()
+    }
+}
+
+impl Field for bool {
+    fn get(&self) -> Option<String> {
+        self.then(|| true.to_string())
+    }
+
+    fn set(&mut self, text: Option<&str>) -> bool {
+        *self = text == Some("true");
+        matches!(text, None | Some("true" | "false"))
+    }
+}
+
+/// The settings that also apply to what Kafka clients produce and consume.
+fn fields(of: &mut QueueSettings) -> [(&'static str, &mut dyn Field); 13] {
+    [
+        ("dead.letter.exchange", &mut of.dead_letter_exchange),
+        ("dead.letter.routing.key", &mut of.dead_letter_routing_key),
+        ("delay.ms", &mut of.delay_ms),
+        ("delivery.limit", &mut of.delivery_limit),
+        ("idle.expiry.ms", &mut of.idle_expiry_ms),
+        ("max.length", &mut of.max_length),
+        ("max.length.bytes", &mut of.max_length_bytes),
+        ("max.priority", &mut of.max_priority),
+        ("message.ttl.ms", &mut of.message_ttl_ms),
+        ("ordered", &mut of.is_ordered),
+        ("retention.ms", &mut of.retention_ms),
+        ("retry.delay.max.ms", &mut of.retry_delay_max_ms),
+        ("retry.delay.ms", &mut of.retry_delay_ms),
+    ]
+}
+
+pub fn changed(
+    mut settings: QueueSettings,
+    changes: &[QueueSetting],
+) -> Result<QueueSettings, ApiError> {
+    let invalid = |message: String| ApiError::new(ResponseError::InvalidConfig, message);
+    let mut all = fields(&mut settings);
+    let known: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
+    for change in changes {
+        let (name, value) = (change.name.as_str(), change.value.as_deref());
+        let Some((_, field)) = all.iter_mut().find(|(other, _)| *other == name) else {
+            let known = known.join(", ");
+            let message = format!("unknown queue setting {name:?}; the settings are {known}");
+            return Err(invalid(message));
+        };
+        if !field.set(value) {
+            let value = value.unwrap_or_default();
+            return Err(invalid(format!("invalid value {value:?} for {name}")));
+        }
+    }
+    Ok(settings)
+}
+
+/// The settings that are on, including those that only an adapter sets.
+pub fn listed(mut settings: QueueSettings) -> Vec<QueueSetting> {
+    let overflow = settings.overflow.map(|overflow| match overflow {
+        Overflow::DropOldest => "drop-oldest",
+        Overflow::Refuse => "refuse",
+        Overflow::RefuseAndDeadLetter => "refuse-and-dead-letter",
+    });
+    let mut all = vec![
+        ("consumer.timeout.ms", settings.consumer_timeout_ms.get()),
+        ("dedup.window.ms", settings.dedup_window_ms.get()),
+        ("overflow", overflow.map(str::to_owned)),
+        (
+            "single.active.consumer",
+            settings.single_active_consumer.get(),
+        ),
+    ];
+    all.extend(fields(&mut settings).map(|(name, field)| (name, field.get())));
+    all.retain(|(_, value)| value.is_some());
+    all.sort();
+    let setting = |(name, value): (&str, Option<String>)| QueueSetting {
+        name: text(name.to_owned()),
+        value: value.map(text),
+    };
+    all.into_iter().map(setting).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(name: &str, value: Option<&str>) -> QueueSetting {
+        QueueSetting {
+            name: text(name.to_owned()),
+            value: value.map(|value| text(value.to_owned())),
+        }
+    }
+
+    #[test]
+    fn settings_are_set_listed_and_turned_off() {
+        let set = [
+            change("delay.ms", Some("5")),
+            change("ordered", Some("true")),
+        ];
+        let settings = changed(QueueSettings::default(), &set).unwrap();
+        assert_eq!((settings.delay_ms, settings.is_ordered), (Some(5), true));
+        assert_eq!(listed(settings.clone()), set);
+        let off = [change("delay.ms", None), change("ordered", Some("false"))];
+        assert_eq!(changed(settings, &off).unwrap(), QueueSettings::default());
+    }
+
+    #[test]
+    fn unknown_names_and_invalid_values_are_rejected() {
+        for (name, value) in [("delay", "1"), ("max.priority", "256"), ("ordered", "yes")] {
+            let error = changed(QueueSettings::default(), &[change(name, Some(value))]);
+            assert!(error.unwrap_err().message.contains(name));
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! AlterUserScramCredentials (version 0): creates users, changes their passwords and deletes them.
+//!
+//! A client sends the salted password, from which the broker derives the keys that it stores. A
+//! restore sends the keys themselves, in a tagged field ([`scram_keys`]).
+
+use super::access_keys;
+use crate::api::context::RequestContext;
+use crate::api::repeated::take_repeated;
+use crate::wire::layout::{BYTES, INT8, INT32, Layout, STRING, Shape, shape, structs};
+use crate::wire::text::text;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
+use kafka_protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+use std::collections::BTreeSet;
+use tidelog_broker_cluster::controller::users::alter;
+use tidelog_broker_cluster::security::sasl::credential::{self, ITERATIONS};
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::access::users::{
+    AlterUsers, Credential, CredentialRecord, ScramHash,
+};
+use tidelog_broker_metadata::metadata::command::Rejection;
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
+use tidelog_proto_kafka::access_keys::TAG as ACCESS_KEYS;
+use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
+use tidelog_replication::tasks;
+use tidelog_values::clock::now_ms;
+
+/// The salt is bounded because it is sent to any client that names the user, before authentication.
+const SALT_BYTES_MAX: usize = 1024;
+
+impl Layout for AlterUserScramCredentialsRequest {
+    const LAYOUT: Shape = shape(
+        0,
+        &[
+            structs(&[STRING, INT8]),
+            structs(&[STRING, INT8, INT32, BYTES, BYTES]),
+        ],
+    );
+}
+
+/// The requested change for one user.
+struct Change {
+    user: String,
+    record: Result<CredentialRecord, ApiError>,
+}
+
+pub async fn handle(
+    context: &RequestContext,
+    request: AlterUserScramCredentialsRequest,
+    _version: i16,
+) -> AlterUserScramCredentialsResponse {
+    if let Some(field) = request.unknown_tagged_fields.get(&ACCESS_KEYS) {
+        let field = access_keys::alter(context, field.clone()).await;
+        let response = AlterUserScramCredentialsResponse::default();
+        return response.with_unknown_tagged_field(ACCESS_KEYS, field);
+    }
+    let permitted = context.authorize_cluster(Operation::Alter);
+    let results = match permitted {
+        Err(rejection) => {
+            let deleted = request.deletions.iter().map(|d| &*d.name);
+            let set = request.upsertions.iter().map(|u| &*u.name);
+            reject_all(deleted.chain(set), &rejection)
+        }
+        Ok(()) => {
+            // Deriving keys is expensive, so do it only after authorization.
+            let mut changes = read(&request);
+            let mut results = take_invalid(&mut changes);
+            results.extend(apply(context, changes).await);
+            results
+        }
+    };
+    AlterUserScramCredentialsResponse::default().with_results(results)
+}
+
+fn read(request: &AlterUserScramCredentialsRequest) -> Vec<Change> {
+    let deletions = request.deletions.iter().map(|deletion| Change {
+        user: deletion.name.to_string(),
+        record: to_remove(deletion),
+    });
+    let upsertions = request.upsertions.iter().map(|upsertion| Change {
+        user: upsertion.name.to_string(),
+        record: to_set(upsertion),
+    });
+    deletions.chain(upsertions).collect()
+}
+
+fn to_remove(deletion: &ScramCredentialDeletion) -> Result<CredentialRecord, ApiError> {
+    Ok(CredentialRecord {
+        hash: check(&deletion.name, deletion.mechanism)? as i32,
+        user: deletion.name.to_string(),
+        credential: None,
+    })
+}
+
+fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, ApiError> {
+    let hash = check(&upsertion.name, upsertion.mechanism)?;
+    let unacceptable = |reason| ApiError::new(ResponseError::UnacceptableCredential, reason);
+    let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
+    if iterations < *ITERATIONS.start() {
+        return Err(unacceptable("Too few iterations"));
+    }
+    if iterations > *ITERATIONS.end() {
+        return Err(unacceptable("Too many iterations"));
+    }
+    let key_bytes = credential::hash_bytes(hash);
+    let credential = if let Some(field) = upsertion.unknown_tagged_fields.get(&scram_keys::TAG) {
+        let keys = ScramKeys::decode(field, key_bytes);
+        let keys = keys.ok_or_else(|| unacceptable("The keys do not match the SCRAM mechanism"))?;
+        Credential {
+            salt: keys.salt,
+            stored_key: keys.stored_key,
+            server_key: keys.server_key,
+            iterations,
+        }
+    } else if upsertion.salted_password.len() == key_bytes {
+        let salt = upsertion.salt.to_vec();
+        credential::from_salted(&upsertion.salted_password, salt, iterations, hash)
+    } else {
+        return Err(unacceptable(
+            "The salted password does not match the SCRAM mechanism",
+        ));
+    };
+    if credential.salt.len() > SALT_BYTES_MAX {
+        return Err(unacceptable("The salt is too long"));
+    }
+    Ok(CredentialRecord {
+        user: upsertion.name.to_string(),
+        hash: hash as i32,
+        credential: Some(credential),
+    })
+}
+
+fn check(user: &str, mechanism: i8) -> Result<ScramHash, ApiError> {
+    if user.is_empty() {
+        let reason = "Username must not be empty";
+        return Err(ApiError::new(ResponseError::UnacceptableCredential, reason));
+    }
+    match ScramHash::try_from(i32::from(mechanism)) {
+        Ok(hash) if hash != ScramHash::Unknown => Ok(hash),
+        _ => {
+            let reason = "Unknown SCRAM mechanism";
+            Err(ApiError::new(
+                ResponseError::UnsupportedSaslMechanism,
+                reason,
+            ))
+        }
+    }
+}
+
+/// Removes the changes that are invalid regardless of which users exist, and returns their errors.
+fn take_invalid(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResult> {
+    let repeated = take_repeated(changes, |change| change.user.clone());
+    let twice = ApiError::new(
+        ResponseError::DuplicateResource,
+        "A user credential cannot be altered twice in the same request",
+    );
+    let mut results = reject_all(users(&repeated), &twice);
+    changes.retain(|change| match &change.record {
+        Ok(_) => true,
+        Err(rejection) => {
+            results.push(result(&change.user, Some(rejection)));
+            false
+        }
+    });
+    results
+}
+
+async fn apply(
+    context: &RequestContext,
+    changes: Vec<Change>,
+) -> Vec<AlterUserScramCredentialsResult> {
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    let records = changes
+        .iter()
+        .filter_map(|c| c.record.as_ref().ok().cloned());
+    let image = context.broker.cluster.metadata.load_full();
+    let command = AlterUsers {
+        now_ms: version::require(&image, FIRST_WITH_OWNERS)
+            .ok()
+            .map(|()| now_ms()),
+        changes: records.collect(),
+        bootstrap: false,
+    };
+    // Use a separate task, because a user that deletes itself loses this request's connection.
+    let altered = tasks::spawn(alter(context.broker.cluster.clone(), command)).await;
+    let failed = |_| {
+        ApiError::new(
+            ResponseError::UnknownServerError,
+            "The change was interrupted.",
+        )
+    };
+    let reply = match altered.map_err(failed).flatten() {
+        Ok(reply) => reply,
+        Err(rejection) => return reject_all(users(&changes), &rejection),
+    };
+    let outcomes = reply.outcomes.into_iter().map(|outcome| {
+        let is_rejected = outcome.refusal() != Rejection::None;
+        is_rejected.then(|| ApiError::new(ResponseError::ResourceNotFound, outcome.message))
+    });
+    let each = changes.iter().zip(outcomes);
+    each.map(|(change, rejection)| result(&change.user, rejection.as_ref()))
+        .collect()
+}
+
+fn users(changes: &[Change]) -> impl Iterator<Item = &str> {
+    changes.iter().map(|change| &*change.user)
+}
+
+/// Returns one error per user, as in Kafka.
+fn reject_all<'a>(
+    users: impl Iterator<Item = &'a str>,
+    rejection: &ApiError,
+) -> Vec<AlterUserScramCredentialsResult> {
+    let users: BTreeSet<&str> = users.collect();
+    let each = users.into_iter();
+    each.map(|user| result(user, Some(rejection))).collect()
+}
+
+fn result(user: &str, rejection: Option<&ApiError>) -> AlterUserScramCredentialsResult {
+    AlterUserScramCredentialsResult::default()
+        .with_user(text(user))
+        .with_error_code(rejection.map_or(0, |rejection| rejection.error.code()))
+        .with_error_message(rejection.map(|rejection| text(rejection.message.clone())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(user: &str, mechanism: i8, iterations: i32, bytes: usize) -> ScramCredentialUpsertion {
+        ScramCredentialUpsertion::default()
+            .with_name(text(user))
+            .with_mechanism(mechanism)
+            .with_iterations(iterations)
+            .with_salted_password(vec![7; bytes].into())
+    }
+
+    #[test]
+    fn invalid_changes_are_rejected_per_user() {
+        let deletion = ScramCredentialDeletion::default().with_name(text("both"));
+        let request = AlterUserScramCredentialsRequest::default()
+            .with_deletions(vec![deletion.with_mechanism(1)])
+            .with_upsertions(vec![
+                set("both", 2, 4096, 64),
+                set("few", 1, 4095, 32),
+                set("many", 1, 16385, 32),
+                set("", 1, 4096, 32),
+                set("unknown", 3, 4096, 32),
+                set("short", 2, 4096, 32),
+                set("good", 2, 16384, 64),
+            ]);
+        let mut changes = read(&request);
+        let rejection = take_invalid(&mut changes);
+        let codes: Vec<_> = rejection.iter().map(|r| (&*r.user, r.error_code)).collect();
+        assert_eq!(
+            codes,
+            [
+                ("both", 92),
+                ("few", 93),
+                ("many", 93),
+                ("", 93),
+                ("unknown", 33),
+                ("short", 93)
+            ]
+        );
+        let left: Vec<_> = changes.iter().map(|change| &*change.user).collect();
+        assert_eq!(left, ["good"]);
+    }
+}

@@ -1,0 +1,321 @@
+//! One client connection. Requests are read and started in order, and responses are written in
+//! order.
+//!
+//! Many requests of a connection may be in flight at once. Work that must be ordered, such as
+//! proposing a batch, happens while the request is started.
+
+use super::api::records::fetch_session::FetchSessions;
+use super::authentication;
+use super::frame::{self, FrameError};
+use super::throttling::ConnectionThrottle;
+use super::wire::response::EncodedResponse;
+use crate::api::records::produce::AcksZeroError;
+use crate::dispatch;
+use crate::dispatch::StartedRequest;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use std::io;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::budget::owner_of;
+use tidelog_broker_cluster::connections::limits::Exceeded;
+use tidelog_broker_cluster::connections::pool::{Lease, Reserve};
+use tidelog_broker_cluster::connections::{Connection, HeldMemory};
+use tidelog_broker_cluster::listeners::session::Session;
+use tidelog_broker_cluster::listeners::tls::certificate_expires_at_ms;
+use tidelog_broker_metadata::background::in_background;
+use tidelog_broker_services::broker::Broker;
+use tidelog_budget::Charge;
+use tidelog_net::{ReadHalf, Stream, WriteHalf};
+use tokio::io::BufReader;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::error::Elapsed;
+use tokio::time::{sleep, timeout};
+
+/// Maximum number of requests in flight on one connection.
+const IN_FLIGHT_MAX: usize = 64;
+/// When the broker closes a connection, requests in flight have this long to finish. A user that
+/// removes itself still gets the response.
+const CLOSE_GRACE: Duration = Duration::from_secs(1);
+/// A response that takes longer to write is stalled.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+
+/// State shared by all Kafka client connections.
+#[derive(Clone)]
+pub struct Clients {
+    pub broker: Arc<Broker>,
+    pub fetch_sessions: Arc<FetchSessions>,
+    /// Whether the requests come through another broker.
+    pub is_forwarded: bool,
+}
+
+/// Serves one client until it disconnects, violates the protocol or the broker stops.
+pub async fn serve(
+    stream: Stream,
+    session: Session,
+    clients: Clients,
+    stop: watch::Receiver<bool>,
+) {
+    let (account, expires_at_ms) = (session.account.clone(), certificate_expires_at_ms(&stream));
+    let connection = Arc::new(Connection::new(account, expires_at_ms));
+    let mut halves = stream.into_split();
+    let Some(sasl) = session.listener.sasl.clone() else {
+        clients.broker.audit.record_tls_authentication(&session);
+        return serve_authenticated(halves, session, connection, clients, stop).await;
+    };
+    // Clients retry after a closed connection, but treat a failed authentication as final.
+    if !clients.broker.has_caught_up() {
+        tracing::debug!(%session, "closing a connection: not caught up with the metadata yet");
+        return halves.1.send_close_notify().await;
+    }
+    let (shared, state, mut stopped) = (clients.clone(), connection.clone(), stop.clone());
+    let ((read, mut write), authenticated) = in_background(async move {
+        let (mut read, mut write) = halves;
+        let authentication =
+            authentication::authenticate((&mut read, &mut write), session, &state, &sasl, &shared);
+        let authenticated = tokio::select! {
+            session = authentication => session,
+            () = state.closed() => None,
+            _ = stopped.wait_for(|s| *s) => None,
+        };
+        ((read, write), authenticated)
+    })
+    .await;
+    match authenticated {
+        Some(session) => {
+            (connection.account).set_owner(owner_of(&session.principal, session.peer.ip()));
+            serve_authenticated((read, write), session, connection, clients, stop).await
+        }
+        None => write.send_close_notify().await,
+    }
+}
+
+/// Serves a client whose principal is established.
+pub async fn serve_authenticated(
+    (read, mut write): (ReadHalf, WriteHalf),
+    session: Session,
+    connection: Arc<Connection>,
+    clients: Clients,
+    mut stop: watch::Receiver<bool>,
+) {
+    let _open = clients.broker.connections.register(&connection);
+    let (started, responses) = mpsc::channel(IN_FLIGHT_MAX);
+    let task = ConnectionTask {
+        clients: &clients,
+        session: Arc::new(session),
+        connection: &connection,
+        reserve: Reserve::of(&connection.account),
+        throttle: ConnectionThrottle::default(),
+    };
+    let (session, shares) = (&task.session, &clients.broker.shares);
+    let reader = async {
+        tokio::select! {
+            biased;
+            () = connection.closed() => {}
+            () = task.read_requests(read, started) => {}
+        }
+        // A client that sends no more requests must not acquire more records, but its pending
+        // fetches may still be waiting for some.
+        shares.end_connection(session);
+    };
+    let writer = task.write_responses(&mut write, responses);
+    let closed = async {
+        connection.closed().await;
+        sleep(CLOSE_GRACE).await;
+    };
+    tokio::select! {
+        ((), result) = async { tokio::join!(reader, writer) } => {
+            if let Err(error) = result {
+                tracing::debug!(%session, "connection failed: {error}");
+            }
+        }
+        () = closed => {}
+        _ = stop.wait_for(|s| *s) => {}
+    }
+    if let Some(reason) = connection.close_reason() {
+        tracing::info!(%session, "closing a connection: {reason}");
+    }
+    shares.end_connection(session);
+    write.send_close_notify().await;
+}
+
+/// State shared by the reader and the writer of a connection.
+struct ConnectionTask<'a> {
+    clients: &'a Clients,
+    session: Arc<Session>,
+    connection: &'a Arc<Connection>,
+    reserve: Reserve,
+    throttle: ConnectionThrottle,
+}
+
+struct InFlightRequest {
+    started: StartedRequest,
+    /// Held until the response is written.
+    _memory: HeldMemory,
+    /// Also held until then. Dropping it wakes the reader, if it is waiting.
+    _responded: Option<oneshot::Sender<()>>,
+}
+
+impl ConnectionTask<'_> {
+    async fn read_requests(&self, read: ReadHalf, started: mpsc::Sender<InFlightRequest>) {
+        let session = &self.session;
+        let mut read = BufReader::with_capacity(16 * 1024, read);
+        loop {
+            let frame = tokio::select! {
+                frame = self.read_frame(&mut read) => frame,
+                // The writer has stopped.
+                () = started.closed() => return,
+            };
+            let (frame, memory) = match frame {
+                Ok(Some(frame)) => frame,
+                Ok(None) | Err(FrameError::Disconnected) => return,
+                Err(error) => return tracing::warn!(%session, "closing a connection: {error}"),
+            };
+            if authentication::is_session_expired(session, &frame) {
+                return;
+            }
+            let is_authentication = authentication::is_sasl_authenticate(session, &frame);
+            let (responded, response_sent) = is_authentication.then(oneshot::channel).unzip();
+            // A panic in one handler ends this connection, not the broker.
+            let begun = AssertUnwindSafe(self.start(frame, memory)).catch_unwind();
+            let (request, memory) = match begun.await {
+                Ok(Ok(begun)) => begun,
+                Ok(Err(reason)) => {
+                    return tracing::warn!(%session, "closing a connection: {reason}");
+                }
+                Err(_) => {
+                    tracing::error!(%session, "a request handler panicked; closing its connection");
+                    return;
+                }
+            };
+            self.throttle.extend(request.usage.as_deref());
+            let in_flight = InFlightRequest {
+                started: request,
+                _memory: memory,
+                _responded: responded,
+            };
+            if started.send(in_flight).await.is_err() {
+                return;
+            }
+            // The outcome of the authentication decides whether, and until when, the client may
+            // send more requests.
+            if let Some(response_sent) = response_sent {
+                let _ = response_sent.await;
+            }
+        }
+    }
+
+    /// Reads the next frame once the client's throttle time is over. Returns `None` after the idle
+    /// timeout.
+    async fn read_frame(
+        &self,
+        read: &mut BufReader<ReadHalf>,
+    ) -> Result<Option<(Bytes, (Lease, Charge))>, FrameError> {
+        let broker = &self.clients.broker;
+        let max = broker.cluster.config.fixed.socket_request_max_bytes;
+        let length = frame::read_length(read, "socket.request.max.bytes", max);
+        let Ok(length) = timeout(self.session.listener.idle_max, length).await else {
+            return Ok(None);
+        };
+        let length = length?;
+        self.throttle.wait().await;
+        let (pool, account) = ((&*broker.frames, &self.reserve), &self.connection.account);
+        account.admit().await?;
+        frame::read_body(read, length, pool, account)
+            .await
+            .map(Some)
+    }
+
+    /// Starts a request as soon as there is memory to process it.
+    async fn start(
+        &self,
+        frame: Bytes,
+        memory: (Lease, Charge),
+    ) -> Result<(StartedRequest, HeldMemory), String> {
+        let request = dispatch::parse(frame)?;
+        let held = self.connection.hold(memory, request.memory_bytes).await;
+        let held = held.map_err(|error| error.to_string())?;
+        let started = dispatch::start(self.clients, &self.session, self.connection, request)?;
+        Ok((started, held))
+    }
+
+    async fn write_responses(
+        &self,
+        write: &mut WriteHalf,
+        mut responses: mpsc::Receiver<InFlightRequest>,
+    ) -> io::Result<()> {
+        let (broker, session) = (&self.clients.broker, &self.session);
+        let charge = |bytes| self.connection.charge_response(bytes);
+        while let Some(in_flight) = responses.recv().await {
+            let began = in_flight.started.started_at;
+            let api = in_flight.started.api;
+            let bytes_in = in_flight.started.bytes;
+            let response = AssertUnwindSafe(in_flight.started.response).catch_unwind();
+            let Ok(response) = response.await else {
+                tracing::error!(api, "a request handler panicked; closing its connection");
+                return Ok(());
+            };
+            let charged = response.and_then(|reply| {
+                charge(reply.as_ref().map_or(0, EncodedResponse::allocated_bytes))?;
+                Ok(reply)
+            });
+            let Ok(reply) = charged.inspect_err(|error| self.log_failure(api, error)) else {
+                return Ok(());
+            };
+            if session.is_outdated() {
+                return Ok(());
+            }
+            self.throttle.extend(in_flight.started.usage.as_deref());
+            let bytes_out = reply.as_ref().map_or(0, EncodedResponse::len);
+            if let Some(reply) = reply {
+                let limit = session.listener.idle_max;
+                let Ok(written) = self.write_within(limit, write, reply).await else {
+                    let reason = format!("the client has not read a response within {limit:?}");
+                    tracing::warn!(%session, api, "closing a connection: {reason}");
+                    return Ok(());
+                };
+                written?;
+                charge(0).map_err(io::Error::other)?;
+            }
+            broker
+                .metrics
+                .record_request(api, began.elapsed(), bytes_in, bytes_out);
+            if let (Some(traces), Some(trace)) = (&broker.traces, in_flight.started.trace) {
+                traces.end(&trace);
+            }
+            if session.is_rejected() {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_within(
+        &self,
+        limit: Duration,
+        write: &mut WriteHalf,
+        reply: EncodedResponse,
+    ) -> Result<io::Result<()>, Elapsed> {
+        let mut writing = pin!(write.write_slices(reply.into_buffers()));
+        if let Ok(written) = timeout(STALLED_AFTER.min(limit), &mut writing).await {
+            return Ok(written);
+        }
+        self.connection.set_stalled(true);
+        let written = timeout(limit.saturating_sub(STALLED_AFTER), writing).await;
+        self.connection.set_stalled(false);
+        written
+    }
+
+    fn log_failure(&self, api: &str, error: &anyhow::Error) {
+        let session = &self.session;
+        if error.is::<AcksZeroError>() {
+            tracing::info!("closing a connection: {error}");
+        } else if error.is::<Exceeded>() {
+            tracing::warn!(%session, api, "closing a connection: {error}");
+        } else {
+            tracing::error!(api, "cannot send a response: {error}");
+        }
+    }
+}

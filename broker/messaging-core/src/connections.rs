@@ -1,0 +1,167 @@
+//! The connections of adapters in the whole cluster, and their quotas.
+
+use super::{Core, traces};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::connections::adapters::listed;
+use tidelog_broker_cluster::quotas::RequestUsage;
+use tidelog_broker_cluster::rpc::connections::{
+    ConnectionsOperation, ConnectionsReply, ConnectionsRequest,
+};
+use tidelog_broker_cluster::rpc::{self, PeerCall};
+use tidelog_broker_metadata::acl::{CLUSTER, Operation, Principal, ResourceType};
+use tidelog_messaging::catalog::{ConnectionId, Queue};
+use tidelog_messaging::{
+    Client, Connection, Connections, Delivery, Error, ListedConnection, Registration, Result, User,
+};
+use tidelog_replication::BrokerId;
+use tokio::sync::watch;
+
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Core {
+    /// Counts a publish, charges the user's `producer_byte_rate`, and returns how long the client
+    /// must wait.
+    pub fn charge_publish(&self, client: &Client, bytes: usize) -> Duration {
+        let counters = &self.broker.metrics.messaging;
+        counters.published.inc();
+        counters.published_bytes.inc_by(bytes as u64);
+        self.charge(&client.user.name, |usage| usage.record_produce(bytes))
+    }
+
+    /// Counts deliveries, charges the user's `consumer_byte_rate`, and returns how long the client
+    /// must wait.
+    pub fn charge_delivery(&self, client: &Client, messages: usize, bytes: usize) -> Duration {
+        let counters = &self.broker.metrics.messaging;
+        counters.delivered.inc_by(messages as u64);
+        counters.delivered_bytes.inc_by(bytes as u64);
+        self.charge(&client.user.name, |usage| usage.record_fetch(bytes))
+    }
+
+    pub(super) fn charge(&self, user: &str, record: impl FnOnce(&RequestUsage)) -> Duration {
+        let quotas = &self.broker.quotas;
+        let usage = quotas
+            .is_enabled()
+            .then(|| quotas.new_usage(&Principal::named(user), None));
+        usage.flatten().map_or(Duration::ZERO, |usage| {
+            record(&usage);
+            Duration::from_millis(usage.throttle_ms())
+        })
+    }
+
+    /// The user's name, unless the operation on the cluster is allowed.
+    fn restriction(&self, user: &User, operation: Operation) -> Option<String> {
+        let caller = (&Principal::named(&user.name), user.address.ip());
+        let decision =
+            self.broker
+                .access
+                .authorize(caller, operation, (ResourceType::Cluster, CLUSTER));
+        (!decision.is_allowed).then(|| user.name.clone())
+    }
+
+    async fn request_connections(
+        &self,
+        to: BrokerId,
+        request: ConnectionsRequest,
+    ) -> Result<ConnectionsReply> {
+        let cluster = &self.broker.cluster;
+        if to == cluster.id {
+            return Ok(self.broker.adapter_connections.handle(request));
+        }
+        let reply = rpc::send(cluster, to, PeerCall::Connections(request), RPC_TIMEOUT).await;
+        let reply = reply.ok().and_then(|reply| reply.connections);
+        reply.ok_or_else(|| Error::Unavailable(format!("broker {to} does not respond")))
+    }
+
+    /// Returns the response, if the connection exists.
+    async fn request_connection(
+        &self,
+        id: ConnectionId,
+        user: Option<String>,
+        operation: ConnectionsOperation,
+    ) -> Result<Option<Bytes>> {
+        let image = self.image().await?;
+        let mut brokers = image.brokers.keys().copied();
+        let Some(to) =
+            brokers.find(|broker| image.catalog.session_of(*broker) == Some(id.broker_session))
+        else {
+            return Ok(None);
+        };
+        let request = ConnectionsRequest {
+            user,
+            broker_session: id.broker_session.0,
+            number: id.number,
+            operation: Some(operation),
+        };
+        Ok(self.request_connections(to, request).await?.response)
+    }
+}
+
+impl Connections for Core {
+    fn register(&self, connection: Arc<dyn Connection>) -> BoxFuture<'_, Result<Registration>> {
+        async move {
+            let broker_session = self.broker_session().await?;
+            Ok(self
+                .broker
+                .adapter_connections
+                .register(broker_session, connection))
+        }
+        .boxed()
+    }
+
+    fn connections<'a>(&'a self, user: &'a User) -> BoxFuture<'a, Vec<ListedConnection>> {
+        let request = ConnectionsRequest {
+            user: self.restriction(user, Operation::Describe),
+            operation: Some(ConnectionsOperation::List(())),
+            ..ConnectionsRequest::default()
+        };
+        async move {
+            let brokers = self.broker.cluster.node.alive_brokers();
+            let replies = brokers
+                .iter()
+                .map(|to| self.request_connections(*to, request.clone()));
+            let replies = join_all(replies).await;
+            let mut all = Vec::new();
+            for (broker, reply) in brokers.into_iter().zip(replies) {
+                let records = reply.unwrap_or_default().connections.into_iter();
+                all.extend(records.filter_map(|record| listed(broker.0, record)));
+            }
+            all.sort_by_key(|connection| connection.id);
+            all
+        }
+        .boxed()
+    }
+
+    fn close_connection<'a>(
+        &'a self,
+        user: &'a User,
+        id: ConnectionId,
+        reason: &'a str,
+    ) -> BoxFuture<'a, Result<bool>> {
+        let close = ConnectionsOperation::Close(reason.to_owned());
+        let closed = self.request_connection(id, self.restriction(user, Operation::Alter), close);
+        closed.map(|closed| Ok(closed?.is_some())).boxed()
+    }
+
+    fn call(&self, id: ConnectionId, request: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>> {
+        self.request_connection(id, None, ConnectionsOperation::Call(request))
+            .boxed()
+    }
+
+    fn record_deliveries(&self, client: &Client, queue: &Queue, all: &[Delivery]) -> Duration {
+        traces::record_deliveries(&self.broker, queue, all);
+        let bytes: u64 = all.iter().map(|delivery| delivery.bytes).sum();
+        self.charge_delivery(client, all.len(), bytes as usize)
+    }
+
+    fn await_delivery_quota<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, ()> {
+        self.admit_delivery(client).boxed()
+    }
+
+    fn disk_full(&self) -> watch::Receiver<bool> {
+        self.broker.adapter_connections.disk_full.subscribe()
+    }
+}

@@ -1,0 +1,150 @@
+//! Deletes queues.
+
+use super::queues::LEADER_WAIT;
+use crate::Core;
+use crate::access::{Subject, check_owner};
+use crate::target::{UNREACHABLE_TIMEOUT, unavailable};
+use futures_util::future::try_join_all;
+use std::sync::Arc;
+use tidelog_broker_cluster::controller::catalog::{RETRY_BACKOFF, change, delete_queue};
+use tidelog_broker_cluster::rpc::{DeleteCall, QueueCall};
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
+use tidelog_broker_metadata::metadata::catalog::records::OwnerRecord;
+use tidelog_broker_queues::partitions_of;
+use tidelog_messaging::catalog::{ConnectionId, Kind, Queue, QueueKind, Storage};
+use tidelog_messaging::{
+    Client, Cursor, DeleteConditions, Error, QueueCounts, Queues as _, Result, Streams as _,
+};
+use tidelog_replication::tasks;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Waits until the queue's dead letters have reached the targets that accept them. A partition without
+/// a leader does not prevent the deletion, because that may be the only way to repair the queue.
+async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
+    if queue.settings.dead_letter_exchange.is_none() || !core.has_version_8() {
+        return Ok(());
+    }
+    let deadline = Instant::now() + UNREACHABLE_TIMEOUT;
+    let flush = |partition| async move {
+        while let Ok(reply) = core.request(queue, partition, QueueCall::Flush(())).await
+            && let Some(counts) = reply.counts.filter(|c| c.waiting_dead_letters > 0)
+        {
+            if Instant::now() >= deadline {
+                let reason = format!(
+                    "{} dead letters wait for a target that is unavailable; purge the queue to \
+                     discard them",
+                    counts.waiting_dead_letters
+                );
+                return Err(unavailable(queue, &reason));
+            }
+        }
+        Ok(())
+    };
+    let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
+    try_join_all(partitions.map(flush)).await.map(drop)
+}
+
+/// The counts that decide a conditional deletion. The leader of a queue with one partition also
+/// deletes it if they allow that, before it accepts another message or consumer.
+async fn count_for_deletion(
+    core: &Core,
+    queue: &Arc<Queue>,
+    DeleteConditions {
+        if_unused,
+        if_empty,
+    }: DeleteConditions,
+) -> Result<QueueCounts> {
+    let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
+    if partitions.len() != 1 || queue.definition.kind != QueueKind::Queue {
+        let mut counts = core.count(queue, false).await?;
+        counts.delayed += counts.waiting_dead_letters;
+        return Ok(counts);
+    }
+    let call = QueueCall::Delete(DeleteCall {
+        if_unused,
+        if_empty,
+    });
+    let counts = core
+        .request(queue, partitions.start, call)
+        .await?
+        .counts
+        .unwrap_or_default();
+    Ok(QueueCounts {
+        ready: counts.ready,
+        delayed: counts.delayed,
+        consumers: counts.consumers,
+        ..QueueCounts::default()
+    })
+}
+
+pub async fn delete(
+    core: &Core,
+    client: &Client,
+    name: &str,
+    conditions: DeleteConditions,
+) -> Result<u64> {
+    const API: &str = "DeleteQueue";
+    let image = core.image().await?;
+    let subject = Subject::queue(&image.catalog, &client.namespace, name);
+    core.authorize(client, API, Operation::Delete, &subject)?;
+    let Some(queue) = image.catalog.queue(&client.namespace, name) else {
+        core.confirm_unchanged(&image).await;
+        return Ok(0);
+    };
+    check_owner(client, queue)?;
+    flush_dead_letters(core, queue).await?;
+    let counts = if conditions.if_unused || conditions.if_empty {
+        match count_for_deletion(core, queue, conditions).await {
+            Err(Error::NotFound { .. }) => return Ok(0),
+            counts => counts?,
+        }
+    } else {
+        let counts = timeout(LEADER_WAIT, core.count(queue, false)).await;
+        counts.ok().and_then(Result::ok).unwrap_or_default()
+    };
+    if conditions.if_unused && counts.consumers > 0 {
+        let (kind, name) = (Kind::Queue, name.to_owned());
+        return Err(Error::InUse { kind, name });
+    }
+    if conditions.if_empty && counts.ready + counts.delayed > 0 {
+        return Err(Error::NotEmpty(name.to_owned()));
+    }
+    // No client could drain such subscriptions, so they would keep the topic for good.
+    let has_named_leases = image
+        .catalog
+        .subscriptions_of(queue.topic_id)
+        .any(|each| Cursor::of_attributes(&each.definition.attributes).is_some());
+    if queue.storage == Storage::Own && has_named_leases {
+        core.delete_stream(client, queue).await?;
+        return Ok(counts.ready);
+    }
+    let result = delete_queue(&core.broker.cluster, queue.id).await;
+    let entry = (Kind::Queue, name);
+    core.record_change(client, API, entry, (|| "delete".to_owned(), &result));
+    result.map(|()| counts.ready)
+}
+
+/// Retries until the queues are gone or the broker stops, also if the caller does not wait.
+pub async fn delete_owned(core: &Core, owner: ConnectionId) {
+    let Some(lock) = core.definitions.owners.lock().remove(&owner) else {
+        return;
+    };
+    let (cluster, mut stop) = (core.broker.cluster.clone(), core.stop.clone());
+    let delete = async move {
+        drop(lock.write().await);
+        // Also if this broker knows of none: the outcome of a declaration may have been unknown.
+        let delete = CatalogChange::DeleteOwnedQueues(OwnerRecord::of(owner));
+        while let Err(Error::Unavailable(_)) = change(&cluster, delete.clone(), None).await {
+            sleep(RETRY_BACKOFF).await;
+        }
+    };
+    let task = tasks::spawn(async move {
+        tokio::select! {
+            () = delete => {}
+            // The end of the broker's run deletes the queues.
+            _ = stop.wait_for(|stopped| *stopped) => {}
+        }
+    });
+    let _ = task.await;
+}

@@ -1,0 +1,356 @@
+//! Declares and changes queues.
+
+use super::{contended, limits};
+use crate::Core;
+use crate::access::{Subject, check_owner, not_found};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::controller::catalog::{Proposed, change_as, deadline, storage};
+use tidelog_broker_cluster::controller::changes::wait_for_leaders;
+use tidelog_broker_cluster::rpc::QueueCall;
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::access::Access;
+use tidelog_broker_metadata::metadata::catalog::Catalog;
+use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
+use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
+use tidelog_broker_queues::partitions_of;
+use tidelog_messaging::catalog::{
+    Forwarding, Kind, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings, Storage,
+};
+use tidelog_messaging::{Client, Declared, Error, Queues as _, Result, Table};
+use tidelog_replication::tasks;
+use tokio::time::Instant;
+
+const DECLARE: &str = "DeclareQueue";
+const ALTER: &str = "AlterQueue";
+/// How long a declaration waits for the leaders of a new topic, and an unconditional deletion for
+/// the number of messages. Both succeed without them.
+pub(super) const LEADER_WAIT: Duration = Duration::from_secs(3);
+
+pub async fn declare(
+    core: &Core,
+    client: &Client,
+    mut definition: QueueDefinition,
+    topic_namespace: &str,
+) -> Result<Declared<Queue>> {
+    definition.namespace.clone_from(&client.namespace);
+    if let Some(forwarding) = &mut definition.settings.forwarding {
+        forwarding.owner = Some(client.user.clone());
+    }
+    let Some(owner) = definition.owner else {
+        return find_or_create(core, client, &definition, topic_namespace).await;
+    };
+    let lock = (core.definitions.owners.lock().entry(owner))
+        .or_default()
+        .clone();
+    let in_flight = lock.read_owned().await;
+    let (core, client) = (core.clone(), client.clone());
+    let topic_namespace = topic_namespace.to_owned();
+    // The task keeps the lock until the outcome is known, also if the connection ends first.
+    let task = tasks::spawn(async move {
+        let declared = find_or_create(&core, &client, &definition, &topic_namespace).await;
+        drop(in_flight);
+        declared
+    });
+    let stopped = |_| Err(Error::Unavailable("the broker is stopping".to_owned()));
+    task.await.unwrap_or_else(stopped)
+}
+
+async fn find_or_create(
+    core: &Core,
+    client: &Client,
+    definition: &QueueDefinition,
+    topic_namespace: &str,
+) -> Result<Declared<Queue>> {
+    let (cluster, name) = (&core.broker.cluster, &*definition.name);
+    let (deadline, mut is_new) = (deadline(cluster), false);
+    loop {
+        let image = core.image().await?;
+        if let Some(entry) = image.catalog.queue(&client.namespace, name).cloned() {
+            if !is_new {
+                core.authorize_redeclaration(client, DECLARE, &Subject::of(&entry))?;
+                check_owner(client, &entry)?;
+                core.confirm_unchanged(&image).await;
+                match note_redeclaration(core, &image, &entry).await {
+                    Err(Error::NotFound { .. }) if Instant::now() < deadline => continue,
+                    noted => noted?,
+                }
+            } else if entry.storage == Storage::Own
+                && let Some(topic) = image.topic(&entry.resource)
+            {
+                wait_for_leaders(cluster, topic, 0, LEADER_WAIT).await;
+            }
+            if entry.definition.subscription.is_some() {
+                // Each leader fixes the subscription's start when it first opens it.
+                core.count(&entry, false).await?;
+            }
+            return Ok(Declared { entry, is_new });
+        }
+        if Instant::now() >= deadline {
+            return Err(contended(name));
+        }
+        is_new =
+            create(core, client, &image, definition, topic_namespace).await? == Proposed::Changed;
+    }
+}
+
+/// Keeps a queue that is about to end by itself, because the client will now rely on it.
+async fn note_redeclaration(core: &Core, image: &MetadataImage, queue: &Queue) -> Result<()> {
+    let definition = &queue.definition;
+    if definition.auto_delete && definition.owner.is_none() && core.has_version_8() {
+        for partition in partitions_of(image, queue) {
+            (core.request(queue, partition, QueueCall::Redeclare(()))).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Chooses the derived name and the kind of storage, and authorizes the declaration.
+fn plan(
+    core: &Core,
+    client: &Client,
+    image: &MetadataImage,
+    definition: &QueueDefinition,
+    topic_namespace: &str,
+) -> Result<Queue> {
+    let (namespace, name) = (&*definition.namespace, &*definition.name);
+    limits::check_name(Kind::Queue, name)?;
+    limits::check_settings(&definition.settings)?;
+    limits::check_table(&definition.attributes)?;
+    let is_valid = match definition.kind {
+        QueueKind::Queue => !definition.is_temporary || definition.partitions <= 1,
+        QueueKind::Stream { .. } => {
+            !definition.is_temporary && definition.settings.forwarding.is_none()
+        }
+        QueueKind::Forwarder { .. } | QueueKind::Retired => false,
+    };
+    if !is_valid {
+        return Err(Error::Invalid(format!(
+            "'{name}' must be a queue or a stream, and only a queue with one partition can be \
+             temporary"
+        )));
+    }
+    if !image.catalog.has_namespace(namespace) {
+        return Err(not_found(Kind::Namespace, namespace));
+    }
+    let has_topic = !definition.is_temporary && definition.subscription.is_none();
+    let adopted = storage::adoptable(image, namespace, name).filter(|_| has_topic);
+    let mut queue = Queue {
+        id: QueueId::default(),
+        original_id: None,
+        definition: definition.clone(),
+        settings: QueueSettings::default(),
+        policy: None,
+        creator: None,
+        resource: match adopted {
+            Some(topic) => topic.name.clone(),
+            None => storage::unused_resource(image, namespace, name),
+        },
+        topic_id: adopted.map_or([0; 16], |topic| topic.id.into_bytes()),
+        storage: adopted.map_or(Storage::Own, |_| Storage::Adopted),
+    };
+    let subject = Subject::of(&queue);
+    core.authorize(client, DECLARE, Operation::Create, &subject)?;
+    if definition.subscription.is_some()
+        || adopted.is_some()
+        || definition.settings.forwarding.is_some()
+    {
+        // The queue takes over the share group of its name, and its settings can discard messages.
+        core.authorize_read(client, DECLARE, &subject)?;
+    }
+    let target = (&image.catalog, &definition.settings);
+    authorize_dead_letters(core, client, DECLARE, &subject, target)?;
+    if definition.subscription.is_some() {
+        subscribe(image, &mut queue, topic_namespace)?;
+    }
+    Ok(queue)
+}
+
+/// Puts a new subscription on its topic.
+fn subscribe(image: &MetadataImage, queue: &mut Queue, topic_namespace: &str) -> Result<()> {
+    let (definition, topic) = (&queue.definition, queue.topic());
+    let name = &definition.name;
+    if definition.is_temporary || definition.kind != QueueKind::Queue {
+        let reason = format!("subscription '{name}' can be neither temporary nor a stream");
+        return Err(Error::Invalid(reason));
+    }
+    limits::check_text("the name of the topic", Some(topic))?;
+    let Some(found) = storage::subscribable(image, topic_namespace, topic) else {
+        let reason =
+            format!("the namespace '{topic_namespace}' has no topic '{topic}' for '{name}'");
+        return Err(Error::Invalid(reason));
+    };
+    queue.topic_id = found.id.into_bytes();
+    queue.storage = Storage::Subscribed {
+        first_partitions: 0,
+        is_orphan: false,
+    };
+    Ok(())
+}
+
+async fn create(
+    core: &Core,
+    client: &Client,
+    image: &MetadataImage,
+    definition: &QueueDefinition,
+    topic_namespace: &str,
+) -> Result<Proposed> {
+    let cluster = &core.broker.cluster;
+    let mut queue = plan(core, client, image, definition, topic_namespace)?;
+    let (mut topic, mut reservation) = (None, None);
+    if definition.is_temporary {
+        let charge = |partitions| core.partitions_throttle(client, partitions);
+        let reserved = reservation.insert(core.definitions.pool.reserve(cluster, charge).await?);
+        let partition = reserved.partition;
+        (queue.topic_id, queue.storage) = (reserved.topic_id, Storage::Pooled { partition });
+    } else if queue.storage == Storage::Own {
+        let (kind, partitions) = (&definition.kind, definition.partitions);
+        let Some(mut planned) = storage::plan(cluster, &queue.resource, kind, partitions)? else {
+            return Ok(Proposed::Stale);
+        };
+        if *kind != QueueKind::Queue && definition.settings.retention_ms.is_some() {
+            planned
+                .configs
+                .insert("cleanup.policy".to_owned(), "consumed,delete".to_owned());
+        }
+        let partitions = planned.partitions.len();
+        core.charge_partitions(client, partitions).await;
+        queue.topic_id = planned.id[..].try_into().unwrap_or_default();
+        topic = Some(planned);
+    }
+    let create = CatalogChange::CreateQueue(Box::new(QueueRecord::of(&queue)));
+    let result = change_as(cluster, &client.user.name, (create, topic)).await;
+    drop(reservation);
+    if !matches!(result, Ok(Proposed::Stale | Proposed::Unchanged)) {
+        let requested = || {
+            let settings = core.audited(&definition.settings, &definition.attributes);
+            format!("create as {}: {settings}", queue.resource)
+        };
+        let entry = (Kind::Queue, &*definition.name);
+        core.record_change(client, DECLARE, entry, (requested, &result));
+    }
+    result
+}
+
+/// The broker will move dead letters in the client's place, so the client must be allowed to.
+fn authorize_dead_letters(
+    core: &Core,
+    client: &Client,
+    api: &str,
+    queue: &Subject,
+    (catalog, settings): (&Catalog, &QueueSettings),
+) -> Result<()> {
+    let key = settings.dead_letter_routing_key.as_deref();
+    let topic = settings.dead_letter_topic.as_ref();
+    let namespace = topic.map_or(&client.namespace, |topic| &topic.namespace);
+    let target = match (settings.dead_letter_exchange.as_deref(), key) {
+        (None, _) => return Ok(()),
+        (Some(""), Some(key)) => Subject::routed_queue(catalog, namespace, key),
+        (Some(name), _) => Subject::exchange(catalog, namespace, name),
+    };
+    core.authorize(client, api, Operation::Read, queue)?;
+    core.authorize(client, api, Operation::Write, &target)
+}
+
+pub async fn describe(core: &Core, client: &Client, name: &str) -> Result<Arc<Queue>> {
+    let image = core.image().await?;
+    let subject = Subject::queue(&image.catalog, &client.namespace, name);
+    core.authorize_redeclaration(client, "DescribeQueue", &subject)?;
+    let queue = image.catalog.queue(&client.namespace, name);
+    let queue = queue.ok_or_else(|| not_found(Kind::Queue, name))?;
+    // Monitoring has no connection, and sees the queues of all.
+    if client.connection.is_some() {
+        check_owner(client, queue)?;
+    }
+    Ok(queue.clone())
+}
+
+pub async fn alter(
+    core: &Core,
+    client: &Client,
+    name: &str,
+    settings: QueueSettings,
+) -> Result<()> {
+    let deadline = deadline(&core.broker.cluster);
+    while Instant::now() < deadline {
+        let image = core.image().await?;
+        let Some(queue) = image.catalog.queue(&client.namespace, name) else {
+            let subject = Subject::queue(&image.catalog, &client.namespace, name);
+            core.authorize(client, ALTER, Operation::AlterConfigs, &subject)?;
+            return Err(not_found(Kind::Queue, name));
+        };
+        let attributes = queue.definition.attributes.clone();
+        if update(core, client, queue, settings.clone(), attributes).await? {
+            return Ok(());
+        }
+    }
+    Err(contended(name))
+}
+
+/// A forwarder has the permissions of the user who last set its handler or parameters, or who resumed it
+/// after its owner was removed.
+fn set_owner(
+    client: &Client,
+    access: &Access,
+    earlier: &QueueSettings,
+    settings: &mut QueueSettings,
+) {
+    let Some(new) = &mut settings.forwarding else {
+        return;
+    };
+    let same = earlier.forwarding.as_ref().filter(|old| {
+        let is_orphan = (old.owner.as_ref()).is_some_and(|owner| access.is_removed(&owner.name, 0))
+            || (old.pause.as_ref())
+                .is_some_and(|reason| reason.starts_with(Forwarding::OWNER_REMOVED));
+        let is_resumed = old.pause.is_some() && new.pause.is_none();
+        (&old.handler, &old.parameters) == (&new.handler, &new.parameters)
+            && !(is_orphan && is_resumed)
+    });
+    new.owner = same.map_or_else(|| Some(client.user.clone()), |old| old.owner.clone());
+}
+
+pub async fn update(
+    core: &Core,
+    client: &Client,
+    current: &Queue,
+    mut settings: QueueSettings,
+    attributes: Table,
+) -> Result<bool> {
+    let (image, subject) = (core.image().await?, Subject::of(current));
+    let (name, earlier) = (subject.name, &current.definition.settings);
+    core.authorize(client, ALTER, Operation::AlterConfigs, &subject)?;
+    let queue = image.catalog.queue_by_id(current.id);
+    let queue = queue.ok_or_else(|| not_found(Kind::Queue, name))?;
+    check_owner(client, queue)?;
+    set_owner(client, &image.access, earlier, &mut settings);
+    if queue.definition.settings == settings && queue.definition.attributes == attributes {
+        core.confirm_unchanged(&image).await;
+        return Ok(true);
+    }
+    limits::check_table(&attributes)?;
+    if *earlier != settings {
+        let retention_ms = earlier.retention_ms.and(settings.retention_ms);
+        let retained = QueueSettings {
+            retention_ms,
+            ..earlier.clone()
+        };
+        if queue.definition.kind != QueueKind::Queue && settings != retained {
+            let reason = format!("'{name}' is a stream; change the settings of its topic instead");
+            return Err(Error::Invalid(reason));
+        }
+        limits::check_settings(&settings)?;
+        authorize_dead_letters(core, client, ALTER, &subject, (&image.catalog, &settings))?;
+    }
+    if settings.forwarding.is_some() {
+        core.authorize_read(client, ALTER, &subject)?;
+    }
+    let update = CatalogChange::update(current, &settings, &attributes);
+    let result = match change_as(&core.broker.cluster, &client.user.name, (update, None)).await {
+        Ok(Proposed::Stale) => return Ok(false),
+        result => result.map(|_| true),
+    };
+    let requested = || core.audited(&settings, &attributes);
+    core.record_change(client, ALTER, (Kind::Queue, name), (requested, &result));
+    result
+}

@@ -1,0 +1,149 @@
+//! Implements [`Forwarders`]: runs one [`task`] for each partition that this broker leads of each
+//! queue with forwarding.
+
+mod actions;
+mod forward_result;
+mod pacer;
+mod task;
+mod vault;
+
+use super::Core;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::rpc::{ForwarderStatus, QueueCall};
+use tidelog_broker_metadata::metadata::catalog::Catalog;
+use tidelog_broker_queues::{QueuePartition, partitions_of, served_replica};
+use tidelog_messaging::catalog::{Queue, QueueId, QueueSettings};
+use tidelog_messaging::{
+    Client, Forwarder, Forwarders, ForwardingFailure, Message, Publication, Result, Table, Vault,
+};
+use tokio::time::sleep;
+
+/// How often the broker looks for the partitions that it has come to lead.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Registry {
+    handlers: Mutex<BTreeMap<&'static str, Arc<dyn Forwarder>>>,
+    running: Mutex<BTreeSet<QueuePartition>>,
+}
+
+impl Core {
+    /// The settings for the audit log, with the target of any forwarder.
+    pub(super) fn audited(&self, settings: &QueueSettings, attributes: &Table) -> String {
+        let target = settings.forwarding.as_ref().and_then(|forwarding| {
+            let handler = self
+                .forwarders
+                .handlers
+                .lock()
+                .get(&*forwarding.handler)
+                .cloned();
+            handler?.target(forwarding, attributes)
+        });
+        match target {
+            Some(target) => format!("{settings}, target={target:?}"),
+            None => settings.to_string(),
+        }
+    }
+}
+
+impl Forwarders for Core {
+    fn vault(&self) -> Arc<dyn Vault> {
+        Arc::new(vault::ClusterVault(self.broker.cluster.clone()))
+    }
+
+    fn publish_with_actions<'a>(
+        &'a self,
+        client: &'a Client,
+        message: Message,
+    ) -> BoxFuture<'a, Result<Publication>> {
+        Box::pin(actions::publish(self, client, message))
+    }
+
+    fn register_forwarder(&self, handler: &'static str, forwarder: Arc<dyn Forwarder>) {
+        let mut handlers = self.forwarders.handlers.lock();
+        if handlers.is_empty() {
+            self.spawn(supervise(self.clone()));
+        }
+        handlers.insert(handler, forwarder);
+    }
+
+    fn last_failure<'a>(
+        &'a self,
+        queue: &'a Arc<Queue>,
+    ) -> BoxFuture<'a, Result<Option<ForwardingFailure>>> {
+        Box::pin(async move {
+            let all = statuses(self, queue).await?.into_iter();
+            let last = all.filter(|s| s.failed_ms > 0).max_by_key(|s| s.failed_ms);
+            Ok(last.map(|status| ForwardingFailure {
+                time_ms: status.failed_ms,
+                reason: status.failure,
+            }))
+        })
+    }
+}
+
+/// One for each partition.
+async fn statuses(core: &Core, queue: &Queue) -> Result<Vec<ForwarderStatus>> {
+    let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
+    let mut all = Vec::new();
+    for partition in partitions {
+        let reply = core
+            .request(queue, partition, QueueCall::Count(false))
+            .await?;
+        all.push(*reply.forwarder.unwrap_or_default());
+    }
+    Ok(all)
+}
+
+async fn supervise(core: Core) {
+    let cluster = &core.broker.cluster;
+    let mut changes = cluster.metadata_changes.clone();
+    let (mut earlier, mut forwarded) = (Default::default(), BTreeSet::new());
+    let mut check = Box::pin(sleep(CHECK_INTERVAL));
+    loop {
+        let catalog = cluster.metadata.load().catalog.clone();
+        // The reverse comparison finds the new queues.
+        let new = Catalog::queues_changed_since(&earlier, &catalog);
+        for id in catalog.queues_changed_since(&earlier).chain(new) {
+            if catalog
+                .queue_by_id(id)
+                .is_some_and(|q| q.settings.forwarding.is_some())
+            {
+                forwarded.insert(id);
+                start(&core, id);
+            } else {
+                forwarded.remove(&id);
+            }
+        }
+        earlier = catalog;
+        tokio::select! {
+                    Ok(()) = changes.changed() => {}
+                    () = &mut check, if !forwarded.is_empty() => {
+                        forwarded.iter().for_each(|id| start(&core, *id));
+                        check.set(sleep(CHECK_INTERVAL));
+                    }
+                    else => return,
+        }
+    }
+}
+
+/// Starts the tasks that the queue lacks.
+fn start(core: &Core, id: QueueId) {
+    let cluster = &core.broker.cluster;
+    let image = cluster.metadata.load();
+    let Some(queue) = image.catalog.queue_by_id(id) else {
+        return;
+    };
+    for partition in partitions_of(&image, queue) {
+        let key = (id, partition);
+        if served_replica(cluster, &image, queue, partition).is_some()
+            && core.forwarders.running.lock().insert(key)
+        {
+            core.spawn(task::Task::new(core.clone(), key).run());
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The messaging core at the broker that holds a client's connection. It implements the interface of
+//! `tidelog-messaging` for the adapters, and reaches queues at their leaders ([`tidelog_broker_queues`]).
+//!
+//! This crate may use `broker/services` and the parts of the broker below it, but not the Kafka
+//! protocol.
+
+mod access;
+mod administration;
+mod append;
+mod connections;
+mod consumer;
+mod definitions;
+mod deliveries;
+mod delivery_quota;
+mod documents;
+mod forwarders;
+mod keyed;
+mod leader;
+mod leases;
+mod mqtt_sessions;
+mod peek;
+mod publish;
+mod publisher;
+pub mod republish;
+mod route;
+mod seek;
+pub mod serve;
+pub mod serve_topic;
+mod sessions;
+mod stream;
+mod subscribers;
+mod target;
+mod topics;
+mod traces;
+pub mod transactions;
+mod users;
+
+use std::sync::Arc;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;
+use tidelog_broker_services::broker::Broker;
+use tidelog_replication::tasks;
+use tokio::sync::watch;
+
+/// The messaging core of one broker. Cheap to clone.
+#[derive(Clone)]
+pub struct Core {
+    pub broker: Arc<Broker>,
+    stop: watch::Receiver<bool>,
+    publishers: Arc<publisher::Publishers>,
+    definitions: Arc<definitions::State>,
+    forwarders: Arc<forwarders::Registry>,
+    delivery_lines: Arc<delivery_quota::Lines>,
+    producers: Arc<transactions::Producers>,
+}
+
+impl Core {
+    pub fn new(broker: Arc<Broker>, stop: watch::Receiver<bool>) -> Core {
+        Core {
+            broker,
+            stop,
+            publishers: Arc::default(),
+            definitions: Arc::default(),
+            forwarders: Arc::default(),
+            delivery_lines: Arc::default(),
+            producers: Arc::default(),
+        }
+    }
+
+    /// Whether all leaders know the calls and the rules of `metadata.version` 8.
+    fn has_version_8(&self) -> bool {
+        self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
+    }
+
+    /// Runs `task` until it ends or the broker stops.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tasks::spawn(tidelog_broker_queues::until_stopped(
+            self.stop.clone(),
+            task,
+        ));
+    }
+}

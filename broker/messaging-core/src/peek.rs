@@ -1,0 +1,52 @@
+//! Reads the unfinished messages of a queue, partition by partition.
+
+use super::Core;
+use super::deliveries::{deliveries, memory_bytes};
+use tidelog_broker_cluster::rpc::{PeekCall, PeekedState, QueueCall, QueueReply};
+use tidelog_broker_queues::partitions_of;
+use tidelog_messaging::{Client, Delivery, MessageState, PeekOptions, Result};
+
+const MESSAGES_MAX: u32 = 1000;
+
+pub async fn peek(
+    core: &Core,
+    client: &Client,
+    name: &str,
+    options: PeekOptions,
+) -> Result<Vec<(Delivery, MessageState)>> {
+    let queue = core.consumable_queue(client, name).await?;
+    let (first, messages) = (options.from, options.messages.clamp(1, MESSAGES_MAX));
+    let partitions = partitions_of(&core.broker.cluster.metadata.load(), &queue);
+    for partition in partitions.start.max(first.partition)..partitions.end {
+        let mut from = match partition == first.partition {
+            true => first.offset.max(0),
+            false => 0,
+        };
+        while from >= 0 {
+            let call = QueueCall::Peek(PeekCall {
+                from,
+                messages,
+                key: options.key.clone(),
+            });
+            let mut charge = client.account.charge();
+            let request = || core.request(&queue, partition, call.clone());
+            let size_of = |reply: &QueueReply| memory_bytes(&reply.records);
+            let reply = charge.read(request, size_of).await?;
+            from = reply.next_offset;
+            if reply.records.is_empty() {
+                continue;
+            }
+            let bytes = reply.records.iter().map(|record| record.fields.len()).sum();
+            tokio::time::sleep(core.charge_delivery(client, 0, bytes)).await;
+            let states = Vec::from_iter(reply.records.iter().map(|record| match record.state() {
+                PeekedState::Ready => MessageState::Ready,
+                PeekedState::Delayed => MessageState::Delayed,
+                PeekedState::Leased => MessageState::Leased,
+                PeekedState::Deferred => MessageState::Deferred,
+            }));
+            let all = deliveries(partition, reply.records, charge);
+            return Ok(all.into_iter().zip(states).collect());
+        }
+    }
+    Ok(Vec::new())
+}

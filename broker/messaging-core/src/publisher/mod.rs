@@ -1,0 +1,355 @@
+//! Gathers the messages of all connections into batches, for each partition of each queue or topic.
+//!
+//! There is no linger time: a batch grows while earlier ones are in flight. One task for each
+//! partition ([`sender`]) sends the batches, and ends when it has been idle for a while.
+
+mod sender;
+mod sink;
+mod split;
+
+pub(super) use sink::{Sink, SinkId};
+
+use super::Core;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tidelog_broker_queues::partitions_of;
+use tidelog_budget::{Account, Copied};
+use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::{EntryId, Error, Message, Result, Stream, Topic};
+use tidelog_storage::batch::BatchBuilder;
+use tidelog_storage::partitioning::partition_of_key;
+use tidelog_values::clock::now_ms;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::Instant;
+
+/// A larger message gets its own batch.
+const BATCH_BYTES: usize = 64 << 10;
+/// Publishes wait while this many bytes are unconfirmed, for one partition. The budget limits those
+/// of each user.
+const PARTITION_BYTES: usize = 2 << 20;
+
+/// Where a message is in the log. Only the leader of a plain topic reports the time.
+#[derive(Clone, Copy, Default)]
+struct Stored {
+    offset: i64,
+    append_time_ms: i64,
+}
+
+/// What has become of the messages of a batch.
+#[derive(Clone)]
+enum Offsets {
+    /// They are all in the log, from this offset on.
+    From(Stored),
+    Each(Arc<[Result<Stored>]>),
+}
+
+type BatchOutcome = Result<Offsets>;
+
+fn offset_of(outcome: &BatchOutcome, index: usize) -> Result<i64> {
+    stored_at(outcome, index).map(|stored| stored.offset)
+}
+
+fn stored_at(outcome: &BatchOutcome, index: usize) -> Result<Stored> {
+    match outcome {
+        Ok(Offsets::From(base)) => Ok(Stored {
+            offset: base.offset + index as i64,
+            ..*base
+        }),
+        Ok(Offsets::Each(all)) => all[index].clone(),
+        Err(error) => Err(error.clone()),
+    }
+}
+
+#[derive(Default)]
+pub struct Publishers {
+    all: Mutex<HashMap<(SinkId, i32), Arc<Publisher>>>,
+    /// Chooses the partition of a message without a key.
+    rotation: AtomicUsize,
+    /// The broker's producer id, and its last epoch.
+    producer: tokio::sync::Mutex<Option<(i64, i16)>>,
+}
+
+/// The memory of a batch's messages, in their partition and in the accounts of their publishers.
+struct Permits {
+    of_partition: OwnedSemaphorePermit,
+    of_accounts: Vec<Copied>,
+}
+
+/// The same for the messages of one publish.
+type Reserved = (OwnedSemaphorePermit, Copied);
+
+impl Permits {
+    fn add(&mut self, (of_partition, copied): Reserved) {
+        self.of_partition.merge(of_partition);
+        let unmerged = match self.of_accounts.last_mut() {
+            Some(last) => last.merge(copied),
+            None => Some(copied),
+        };
+        self.of_accounts.extend(unmerged);
+    }
+}
+
+struct Publisher {
+    batches: Mutex<VecDeque<(BatchBuilder, Completion)>>,
+    /// Notified when `batches` gets its first batch, or a full one.
+    filled: Notify,
+    budget: Arc<Semaphore>,
+}
+
+/// Reports a batch's outcome to its publishers, and returns its bytes to the budgets.
+struct Completion {
+    sender: oneshot::Sender<BatchOutcome>,
+    outcome: Shared<oneshot::Receiver<BatchOutcome>>,
+    /// `None` for a part of a batch that was split.
+    permits: Option<Permits>,
+    created: Instant,
+    /// Whether every message has a deduplication id.
+    has_ids: bool,
+    /// The batch is one client's, and is neither extended nor split.
+    is_atomic: bool,
+    /// Whether every publisher wants an error instead of a wait for disk space. Clients that time out
+    /// and repeat their requests would otherwise pile up connections and copies.
+    fails_without_space: bool,
+}
+
+/// What new messages mean for their [`Completion`].
+#[derive(Default)]
+struct Packing {
+    has_ids: bool,
+    is_atomic: bool,
+    fails_without_space: bool,
+}
+
+fn stopped(_: oneshot::error::RecvError) -> Error {
+    Error::Unavailable("the broker is stopping".to_owned())
+}
+
+impl Core {
+    /// Adds a message, which `fields` encodes, to a batch. The result resolves when it is committed.
+    pub(super) async fn enqueue(
+        &self,
+        queue: &Arc<Queue>,
+        (message, fields): (&Message, &[u8]),
+        account: &Account,
+    ) -> impl Future<Output = Result<()>> + Send + use<> {
+        let publisher = self.publisher(
+            Sink::Queue(queue.clone()),
+            self.choose_partition(queue, message),
+        );
+        let permits = publisher.reserve(account, fields.len()).await;
+        let (outcome, index) = publisher.add(
+            &[fields],
+            Packing {
+                has_ids: message.dedup_id.is_some(),
+                ..Packing::default()
+            },
+            permits,
+        );
+        outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index).map(drop))
+    }
+
+    /// Like [`Core::enqueue`], for a plain topic. The result is the offset.
+    pub(super) async fn enqueue_to_topic(
+        &self,
+        (topic, partition): (&Topic, usize),
+        fields: &[u8],
+        account: &Account,
+    ) -> BoxFuture<'static, Result<i64>> {
+        let publisher = self.publisher(Sink::Topic(topic.clone()), partition as i32);
+        let permits = publisher.reserve(account, fields.len()).await;
+        let (outcome, index) = publisher.add(&[fields], Packing::default(), permits);
+        Box::pin(outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index)))
+    }
+
+    /// Like [`Core::enqueue_to_topic`], for several messages.
+    pub(super) async fn enqueue_to_stream(
+        &self,
+        stream: &Stream,
+        records: &[Bytes],
+        is_atomic: bool,
+        account: &Account,
+    ) -> BoxFuture<'static, Vec<Result<EntryId>>> {
+        let publisher = self.publisher(Sink::Topic(stream.topic.clone()), stream.partition as i32);
+        let bytes = records.iter().map(Bytes::len).sum();
+        let permits = publisher.reserve(account, bytes).await;
+        let records: Vec<&[u8]> = records.iter().map(|fields| &fields[..]).collect();
+        let (outcome, first) = publisher.add(
+            &records,
+            Packing {
+                has_ids: false,
+                is_atomic,
+                fails_without_space: true,
+            },
+            permits,
+        );
+        let (indexes, has_time) = (first..first + records.len(), stream.has_append_time);
+        Box::pin(outcome.map(move |outcome| {
+            let outcome = outcome.map_err(stopped).flatten();
+            let id = |stored: Stored| EntryId::of(stored.offset, stored.append_time_ms, has_time);
+            indexes
+                .map(|index| stored_at(&outcome, index).map(id))
+                .collect()
+        }))
+    }
+
+    /// Appends the encoded messages in one batch, and returns their offsets.
+    pub(super) async fn append_together(
+        &self,
+        (queue, partition): (&Arc<Queue>, i32),
+        messages: &[&[u8]],
+        has_ids: bool,
+        account: &Account,
+    ) -> Vec<Result<i64>> {
+        let publisher = self.publisher(Sink::Queue(queue.clone()), partition);
+        let bytes = messages.iter().map(|fields| fields.len()).sum();
+        let permits = publisher.reserve(account, bytes).await;
+        let (outcome, first) = publisher.add(
+            messages,
+            Packing {
+                has_ids,
+                is_atomic: messages.len() > 1,
+                fails_without_space: matches!(queue.definition.kind, QueueKind::Stream { .. }),
+            },
+            permits,
+        );
+        let outcome = outcome.await.map_err(stopped).flatten();
+        let indexes = first..first + messages.len();
+        indexes.map(|index| offset_of(&outcome, index)).collect()
+    }
+
+    /// Queues records for one batch, which the partition accepts or rejects as a whole.
+    pub(super) async fn enqueue_batch(
+        &self,
+        (sink, partition): (Sink, i32),
+        records: &[Bytes],
+        account: &Account,
+    ) -> BoxFuture<'static, Result<()>> {
+        let publisher = self.publisher(sink, partition);
+        let bytes = records.iter().map(Bytes::len).sum();
+        let permits = publisher.reserve(account, bytes).await;
+        let records: Vec<&[u8]> = records.iter().map(|fields| &fields[..]).collect();
+        let packing = Packing {
+            is_atomic: records.len() > 1,
+            ..Packing::default()
+        };
+        let (outcome, first) = publisher.add(&records, packing, permits);
+        let mut indexes = first..first + records.len();
+        Box::pin(outcome.map(move |outcome| {
+            let outcome = outcome.map_err(stopped)?;
+            indexes.try_for_each(|index| offset_of(&outcome, index).map(drop))
+        }))
+    }
+
+    /// Waits until the messages that have been queued for the partition have their outcomes.
+    pub(super) async fn await_enqueued(&self, sink: &Sink, partition: i32) {
+        let publisher = self
+            .publishers
+            .all
+            .lock()
+            .get(&(sink.id(), partition))
+            .cloned();
+        if let Some(publisher) = publisher {
+            drop(publisher.budget.acquire_many(PARTITION_BYTES as u32).await);
+        }
+    }
+
+    pub(super) fn choose_partition(&self, queue: &Queue, message: &Message) -> i32 {
+        let partitions = partitions_of(&self.broker.cluster.metadata.load(), queue);
+        let count = partitions.len();
+        // Duplicates must meet in one partition.
+        let key = message
+            .key
+            .as_deref()
+            .or(message.dedup_id.as_deref().map(str::as_bytes));
+        match key {
+            _ if count <= 1 => partitions.start,
+            Some(key) => partition_of_key(key, count),
+            None => (self.publishers.rotation.fetch_add(1, Ordering::Relaxed) % count) as i32,
+        }
+    }
+
+    /// The publisher's task keeps running while the caller has the result.
+    fn publisher(&self, sink: Sink, partition: i32) -> Arc<Publisher> {
+        let mut all = self.publishers.all.lock();
+        let publisher = all.entry((sink.id(), partition)).or_insert_with(|| {
+            let publisher = Arc::new(Publisher {
+                batches: Mutex::default(),
+                filled: Notify::new(),
+                budget: Arc::new(Semaphore::new(PARTITION_BYTES)),
+            });
+            self.spawn(sender::run(
+                self.clone(),
+                publisher.clone(),
+                sink,
+                partition,
+            ));
+            publisher
+        });
+        publisher.clone()
+    }
+}
+
+impl Publisher {
+    /// The partition's part comes first, so that one without a quorum takes little of the user's.
+    async fn reserve(&self, account: &Account, bytes: usize) -> Reserved {
+        let permits = bytes.min(PARTITION_BYTES) as u32;
+        let permit = self.budget.clone().acquire_many_owned(permits).await;
+        let permit = permit.expect("the budget is never closed");
+        (permit, account.copy(bytes).await)
+    }
+
+    /// Returns the outcome of the messages' batch, and the index of the first one there.
+    fn add(
+        &self,
+        messages: &[&[u8]],
+        packing: Packing,
+        reserved: Reserved,
+    ) -> (Shared<oneshot::Receiver<BatchOutcome>>, usize) {
+        let (mut batches, now_ms) = (self.batches.lock(), now_ms());
+        let bytes: usize = messages.iter().map(|fields| fields.len()).sum();
+        if let Some((batch, completion)) = batches.back_mut()
+            && !packing.is_atomic
+            && !completion.is_atomic
+            && batch.len() + bytes <= BATCH_BYTES
+        {
+            for fields in messages {
+                batch.push_fields(fields, now_ms);
+            }
+            completion.has_ids &= packing.has_ids;
+            completion.fails_without_space &= packing.fails_without_space;
+            if let Some(permits) = &mut completion.permits {
+                permits.add(reserved);
+            }
+            return (
+                completion.outcome.clone(),
+                batch.records() as usize - messages.len(),
+            );
+        }
+        let mut batch = BatchBuilder::new(0, -1, now_ms, None);
+        for fields in messages {
+            batch.push_fields(fields, now_ms);
+        }
+        let (sender, outcome) = oneshot::channel();
+        let outcome = outcome.shared();
+        let completion = Completion {
+            sender,
+            outcome: outcome.clone(),
+            permits: Some(Permits {
+                of_partition: reserved.0,
+                of_accounts: vec![reserved.1],
+            }),
+            created: Instant::now(),
+            has_ids: packing.has_ids,
+            is_atomic: packing.is_atomic,
+            fails_without_space: packing.fails_without_space,
+        };
+        batches.push_back((batch, completion));
+        self.filled.notify_one();
+        (outcome, 0)
+    }
+}

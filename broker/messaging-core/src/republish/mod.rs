@@ -1,0 +1,144 @@
+//! Publishes dead letters, and the due messages of logged exchanges.
+//!
+//! A job is one attempt for one batch. The source queue finishes a message only after every target has
+//! committed it, so a failure may duplicate a message but never loses it.
+
+mod deaths;
+mod routes;
+
+use super::Core;
+use super::publish::stored_in;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_queues::{ForwardBatch, ForwardJob, ForwardOutcome, ForwardReport, Obstacle};
+use tidelog_messaging::catalog::{Overflow, Queue, QueueKind};
+use tidelog_messaging::{DiscardReason, Error, Result, record};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+const METADATA_RETRY: Duration = Duration::from_millis(100);
+
+/// Runs the jobs of the queues that this broker leads, until it stops.
+pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<ForwardJob>) {
+    let stop = core.stop.clone();
+    let all = async move {
+        while let Some(job) = jobs.recv().await {
+            core.spawn(run_job(core.clone(), job));
+        }
+    };
+    tidelog_broker_queues::until_stopped(stop, all).await;
+}
+
+/// A message's copy for one target, with its commit. `None` if the target is blocked.
+type Sent = (Arc<Queue>, Option<BoxFuture<'static, Result<()>>>);
+
+async fn run_job(core: Core, mut job: ForwardJob) {
+    tokio::select! {
+        report = attempt(&core, &job.queue, job.batch) => drop(job.done.send(report)),
+        () = job.done.closed() => {}
+    }
+}
+
+async fn attempt(core: &Core, source: &Queue, batch: ForwardBatch) -> ForwardReport {
+    let image = loop {
+        match core.image().await {
+            Ok(image) => break image,
+            Err(_) => sleep(METADATA_RETRY).await,
+        }
+    };
+    let pending = batch.lane.as_ref().and_then(Obstacle::targets);
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for forwarded in batch.messages {
+        let (message, targets) =
+            routes::address((core, &image.catalog), source, forwarded, pending).await;
+        let (fields, mut copies) = (record::encode(&message), Vec::<Sent>::new());
+        for target in targets.iter().flatten() {
+            let mut committed = None;
+            if !batch.blocked.contains(&target.id) {
+                let (fields, account) = (
+                    stored_in(target, &message, &fields),
+                    &core.broker.own_account,
+                );
+                bytes += fields.len();
+                committed = Some(
+                    core.enqueue(target, (&message, &fields), account)
+                        .await
+                        .boxed(),
+                );
+            }
+            copies.push((target.clone(), committed));
+        }
+        all.push(targets.map(|_| (copies, message.body.len() as u64)));
+    }
+    let (mut report, mut failure) = (ForwardReport::default(), None);
+    for copies in all {
+        report.outcomes.push(match copies {
+            Ok(copies) => outcome_of(source, copies, &mut failure).await,
+            Err(outcome) => outcome,
+        });
+    }
+    if let Some(error) = failure {
+        report.is_unavailable = matches!(error, Error::Unavailable(_));
+        if batch.lane.is_none() {
+            let (source, reason) = (&source.resource, error.to_string());
+            tracing::warn!("cannot forward messages of {source}; will retry: {reason:?}");
+        }
+    }
+    if let Some(creator) = &source.creator {
+        let throttle = core.charge(creator, |usage| usage.record_produce(bytes));
+        if !throttle.is_zero() {
+            sleep(throttle).await;
+        }
+    }
+    report
+}
+
+/// `failure` gets the first error, unless a later one says that a target is unavailable.
+async fn outcome_of(
+    source: &Queue,
+    (copies, body_bytes): (Vec<Sent>, u64),
+    failure: &mut Option<Error>,
+) -> ForwardOutcome {
+    let (mut pending, mut is_blocked) = (Vec::new(), false);
+    let mut outcome = ForwardOutcome::Committed;
+    for (target, committed) in copies {
+        let Some(committed) = committed else {
+            is_blocked = true;
+            pending.push(target.id);
+            continue;
+        };
+        match committed.await {
+            Ok(()) => {}
+            // The target has dead-lettered the message in turn.
+            Err(Error::Overflow(_))
+                if target.settings.overflow == Some(Overflow::RefuseAndDeadLetter) => {}
+            // As in RabbitMQ's plugin, no publisher is left to refuse a delayed message to.
+            Err(Error::Overflow(_))
+                if matches!(source.definition.kind, QueueKind::Forwarder { .. }) =>
+            {
+                outcome = ForwardOutcome::Discarded(DiscardReason::TargetFull);
+            }
+            Err(error) => {
+                let can_fit =
+                    (target.settings.max_length_bytes).is_none_or(|max| body_bytes <= max);
+                is_blocked |= match error {
+                    Error::Invalid(_) => false,
+                    Error::Overflow(_) => can_fit,
+                    _ => true,
+                };
+                pending.push(target.id);
+                if failure.is_none() || matches!(error, Error::Unavailable(_)) {
+                    *failure = Some(error);
+                }
+            }
+        }
+    }
+    pending.sort_unstable();
+    match (pending.is_empty(), is_blocked) {
+        (true, _) => outcome,
+        (false, true) => ForwardOutcome::Waiting(Obstacle::Blocked(pending)),
+        (false, false) => ForwardOutcome::Waiting(Obstacle::Rejected(pending)),
+    }
+}

@@ -1,0 +1,127 @@
+//! The leader's part of [`tidelog_messaging::Streams`]: append times, ids and trims.
+
+use super::Log;
+use crate::serve::{offset_at, produce_in_epoch};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
+use tidelog_broker_queues::Source as _;
+use tidelog_messaging::{EntryId, Trim};
+
+/// The writer whose turns the trims of a partition take.
+const TRIMMER: &str = "\0trim";
+
+impl Log {
+    pub(super) fn has_append_time(&self) -> bool {
+        self.broker
+            .cluster
+            .settings()
+            .topic(&self.topic)
+            .log_append_time
+    }
+
+    /// Appends the batch, and reports its time in the log.
+    pub(super) fn append_in_time(
+        &self,
+        batch: Bytes,
+        epoch: Option<i32>,
+    ) -> BoxFuture<'static, QueueReply> {
+        let Some(replica) = self.replica() else {
+            return QueueReply::of(QueueStatus::Retry, "the broker does not lead the partition")
+                .ready();
+        };
+        let reply = produce_in_epoch(&self.broker, &self.topic, (self.partition, epoch), batch);
+
+        Box::pin(reply.map(move |mut reply| {
+            if reply.status() == QueueStatus::Ok {
+                // A repeated batch keeps the time of its first append.
+                reply.append_time_ms = replica
+                    .partition
+                    .append_time_at(reply.next_offset)
+                    .unwrap_or(reply.append_time_ms);
+            }
+            reply
+        }))
+    }
+
+    pub(super) async fn locate(self, ids: Vec<EntryId>) -> Option<QueueReply> {
+        let (replica, mut source) = self.open().await?;
+        let ((start, end), mut reply) = (source.bounds(), QueueReply::ok());
+        let (has_append_time, end) = (self.has_append_time(), end.max(start));
+        for id in ids {
+            let (offset, time_ms) = (id.offset(), i64::try_from(id.time_ms).unwrap_or(i64::MAX));
+            let mut has_time = |at: i64| {
+                (start..end).contains(&at)
+                    && matches!(source.record(at), Ok(Some(record)) if record.timestamp_ms == time_ms)
+            };
+            let found = match (has_append_time, time_ms) {
+                (false, 0) => offset,
+                (false, _) | (true, i64::MAX) => end,
+                (true, 0) => start,
+                // A reader that continues from an entry misses nothing, even if times have decreased.
+                _ if has_time(offset - 1) || has_time(offset) => offset,
+                _ => {
+                    let first = offset_at(&self.broker, &replica.partition, time_ms)
+                        .await
+                        .ok()?;
+                    let later = offset_at(&self.broker, &replica.partition, time_ms + 1)
+                        .await
+                        .ok()?;
+                    offset.max(first.unwrap_or(end)).min(later.unwrap_or(end))
+                }
+            };
+            reply.offsets.push(found.clamp(start, end));
+        }
+        Some(reply)
+    }
+
+    /// The rules are those of Kafka's DeleteRecords.
+    pub(super) fn trim_refusal(&self) -> Option<String> {
+        let cluster = &self.broker.cluster;
+        if let Some(mirror) = cluster.metadata.load().following_mirror(&self.topic.name) {
+            return mirror.read_only_reason();
+        }
+        let config = cluster.settings().topic(&self.topic);
+        (!config.delete && config.retention_consumed_ms.is_none())
+            .then(|| "entries cannot be removed from a compacted topic".to_owned())
+    }
+
+    pub(super) async fn trim(self, mut trim: Trim) -> Option<QueueReply> {
+        if let Some(reason) = self.trim_refusal() {
+            return Some(QueueReply::of(QueueStatus::Invalid, reason));
+        }
+        let (replica, source) = self.open().await?;
+        let ((start, end), key) = (source.bounds(), (self.topic.id, self.partition));
+        let log = replica.partition.log();
+        if trim.kept > 0 {
+            let end = trim.before.saturating_add(trim.kept);
+            trim.before = log
+                .with_deleted(|deleted| deleted.start_keeping(trim.kept, end))
+                .max(0);
+        }
+        let (target, streams) = (trim.start_of(start..end), &self.broker.queues.streams);
+        if target == start {
+            return Some(QueueReply::ok());
+        }
+        let removed = streams.request_trim(key, target).max(start)..target;
+        let deleted = log.with_deleted(|deleted| deleted.count_within(removed.clone()));
+        let _turn = self
+            .broker
+            .topic_logs
+            .turn((key.0, key.1, TRIMMER.to_owned()))
+            .await;
+        let mut result = Ok(());
+        let mut reached = source.bounds().0;
+        if reached < target {
+            reached = streams.request_trim(key, target).max(target);
+            result = replica.partition.propose_log_start(reached).await.map(drop);
+        }
+        streams.end_trims(key, reached);
+        result.ok()?;
+        Some(QueueReply {
+            next_offset: (removed.end - removed.start - deleted).max(0),
+            ..QueueReply::ok()
+        })
+    }
+}

@@ -1,0 +1,36 @@
+//! Cluster metadata: an immutable image, changed only by committed commands of the metadata group.
+//! The controller in `broker/cluster` proposes the commands and acts on the image.
+//!
+//! - [`command`] defines the replicated commands, and [`state_machine`] applies them.
+//! - [`image`] is the view that request handlers read, and [`topics`] its largest part.
+//! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
+//! - [`replacements`] admits a new data directory under the id of a lost one.
+//! - [`deleted`] records the Raft groups and directories of deleted partitions.
+//! - [`client_metrics`] stores subscriptions to client metrics.
+//! - [`access`] stores users, ACLs, quotas and delegation tokens.
+//! - [`catalog`] stores the queues, exchanges and bindings of the messaging protocols.
+//! - [`links`] applies the changes of cluster links and mirror topics.
+//! - [`standby`] has the state of links that copy a whole cluster, and [`definitions`] exports and
+//!   imports the entries that they copy.
+//! - [`features`] has the cluster-wide feature levels, and [`version`] the `metadata.version`.
+
+pub mod access;
+pub mod catalog;
+pub mod client_metrics;
+pub mod command;
+pub mod definitions;
+pub mod deleted;
+pub mod features;
+pub mod image;
+pub mod links;
+pub mod placement;
+pub mod reassign;
+pub mod recoveries;
+pub mod remote;
+pub mod replacements;
+pub mod standby;
+pub mod state_machine;
+pub mod topics;
+pub mod version;
+
+pub use image::{BrokerMeta, MetadataImage, PartitionMeta, Topic};

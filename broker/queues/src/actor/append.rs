@@ -1,0 +1,202 @@
+//! Appends published batches to a queue's own or borrowed partition.
+
+use super::{Actor, Event, Responder};
+use crate::engine::{AdmissionResult, AdmittedBatch, Forwarded};
+use crate::source::{Record, Source as _, cut};
+use crate::{ForwardBatch, ForwardJob, ForwardReport, needs_admission};
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt as _;
+use std::time::Duration;
+use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
+use tidelog_broker_coordinator::transaction::verify::propose_trusted;
+use tidelog_messaging::catalog::Overflow;
+use tidelog_messaging::record::scheduling;
+use tidelog_replication::{Appended, Proposal, ProposeError};
+use tidelog_storage::batch::{BatchBuilder, BatchHeader, set_log_append_time};
+use tidelog_storage::log::{DeadReason, ProducerRejection};
+use tidelog_values::clock::now_ms;
+use tokio::sync::oneshot;
+
+/// How long a publisher waits for the dead letters of its refused messages. They are not stored in
+/// the queue, so they are dropped afterwards.
+const DEAD_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Actor {
+    /// `batch` must be valid and uncompressed.
+    pub(super) fn append(&mut self, batch: Bytes, responder: Responder) {
+        let records = || {
+            let mut records = Vec::new();
+            cut(&batch, &mut records);
+            records
+        };
+        let is_delayed = |record: &Record| {
+            let due_ms = scheduling(&record.fields).due_ms;
+            due_ms.map_or(self.queue.settings.delay_ms.is_some(), |ms| ms > now_ms())
+        };
+        let header = BatchHeader::parse(&batch).ok();
+        if self.engine.has_too_many_delayed() && records().iter().any(is_delayed) {
+            let reason = "the queue has too many delayed messages";
+            let _ = responder.send(QueueReply::of(QueueStatus::Invalid, reason));
+        } else if header.is_some_and(|header| header.is_transactional())
+            && needs_admission(&self.queue)
+        {
+            let records = records();
+            self.admit_and_append_transaction(batch, records, responder);
+        } else if header.is_some_and(|header| header.is_idempotent()) {
+            let outcome = self.propose_batch(batch).map(|result| {
+                let _ = responder.send(proposal_reply(result));
+                Event::None
+            });
+            self.events.push(outcome.boxed());
+        } else {
+            self.admit_and_append(&records(), responder);
+        }
+    }
+
+    fn propose_batch(&mut self, batch: Bytes) -> Proposal {
+        let (start, end) = self.engine.source.bounds();
+        if self.last_append_ms == 0 && start < end {
+            // The previous leader's clock may have been ahead of this one.
+            let last = self.engine.source.record(end - 1).ok().flatten();
+            self.last_append_ms = last.map_or(0, |record| record.timestamp_ms);
+        }
+        self.last_append_ms = self.last_append_ms.max(now_ms());
+        let mut batch = BytesMut::from(batch);
+        set_log_append_time(&mut batch, self.last_append_ms);
+        let header =
+            BatchHeader::parse(&batch).expect("the broker has validated or built the batch");
+        self.partition
+            .in_time_order(&header, batch.freeze(), |header, batch| {
+                match header.is_transactional() {
+                    true => propose_trusted(&self.partition, header, batch),
+                    false => self.partition.propose(batch),
+                }
+            })
+    }
+
+    /// The batch keeps its producer and sequence, because it is accepted or refused as a whole.
+    fn admit_and_append_transaction(
+        &mut self,
+        batch: Bytes,
+        records: Vec<Record>,
+        responder: Responder,
+    ) {
+        let offsets = vec![-1; records.len()];
+        match self.engine.admit(records, true) {
+            None => drop(responder.send(QueueReply::still_reading())),
+            Some(admitted) if admitted.accepted.is_empty() => {
+                drop(responder.send(QueueReply {
+                    offsets,
+                    ..QueueReply::ok()
+                }));
+            }
+            Some(_) => {
+                let outcome = self.propose_batch(batch).map(|result| {
+                    let is_lost = result.is_err();
+                    let _ = responder.send(proposal_reply(result));
+                    if is_lost {
+                        Event::AppendLost
+                    } else {
+                        Event::None
+                    }
+                });
+                self.events.push(outcome.boxed());
+            }
+        }
+    }
+
+    fn admit_and_append(&mut self, records: &[Record], responder: Responder) {
+        let Some(admitted) = self.engine.admit(records.to_vec(), false) else {
+            let reason =
+                "the leader is still reading the queue, or cannot check for duplicates yet";
+            let _ = responder.send(QueueReply::of(QueueStatus::Retry, reason));
+            return;
+        };
+        let proposal = if admitted.accepted.is_empty() {
+            // Only confirms that this broker is still the leader.
+            self.partition.propose_log_start(0)
+        } else {
+            let mut batch = BatchBuilder::new(0, -1, 0, None);
+            for record in &admitted.accepted {
+                batch.push_fields(&record.fields, 0);
+            }
+            self.propose_batch(batch.finish())
+        };
+        let AdmittedBatch { results, ids, .. } = admitted;
+        let refused = records
+            .iter()
+            .zip(&results)
+            .filter(|(_, result)| **result == AdmissionResult::Refused);
+        let dead_letters = self.dead_letter(refused.map(|(record, _)| record));
+        self.events.push(Box::pin(async move {
+            let reply = proposal_reply(proposal.await);
+            if reply.status() != QueueStatus::Ok {
+                let _ = responder.send(reply);
+                return Event::AppendLost;
+            }
+            if let Some(done) = dead_letters {
+                let _ = tokio::time::timeout(DEAD_LETTER_TIMEOUT, done).await;
+            }
+            let base_offset = reply.next_offset;
+            let offset = |result: AdmissionResult| match result {
+                AdmissionResult::Accepted(index) => base_offset + index as i64,
+                AdmissionResult::Duplicate(offset) => offset,
+                AdmissionResult::Refused => -1,
+            };
+            let offsets = results.into_iter().map(offset).collect();
+            let _ = responder.send(QueueReply { offsets, ..reply });
+            Event::Appended(ids, base_offset)
+        }));
+    }
+
+    fn dead_letter<'a>(
+        &self,
+        refused: impl Iterator<Item = &'a Record>,
+    ) -> Option<oneshot::Receiver<ForwardReport>> {
+        let settings = &self.queue.settings;
+        settings
+            .overflow
+            .filter(|overflow| *overflow == Overflow::RefuseAndDeadLetter)?;
+        settings.dead_letter_exchange.as_ref()?;
+        let messages = refused.map(|record| Forwarded {
+            record: record.clone(),
+            reason: Some(DeadReason::Overflow),
+        });
+        let messages = Some(Vec::from_iter(messages)).filter(|all| !all.is_empty())?;
+        let (done, is_done) = oneshot::channel();
+        let job = ForwardJob {
+            queue: self.queue.clone(),
+            batch: ForwardBatch {
+                messages,
+                ..ForwardBatch::default()
+            },
+            done,
+        };
+        self.queues.forward_jobs.send(job).ok().map(|()| is_done)
+    }
+}
+
+/// Tells a publisher what has become of its batch.
+pub fn proposal_reply(result: Result<Appended, ProposeError>) -> QueueReply {
+    let error = match result {
+        Ok(appended) => {
+            return QueueReply {
+                next_offset: appended.base_offset,
+                append_time_ms: appended.append_time_ms.unwrap_or(-1),
+                ..QueueReply::ok()
+            };
+        }
+        Err(error) => error,
+    };
+    let status = match &error {
+        ProposeError::NotLeader { .. } | ProposeError::Storage(_) => QueueStatus::Retry,
+        ProposeError::Rejected(
+            ProducerRejection::OutOfOrderSequence { .. } | ProducerRejection::StaleEpoch { .. },
+        ) => QueueStatus::OutOfSequence,
+        ProposeError::Rejected(_) => QueueStatus::Invalid,
+        ProposeError::OutcomeUnknown | ProposeError::Timeout | ProposeError::Stopped => {
+            QueueStatus::Unknown
+        }
+    };
+    QueueReply::of(status, error)
+}

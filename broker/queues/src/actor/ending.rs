@@ -1,0 +1,133 @@
+//! Deletes a queue at its leader, after its dead letters have left.
+//!
+//! If a target is unavailable, a queue that has ended by itself *lingers*: it is served as before, until
+//! the target returns or a client uses it again.
+
+use super::{Actor, DELETE_RETRY, End, PUSH_TIMEOUT, Responder};
+use futures_util::StreamExt as _;
+use tidelog_broker_cluster::controller::catalog::delete_queue;
+use tidelog_broker_cluster::rpc::{CountsRecord, DeleteCall, QueueReply, QueueStatus};
+use tidelog_messaging::{DiscardReason, Discards};
+use tidelog_replication::tasks;
+use tokio::time::sleep;
+
+/// The calls that wait for the dead letters in transit.
+#[derive(Default)]
+pub(super) struct Ending {
+    flushes: Vec<Responder>,
+    /// With the reply that follows the deletion.
+    deletion: Option<(Responder, QueueReply)>,
+    is_lingering: bool,
+}
+
+impl Actor {
+    /// The actor accepts no message and no consumer between the check and the deletion.
+    pub(super) fn delete(&mut self, call: DeleteCall, responder: Responder) {
+        self.engine.end_iteration();
+        let mut counts = self.engine.counts();
+        counts.consumers = counts.consumers.max(self.engine.may_be_in_use().into());
+        // The dead letters that a target refuses would be lost.
+        counts.delayed += (counts.waiting_dead_letters).saturating_sub(self.engine.in_transit());
+        let is_refused = (call.if_unused && counts.consumers > 0)
+            || (call.if_empty && counts.ready + counts.delayed > 0);
+        let reply = QueueReply::with_counts(counts);
+        if is_refused {
+            return self.reply(responder, reply);
+        }
+        self.ending.deletion = Some((responder, reply));
+        self.end = Some(End::Abandoned);
+    }
+
+    pub(super) fn request_flush(&mut self, responder: Responder) {
+        self.ending.flushes.push(responder);
+    }
+
+    /// Ends the turn's service if the queue must be deleted, or a call waits for its dead letters.
+    pub(super) fn check_ending(&mut self) {
+        let is_abandoned = self.engine.is_abandoned();
+        self.ending.is_lingering &= is_abandoned;
+        if is_abandoned && !(self.ending.is_lingering && self.engine.in_transit() > 0) {
+            self.end = self.end.or(Some(End::Abandoned));
+        } else if !self.ending.flushes.is_empty() && !self.engine.is_behind() {
+            self.end = self.end.or(Some(End::Flush));
+        }
+    }
+
+    /// Waits for the dead letters that `end` depends on. `None` if the actor must go on.
+    pub(super) async fn prepare_end(&mut self, end: End) -> Option<End> {
+        if end == End::Reopen {
+            // Clients use a queue when they change it.
+            self.engine.note_use();
+            self.complete_batches().await;
+        }
+        if !matches!(end, End::Abandoned | End::Flush) {
+            return self.end;
+        }
+        self.end = None;
+        let is_flushed = self.flush().await;
+        for responder in std::mem::take(&mut self.ending.flushes) {
+            let counts = CountsRecord {
+                waiting_dead_letters: self.engine.in_transit(),
+                ..CountsRecord::default()
+            };
+            self.reply(responder, QueueReply::with_counts(counts));
+        }
+        if end == End::Abandoned && self.end.is_none() {
+            self.ending.is_lingering = !is_flushed;
+            self.end = is_flushed.then_some(end);
+        }
+        if let Some((responder, mut reply)) = self.ending.deletion.take() {
+            if self.end != Some(End::Abandoned) {
+                let reason = "its dead letters wait for a target; purge it to discard them";
+                reply = QueueReply::of(QueueStatus::Retry, reason);
+            }
+            self.reply(responder, reply);
+        }
+        self.end
+    }
+
+    /// Counts what a deleted queue has taken with it.
+    pub(super) fn count_remains(&mut self) {
+        let (counts, mut discards) = (self.engine.counts(), Discards::default());
+        let remains = counts.ready + counts.leased + counts.delayed + counts.waiting_dead_letters;
+        discards.add(DiscardReason::QueueDeleted, remains);
+        discards += self.engine.pending_discards();
+        (self.queues.count_discards)(discards);
+    }
+
+    /// Completes what is in flight. The last replies of an abandoned queue follow its deletion.
+    pub(super) async fn finish(&mut self, end: End) {
+        if end == End::Lost {
+            return;
+        }
+        // A publisher that misses its reply would have to report an unknown outcome.
+        let mut events = std::mem::take(&mut self.events);
+        let drained = async move { while events.next().await.is_some() {} };
+        tasks::spawn(tokio::time::timeout(PUSH_TIMEOUT, drained));
+        while let Some(effects) = self.steps.next().await {
+            self.release(effects);
+            if self.end == Some(End::Lost) {
+                return;
+            }
+        }
+        if end == End::Abandoned {
+            if !self.partition.confirm_leader(self.epoch).await {
+                return;
+            }
+            while let Err(error) = delete_queue(&self.queues.cluster, self.queue.id).await {
+                tracing::info!("cannot delete an unused queue; will retry: {error}");
+                sleep(DELETE_RETRY).await;
+                if self.check().is_some() {
+                    return;
+                }
+            }
+            let replies = std::mem::take(&mut self.effects.replies);
+            replies.into_iter().for_each(|reply| reply());
+        } else if end != End::Deleted {
+            self.propose();
+            if let Some(effects) = self.steps.next().await {
+                self.release(effects);
+            }
+        }
+    }
+}

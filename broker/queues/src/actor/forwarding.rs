@@ -1,0 +1,72 @@
+//! Passes the batches of the outbox to the broker, and waits for them before the actor ends.
+
+use super::{Actor, End, Event};
+use crate::ForwardJob;
+use futures_util::{FutureExt as _, StreamExt as _};
+use std::time::Duration;
+use tidelog_values::clock::now_ms;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// The actor takes no command while it waits for dead letters, so it stops waiting after this time without
+/// progress.
+const PATIENCE: Duration = Duration::from_secs(2);
+const RETRY_CHECK: Duration = Duration::from_millis(50);
+
+impl Actor {
+    /// Starts the batches that are due, once the changes so far are committed.
+    pub(super) fn forward(&mut self) {
+        while let Some(batch) = self.engine.take_batch() {
+            let (lane, (done, report)) = (batch.lane.clone(), oneshot::channel());
+            self.effects.jobs.push(ForwardJob {
+                queue: self.queue.clone(),
+                batch,
+                done,
+            });
+            let ended = |report| Event::Forwarded(lane, report);
+            let event = report.map(|report| report.map_or(Event::None, ended));
+            self.events.push(event.boxed());
+        }
+    }
+
+    /// Forwards the dead letters that are in transit, and returns whether all have arrived. The replies
+    /// of the last turn keep waiting, because they may have to follow the queue's deletion.
+    pub(super) async fn flush(&mut self) -> bool {
+        let held = std::mem::take(&mut self.effects.replies);
+        // A running attempt may report an obstacle that is gone by now.
+        self.complete_batches().await;
+        self.engine.retry_dead_letters();
+        let (mut left, mut deadline) = (self.engine.in_transit(), Instant::now() + PATIENCE);
+        while left > 0 && self.end.is_none() && Instant::now() < deadline {
+            self.engine.begin_forwarding_iteration(now_ms());
+            self.forward();
+            self.propose();
+            self.await_event(sleep(RETRY_CHECK)).await;
+            if std::mem::replace(&mut left, self.engine.in_transit()) > left {
+                deadline = Instant::now() + PATIENCE;
+            }
+        }
+        self.effects.replies = held;
+        left == 0
+    }
+
+    /// Lets the running batches end, which the next actor would otherwise repeat.
+    pub(super) async fn complete_batches(&mut self) {
+        let deadline = Instant::now() + PATIENCE;
+        while self.engine.is_forwarding()
+            && self.end != Some(End::Lost)
+            && Instant::now() < deadline
+        {
+            self.propose();
+            self.await_event(sleep_until(deadline)).await;
+        }
+    }
+
+    async fn await_event(&mut self, timeout: impl Future<Output = ()>) {
+        tokio::select! {
+            Some(effects) = self.steps.next() => self.release(effects),
+            Some(event) = self.events.next() => self.on_event(event),
+            () = timeout => {}
+        }
+    }
+}

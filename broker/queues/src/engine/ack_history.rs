@@ -1,0 +1,84 @@
+//! Remembers which delivery has accepted a message that had several.
+//!
+//! A finished message has no state, so the repetition of a successful acknowledgement would look like
+//! the expired token of an earlier delivery. A message with one delivery needs no receipt.
+
+use crate::named::RECEIPT;
+use prost::Message;
+use std::collections::{BTreeMap, BTreeSet};
+use tidelog_storage::log::NamedRecord;
+
+pub const ACK_HISTORY_MAX: usize = 10_000;
+pub const RETENTION_MS: i64 = 3_600_000;
+
+#[derive(Message)]
+struct AckRecord {
+    #[prost(int64, tag = "1")]
+    offset: i64,
+    #[prost(uint32, tag = "2")]
+    delivery: u32,
+    #[prost(int64, tag = "3")]
+    accepted_ms: i64,
+}
+
+#[derive(Default)]
+pub struct AckHistory {
+    /// The number of the accepting delivery, by offset.
+    deliveries: BTreeMap<i64, u32>,
+    /// The time and the offset of each.
+    by_age: BTreeSet<(i64, i64)>,
+    /// Not replicated yet.
+    pub changes: Vec<NamedRecord>,
+}
+
+impl AckHistory {
+    pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> AckHistory {
+        let mut ack_history = AckHistory::default();
+        for (_, value) in records.range(vec![RECEIPT]..vec![RECEIPT + 1]) {
+            match AckRecord::decode(&value[..]) {
+                Ok(ack) => ack_history.link(&ack),
+                Err(error) => tracing::error!("a queue skips a malformed receipt: {error}"),
+            }
+        }
+        ack_history
+    }
+
+    /// Whether another delivery is known to have accepted the message.
+    pub fn is_superseded(&self, offset: i64, delivery: u32) -> bool {
+        self.deliveries
+            .get(&offset)
+            .is_some_and(|known| *known != delivery)
+    }
+
+    pub fn add(&mut self, offset: i64, delivery: u32, accepted_ms: i64) {
+        let ack = AckRecord {
+            offset,
+            delivery,
+            accepted_ms,
+        };
+        self.link(&ack);
+        self.replicate(offset, Some(ack.encode_to_vec()));
+        self.expire(accepted_ms);
+    }
+
+    /// Forgets the receipts that are too old or too many.
+    pub fn expire(&mut self, now_ms: i64) {
+        while let Some(&(accepted_ms, offset)) = self.by_age.first()
+            && (accepted_ms < now_ms - RETENTION_MS || self.by_age.len() > ACK_HISTORY_MAX)
+        {
+            self.by_age.pop_first();
+            self.deliveries.remove(&offset);
+            self.replicate(offset, None);
+        }
+    }
+
+    fn link(&mut self, ack: &AckRecord) {
+        self.deliveries.insert(ack.offset, ack.delivery);
+        self.by_age.insert((ack.accepted_ms, ack.offset));
+    }
+
+    fn replicate(&mut self, offset: i64, value: Option<Vec<u8>>) {
+        let key = [&[RECEIPT][..], &offset.to_be_bytes()].concat();
+        self.changes.push(NamedRecord { key, value });
+    }
+}

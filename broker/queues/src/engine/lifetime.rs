@@ -1,0 +1,74 @@
+//! Decides when a queue ends by itself: after its last consumer, or after a time without use.
+
+use super::Engine;
+use crate::source::Source;
+use tidelog_messaging::catalog::QueueKind;
+
+/// Clients get this long to return after a change of the leader, which may have followed an outage.
+/// A shorter idle expiry simply starts again.
+const RETURN_MS: u64 = 3_600_000;
+/// The replicated time of the last use may be late by this fraction of the idle expiry.
+const PRECISION: u64 = 16;
+
+impl<S: Source> Engine<S> {
+    pub fn note_use(&mut self) {
+        self.last_used_ms = self.now_ms;
+    }
+
+    /// A client has declared the queue. If the queue is only waiting to be deleted, that client takes
+    /// it for a new one, which has had no consumer.
+    pub fn note_declaration(&mut self) {
+        self.note_use();
+        if self.consumers.is_left() {
+            self.consumers.forget_subscribers();
+            self.info.has_had_consumer = false;
+        }
+    }
+
+    /// Continues the idle time that the previous leader had counted.
+    pub(super) fn restore_last_use(&mut self) {
+        if let Some(idle_ms) = self.settings().idle_expiry_ms
+            && self.info.unused_after_ms != 0
+        {
+            let earliest_ms =
+                (self.now_ms).saturating_sub_unsigned(idle_ms.saturating_sub(RETURN_MS));
+            self.last_used_ms = self.info.unused_after_ms.clamp(earliest_ms, self.now_ms);
+        }
+    }
+
+    pub(super) fn record_last_use(&mut self) {
+        match self.settings().idle_expiry_ms.filter(|ms| *ms > RETURN_MS) {
+            None => self.info.unused_after_ms = 0,
+            Some(idle_ms) if self.last_used_ms > self.info.unused_after_ms => {
+                self.info.unused_after_ms =
+                    (self.last_used_ms).saturating_add_unsigned(idle_ms / PRECISION);
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Whether held messages keep the queue from expiring. A quorum queue of RabbitMQ counts a
+    /// `basic.get` or a cancelled consumer as a consumer until it has settled its messages.
+    pub(super) fn is_held(&self) -> bool {
+        self.settings().idle_expiry_ms.is_some()
+            && self.index.counts().leased > 0
+            && self.queue.definition.is_quorum()
+    }
+
+    pub(super) fn idle_expiry_ms(&self) -> Option<i64> {
+        let idle_ms = self.settings().idle_expiry_ms?;
+        let expiry_ms = self.last_used_ms.saturating_add_unsigned(idle_ms);
+        (self.consumers.count() == 0 && !self.is_held()).then_some(expiry_ms)
+    }
+
+    /// Whether the queue must be deleted, once its dead letters are forwarded.
+    pub fn is_abandoned(&self) -> bool {
+        let definition = &self.queue.definition;
+        let has_ended = definition.kind == QueueKind::Retired
+            || (definition.auto_delete && self.consumers.is_left() && !self.consumers.has_grace())
+            || self.idle_expiry_ms().is_some_and(|ms| ms <= self.now_ms);
+        // The turn may not have reached all messages that have expired.
+        let may_have_more = || self.is_behind() || !self.hidden().is_empty();
+        has_ended && !(self.settings().dead_letter_exchange.is_some() && may_have_more())
+    }
+}

@@ -1,0 +1,236 @@
+//! The queues of the catalog, at the leaders of their partitions.
+//!
+//! A queue's progress is that of a share group, so it is replicated with the partition's log. One
+//! task ([`actor`]) for each open partition feeds requests to the state machine ([`engine`]),
+//! replicates its changes, and releases replies and deliveries once those are committed. If a change
+//! fails, the task ends, and the next request opens the partition again from the replicated state.
+//!
+//! `broker/messaging-core` is the other side: the broker that holds a client's connection. The queues of a
+//! standby have no actors, and get their progress from [`copies`].
+//!
+//! [`topic_logs`] reads ordinary topics for MQTT and Redis Streams.
+//!
+//! Of the broker's parts, this crate may use `broker/metadata`, `broker/cluster` and
+//! `broker/coordinator`.
+
+mod actor;
+pub mod copies;
+mod engine;
+mod inboxes;
+mod index;
+mod named;
+mod open;
+mod outbox;
+mod outcomes;
+mod source;
+mod streams;
+mod supervisor;
+pub mod windows;
+
+pub use actor::proposal_reply;
+pub use engine::{
+    ForwardBatch, ForwardOutcome, ForwardReport, Forwarded, Holder, Receive, TIMED_HOLDER_PREFIX,
+    needs_admission, session_holder_prefix,
+};
+pub use inboxes::{Inboxes, Notice};
+pub use outbox::Obstacle;
+pub use outcomes::discards_of;
+pub use source::{LogSource, Source, Undeleted, cut};
+#[cfg(test)]
+pub use source::{Record, Unreadable};
+pub use supervisor::supervise;
+
+use actor::Command;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::partitions::find::{LocalReplica, find_leader};
+use tidelog_broker_cluster::rpc::{QueueCall, QueueReply, QueueStatus};
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_budget::Account;
+use tidelog_messaging::Discards;
+use tidelog_messaging::catalog::{Queue, QueueId, Storage};
+use tidelog_replication::tasks;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use uuid::Uuid;
+
+/// A queue, and a partition of its topic.
+pub type QueuePartition = (QueueId, i32);
+
+pub type Engine = engine::Engine<LogSource>;
+
+/// Messages that the broker must publish to other queues.
+pub struct ForwardJob {
+    pub queue: Arc<Queue>,
+    pub batch: ForwardBatch,
+    /// If it is closed, the job must be abandoned.
+    pub done: oneshot::Sender<ForwardReport>,
+}
+
+/// Adds committed discards to the broker's metric.
+pub type CountDiscards = Box<dyn Fn(Discards) + Send + Sync>;
+
+/// The open queues of the partitions that this broker leads.
+pub struct QueueManager {
+    pub streams: streams::LedStreams,
+    cluster: Arc<Cluster>,
+    count_discards: CountDiscards,
+    /// For pushes to other brokers.
+    account: Account,
+    stop: watch::Receiver<bool>,
+    actors: Mutex<BTreeMap<QueuePartition, mpsc::UnboundedSender<Command>>>,
+    /// Held by the actor that may write to a partition of the pool.
+    pool_locks: Mutex<HashMap<i32, Arc<tokio::sync::Mutex<()>>>>,
+    forward_jobs: mpsc::UnboundedSender<ForwardJob>,
+    /// The number of messages that all engines keep in memory.
+    indexed: Arc<AtomicUsize>,
+    pub inboxes: Inboxes,
+}
+
+impl QueueManager {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        (count_discards, account): (CountDiscards, Account),
+        stop: watch::Receiver<bool>,
+    ) -> (Arc<QueueManager>, mpsc::UnboundedReceiver<ForwardJob>) {
+        let (forward_jobs, jobs) = mpsc::unbounded_channel();
+        let queues = QueueManager {
+            cluster: cluster.clone(),
+            count_discards,
+            account,
+            stop,
+            actors: Mutex::default(),
+            streams: streams::LedStreams::default(),
+            pool_locks: Mutex::default(),
+            forward_jobs,
+            indexed: Arc::default(),
+            inboxes: Inboxes::default(),
+        };
+        (Arc::new(queues), jobs)
+    }
+
+    /// Queues a request. Requests take effect in the order of these calls.
+    pub fn call(
+        self: &Arc<Self>,
+        key: QueuePartition,
+        call: QueueCall,
+    ) -> BoxFuture<'static, QueueReply> {
+        let (sender, reply) = oneshot::channel();
+        if !self.send(key, Command::Call(call, sender)) {
+            return not_leader().ready();
+        }
+        let lost = |_| QueueReply::of(QueueStatus::Unknown, "the queue's leader has changed");
+        Box::pin(async move { reply.await.unwrap_or_else(lost) })
+    }
+
+    /// Queues a change of the engine. The result follows its commit, and is `None` if leadership
+    /// has moved.
+    pub fn change<T: Send + 'static>(
+        self: &Arc<Self>,
+        key: QueuePartition,
+        change: impl FnOnce(&mut Engine) -> T + Send + 'static,
+    ) -> BoxFuture<'static, Option<T>> {
+        let (sender, result) = oneshot::channel();
+        let change = move |engine: &mut Engine| -> actor::Effect {
+            let value = change(engine);
+            Box::new(move || drop(sender.send(value)))
+        };
+        self.send(key, Command::Change(Box::new(change)));
+        Box::pin(async move { result.await.ok() })
+    }
+
+    /// Notifies `waiter` once, when it is the longest-waiting one and a message is ready.
+    pub fn notify_when_ready(self: &Arc<Self>, key: QueuePartition, waiter: &Arc<Notify>) {
+        self.send(key, Command::Wait(Arc::downgrade(waiter)));
+    }
+
+    /// Opens the partition, so that its timers and limits apply without any request.
+    pub fn activate(self: &Arc<Self>, key: QueuePartition) {
+        self.send(key, Command::Check);
+    }
+
+    /// Makes an open partition read its replicated state again, after somebody else has changed it.
+    pub fn reopen(&self, key: QueuePartition) {
+        if let Some(actor) = self.actors.lock().get(&key) {
+            let _ = actor.send(Command::Reopen);
+        }
+    }
+
+    /// Returns false if this broker does not lead the partition, or does not know the queue.
+    fn send(self: &Arc<Self>, key: QueuePartition, command: Command) -> bool {
+        let mut actors = self.actors.lock();
+        if let Some(actor) = actors.get(&key) {
+            let is_sent = actor.send(command).is_ok();
+            if !is_sent {
+                actors.remove(&key);
+            }
+            return is_sent;
+        }
+        let image = self.cluster.metadata.load();
+        let Some(queue) = image.catalog.queue_by_id(key.0) else {
+            return false;
+        };
+        let Some(replica) = served_replica(&self.cluster, &image, queue, key.1) else {
+            return false;
+        };
+        let (sender, commands) = mpsc::unbounded_channel();
+        let _ = sender.send(command);
+        actors.insert(key, sender);
+        let actor = actor::run(self.clone(), queue.clone(), replica, commands);
+        tasks::spawn(until_stopped(self.stop.clone(), actor));
+        true
+    }
+}
+
+fn not_leader() -> QueueReply {
+    QueueReply::of(QueueStatus::Retry, "the broker does not lead the queue")
+}
+
+/// The partitions of its topic that a queue uses.
+pub fn partitions_of(image: &MetadataImage, queue: &Queue) -> Range<i32> {
+    if let Storage::Pooled { partition } = queue.storage {
+        return partition..partition + 1;
+    }
+    let topic = image.topic_by_id(Uuid::from_bytes(queue.topic_id));
+    0..topic.map_or(0, |topic| topic.partitions.len() as i32)
+}
+
+/// This broker's replica of a queue's partition, if it is ready to lead.
+pub fn led_replica(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    queue: &Queue,
+    partition: i32,
+) -> Option<LocalReplica> {
+    let topic = image.topic_by_id(Uuid::from_bytes(queue.topic_id))?;
+    let found = find_leader(cluster, topic, partition, -1).ok();
+    found.filter(|_| partitions_of(image, queue).contains(&partition))
+}
+
+/// Like [`led_replica`], unless another cluster serves the queue.
+pub fn served_replica(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    queue: &Queue,
+    partition: i32,
+) -> Option<LocalReplica> {
+    led_replica(cluster, image, queue, partition).filter(|_| !is_passive(image, queue))
+}
+
+fn is_passive(image: &MetadataImage, queue: &Queue) -> bool {
+    image.passive_mirror(queue.topic()).is_some()
+}
+
+/// Runs `task` until it ends or `stop` is set.
+pub async fn until_stopped(mut stop: watch::Receiver<bool>, task: impl Future<Output = ()>) {
+    tokio::select! {
+        biased;
+        () = task => {}
+        _ = stop.wait_for(|stopped| *stopped) => {}
+    }
+}
+pub mod topic_logs;

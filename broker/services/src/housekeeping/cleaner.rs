@@ -1,0 +1,341 @@
+//! The log cleaner: a few threads that compact all replicas on this broker. Each broker compacts
+//! its own replicas independently. The threads also remove the finished records that
+//! [`super::consumed`] finds. Setting changes take effect at once, except that a running compaction
+//! keeps its thread and its memory.
+
+use parking_lot::{Condvar, Mutex};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_replication::host::Host;
+use tidelog_replication::tasks;
+use tidelog_replication::{GroupId, Partition};
+use tidelog_storage::log::{CompactionReport, CompactionRun, OffsetSet, Throttle};
+use tidelog_values::clock::now_ms;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+/// Cleaner statistics for `/metrics`.
+#[derive(Default)]
+pub struct CleanerStatus {
+    pub runs: AtomicU64,
+    pub bytes_read: AtomicU64,
+    pub bytes_written: AtomicU64,
+    /// Records removed by compaction.
+    pub records_removed: AtomicU64,
+    /// The highest dirty ratio of any replica in the last scan, in thousandths.
+    pub max_dirty_permille: AtomicU64,
+    /// Milliseconds since the Unix epoch, or 0 if the cleaner has never run.
+    pub last_run_ms: AtomicI64,
+}
+
+impl CleanerStatus {
+    fn count(&self, report: &CompactionReport) {
+        self.runs.fetch_add(1, Ordering::Relaxed);
+        self.last_run_ms.store(now_ms(), Ordering::Relaxed);
+        self.bytes_read
+            .fetch_add(report.bytes_read, Ordering::Relaxed);
+        self.bytes_written
+            .fetch_add(report.bytes_written, Ordering::Relaxed);
+        let removed = report.records_read.saturating_sub(report.records_retained);
+        self.records_removed.fetch_add(removed, Ordering::Relaxed);
+    }
+}
+
+/// The finished records that wait for the cleaner, by replica.
+pub type Removals = Arc<Mutex<BTreeMap<GroupId, OffsetSet>>>;
+
+/// A replica, and the finished records to remove from it. Without those, it is compacted.
+type Job = (Arc<Partition>, Option<OffsetSet>);
+
+/// The current `log.cleaner.*` settings.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Settings {
+    threads: usize,
+    backoff: Duration,
+    /// Per thread.
+    memory_bytes: usize,
+    /// 0 means unlimited.
+    bytes_per_second: u64,
+}
+
+impl Settings {
+    fn of(cluster: &Cluster) -> Settings {
+        let settings = cluster.settings();
+        let threads = match cluster.config.fixed.log_cleaner_enable {
+            true => settings.broker.log_cleaner_threads,
+            false => 0,
+        };
+        let limit = settings.broker.log_cleaner_io_max_bytes_per_second;
+        Settings {
+            threads,
+            backoff: Duration::from_millis(settings.broker.log_cleaner_backoff_ms),
+            memory_bytes: settings.broker.log_cleaner_dedupe_buffer_size / threads.max(1),
+            // A rate that no disk reaches means unlimited.
+            bytes_per_second: if limit < 1e15 {
+                limit.max(1.0) as u64
+            } else {
+                0
+            },
+        }
+    }
+}
+
+/// The running cleaner threads.
+#[derive(Default)]
+struct Threads {
+    /// Indexed by thread number. Threads beyond the configured count exit once they are idle.
+    running: Vec<bool>,
+    handles: Vec<JoinHandle<()>>,
+}
+
+/// State shared by the cleaner threads.
+struct Shared {
+    cluster: Arc<Cluster>,
+    status: Arc<CleanerStatus>,
+    removals: Removals,
+    stopping: AtomicBool,
+    settings: Mutex<Settings>,
+    threads: Mutex<Threads>,
+    /// Replicas that are being compacted or are backing off, with the time when they become
+    /// eligible again.
+    ineligible_until: Mutex<HashMap<GroupId, Instant>>,
+    woken: Condvar,
+    throttle: Throttle,
+}
+
+/// The cleaner threads, which run until [`Cleaner::stop`]. A simulated host has no threads and uses
+/// a task instead.
+pub struct Cleaner {
+    shared: Arc<Shared>,
+}
+
+/// Longer than any compaction.
+const BUSY: Duration = Duration::from_secs(365 * 24 * 3600);
+
+impl Cleaner {
+    /// `changed` signals new metadata, which includes the settings.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be started.
+    pub fn start(
+        cluster: &Arc<Cluster>,
+        status: &Arc<CleanerStatus>,
+        removals: Removals,
+        changed: watch::Receiver<u64>,
+        stop: watch::Receiver<bool>,
+    ) -> std::io::Result<Cleaner> {
+        let settings = Settings::of(cluster);
+        let shared = Arc::new(Shared {
+            cluster: cluster.clone(),
+            status: status.clone(),
+            removals,
+            stopping: AtomicBool::new(false),
+            settings: Mutex::new(settings),
+            threads: Mutex::default(),
+            ineligible_until: Mutex::default(),
+            woken: Condvar::new(),
+            throttle: Throttle::new(settings.bytes_per_second),
+        });
+        let host = cluster.node.host();
+        if settings.threads > 0 {
+            if matches!(host, Host::Simulated(_)) {
+                tasks::spawn(shared.clone().run_as_task(host.clone()));
+            } else {
+                shared.start_threads()?;
+            }
+            tasks::spawn(shared.clone().follow_settings(changed, stop));
+        }
+        Ok(Cleaner { shared })
+    }
+
+    /// Aborts running compactions and blocks until the threads have exited.
+    pub fn stop(self) {
+        self.shared.stopping.store(true, Ordering::Release);
+        self.shared.woken.notify_all();
+        let threads = std::mem::take(&mut *self.shared.threads.lock());
+        for thread in threads.handles {
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Shared {
+    async fn follow_settings(
+        self: Arc<Self>,
+        mut changed: watch::Receiver<u64>,
+        mut stop: watch::Receiver<bool>,
+    ) {
+        loop {
+            tokio::select! {
+                result = changed.changed() => if result.is_err() { return },
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            let settings = Settings::of(&self.cluster);
+            if std::mem::replace(&mut *self.settings.lock(), settings) == settings {
+                continue;
+            }
+            self.throttle.set_limit(settings.bytes_per_second);
+            if matches!(self.cluster.node.host(), Host::System)
+                && let Err(error) = self.start_threads()
+            {
+                tracing::warn!("cannot start a cleaner thread: {error}");
+            }
+            self.woken.notify_all();
+        }
+    }
+
+    /// Starts threads until the configured number is running.
+    fn start_threads(self: &Arc<Self>) -> std::io::Result<()> {
+        let mut threads = self.threads.lock();
+        let target = self.settings.lock().threads;
+        threads.handles.retain(|thread| !thread.is_finished());
+        for number in 0..target {
+            if threads.running.get(number) == Some(&true) {
+                continue;
+            }
+            let (shared, runtime) = (self.clone(), Handle::current());
+            let thread = std::thread::Builder::new().name(format!("cleaner-{number}"));
+            let thread = thread.spawn(move || {
+                // Enter the runtime, because corruption found here is repaired by a task.
+                let _runtime = runtime.enter();
+                shared.run(number);
+            })?;
+            threads.handles.push(thread);
+            let known = threads.running.len().max(number + 1);
+            threads.running.resize(known, false);
+            threads.running[number] = true;
+        }
+        Ok(())
+    }
+
+    /// Whether thread `number` is within the configured count. If not, it must exit.
+    fn is_needed(&self, number: usize) -> bool {
+        let mut threads = self.threads.lock();
+        let is_needed = number < self.settings.lock().threads;
+        if let Some(running) = threads.running.get_mut(number) {
+            *running = is_needed;
+        }
+        is_needed
+    }
+
+    fn run(&self, number: usize) {
+        while self.is_running() && self.is_needed(number) {
+            match self.next() {
+                Some(job) => self.compact(job),
+                None => self.pause(),
+            }
+        }
+    }
+
+    async fn run_as_task(self: Arc<Self>, host: Host) {
+        while self.is_running() {
+            let this = self.clone();
+            let work = move || this.next().map(|job| this.compact(job));
+            let compacted = host.spawn_blocking(work).await;
+            if !matches!(compacted, Ok(Some(()))) {
+                tokio::time::sleep(self.backoff()).await;
+            }
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        !self.stopping.load(Ordering::Acquire)
+    }
+
+    fn pause(&self) {
+        let mut ineligible_until = self.ineligible_until.lock();
+        if self.is_running() {
+            self.woken.wait_for(&mut ineligible_until, self.backoff());
+        }
+    }
+
+    fn backoff(&self) -> Duration {
+        self.settings.lock().backoff
+    }
+
+    /// Claims a replica for the calling thread.
+    fn next(&self) -> Option<Job> {
+        let compaction = || Some((self.next_compaction()?, None));
+        self.next_removal().or_else(compaction)
+    }
+
+    fn next_removal(&self) -> Option<Job> {
+        let mut removals = self.removals.lock();
+        let mut ineligible_until = self.ineligible_until.lock();
+        ineligible_until.retain(|_, until| *until > Instant::now());
+        let (partition, finished) = removals
+            .extract_if(.., |group, _| !ineligible_until.contains_key(group))
+            .find_map(|(group, finished)| Some((self.cluster.node.partition(group)?, finished)))?;
+        ineligible_until.insert(partition.spec().group, Instant::now() + BUSY);
+        Some((partition, Some(finished)))
+    }
+
+    /// Claims the replica that most needs compaction.
+    fn next_compaction(&self) -> Option<Arc<Partition>> {
+        let now = now_ms();
+        let mut dirtiest = 0.0_f64;
+        let mut due = Vec::new();
+        for partition in self.cluster.node.partitions() {
+            if !partition.log().is_compacted() {
+                continue;
+            }
+            let Some(need) = partition.log().compaction_need(now) else {
+                continue;
+            };
+            dirtiest = dirtiest.max(need.dirty_ratio);
+            if need.is_due {
+                due.push((need.dirty_ratio, partition));
+            }
+        }
+        let status = &self.status;
+        let permille = (dirtiest * 1_000.0) as u64;
+        status.max_dirty_permille.store(permille, Ordering::Relaxed);
+        due.sort_by(|a, b| b.0.total_cmp(&a.0));
+        let mut ineligible_until = self.ineligible_until.lock();
+        ineligible_until.retain(|_, until| *until > Instant::now());
+        let (_, chosen) = due
+            .into_iter()
+            .find(|(_, p)| !ineligible_until.contains_key(&p.spec().group))?;
+        ineligible_until.insert(chosen.spec().group, Instant::now() + BUSY);
+        Some(chosen)
+    }
+
+    fn compact(&self, (partition, finished): Job) {
+        let should_continue = || self.is_running() && self.cluster.node.disk_has_free_space();
+        let run = CompactionRun {
+            now_ms: now_ms(),
+            closed_before: 0,
+            memory_bytes: self.settings.lock().memory_bytes,
+            throttle: &self.throttle,
+            should_continue: &should_continue,
+        };
+        let began = Instant::now();
+        let name = format!("{}-{}", partition.spec().topic, partition.spec().partition);
+        let result = match &finished {
+            // A consumer group may need most of them. The removal would begin with a checkpoint.
+            Some(finished) if !partition.log().is_removal_due(finished) => {
+                Ok(CompactionReport::default())
+            }
+            Some(finished) => partition.remove_finished(finished, &run),
+            None => partition.compact(&run),
+        };
+        match result {
+            Ok(report) => {
+                self.status.count(&report);
+                tracing::debug!("{name} compacted in {:?}: {report:?}", began.elapsed());
+                if let Some(offset) = report.corrupt_at {
+                    partition.repair(offset);
+                }
+            }
+            Err(error) => tracing::warn!("cannot compact {name}: {error}"),
+        }
+        let until = Instant::now() + self.backoff();
+        self.ineligible_until
+            .lock()
+            .insert(partition.spec().group, until);
+    }
+}

@@ -1,0 +1,31 @@
+//! The services that all client protocols share, and [`Broker`], which bundles them with the crates
+//! below.
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | [`produce`] | validates batches and proposes them to their partitions |
+//! | [`shares`], [`dead_letters`] | serve Kafka's share groups, and write their dead letters |
+//! | [`state_topic`] | keeps the state of front ends in internal topics |
+//! | [`housekeeping`] | runs retention, compaction and balancing |
+//! | [`tiering`] | moves old records to remote storage |
+//! | [`recovery`] | lets a cluster continue after it has lost a majority |
+//! | [`metrics`], [`stats`] | count what the broker does, and keep the statistics of the last hour |
+//! | [`telemetry`], [`traces`] | collect the metrics of clients, and export spans |
+//!
+//! Of the broker's parts, this crate may use `broker/metadata`, `broker/cluster`,
+//! `broker/coordinator` and `broker/queues`.
+
+pub mod broker;
+pub mod dead_letters;
+pub mod housekeeping;
+pub mod metrics;
+pub mod produce;
+pub mod recovery;
+pub mod shares;
+pub mod state_topic;
+pub mod stats;
+pub mod telemetry;
+pub mod tiering;
+pub mod traces;
+
+pub use broker::Broker;

@@ -1,0 +1,104 @@
+//! The status report of a share partition.
+
+use super::{OffsetRange, SharePartition, SharePartitionStatus};
+use tidelog_broker_cluster::partitions::reader::{LogReader, ReadRange};
+use tidelog_storage::batch::BatchHeader;
+use tidelog_storage::log::ShareState;
+
+/// Maximum number of offset ranges in a status.
+const MAX_RANGES: usize = 100;
+
+impl SharePartition {
+    /// The complete status. Reads the start of the backlog from the log.
+    pub fn status(&self) -> SharePartitionStatus {
+        let log = self.context.partition.log();
+        let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
+        let mut status = self.memory_status_at(log_end);
+        let backlog = self.backlog(status.next.max(log_start), log_end);
+        status.lag = (status.lag - backlog.undeliverable).max(0);
+        let oldest = status.start.max(log_start);
+        status.oldest_ms = if oldest < status.next.min(log_end) {
+            written_ms(self.reader(None), oldest)
+        } else {
+            backlog.first_timestamp_ms
+        };
+        // Of records that are not downloaded, only the beginning of their object is known.
+        let remote = log
+            .remote_range_of(oldest)
+            .filter(|_| log.is_remote(oldest));
+        let oldest_ms = status
+            .oldest_ms
+            .or(remote.map(|range| range.first_timestamp));
+        status.oldest_ms = oldest_ms.filter(|ms| *ms >= 0);
+        status
+    }
+
+    /// The part of the status that is known without reading the log.
+    #[cfg(test)]
+    pub fn memory_status(&self) -> SharePartitionStatus {
+        self.memory_status_at(self.context.partition.log().log_end_offset())
+    }
+
+    fn memory_status_at(&self, log_end: i64) -> SharePartitionStatus {
+        let state = self.state.lock();
+        let (now, progress) = (self.now(), state.progress());
+        let wall_ms = |end: u64| now.wall_ms + end.saturating_sub(now.monotonic_ms) as i64;
+        let ranges = progress.state_batches().filter_map(|state_batch| {
+            let (deliveries, member, until_ms) = match state_batch.state {
+                ShareState::Acquired {
+                    delivery_count: deliveries,
+                    member,
+                } => {
+                    let end = state.lock_end(state_batch.first);
+                    (deliveries, Some(member), end.map(wall_ms))
+                }
+                ShareState::Available {
+                    delivery_count: deliveries,
+                    ..
+                } => {
+                    let end = state.backoff_end(state_batch.first);
+                    let end = end.filter(|end| *end > now.monotonic_ms);
+                    (deliveries, None, end.map(wall_ms))
+                }
+                _ => return None,
+            };
+            Some(OffsetRange {
+                first: state_batch.first,
+                last: state_batch.last,
+                deliveries,
+                member,
+                until_ms,
+            })
+        });
+        let counts = progress.counts();
+        SharePartitionStatus {
+            start: progress.start,
+            leader_epoch: self.context.epoch,
+            lag: (log_end - progress.start - counts.done as i64).max(0),
+            in_flight: counts.acquired as usize,
+            released: counts.available as usize,
+            dead: counts.dead as usize,
+            oldest_ms: None,
+            lock_end_ms: state.first_lock_end().map(wall_ms),
+            next: progress.first_undelivered(),
+            totals: progress.totals,
+            ranges: ranges.take(MAX_RANGES).collect(),
+        }
+    }
+
+    /// Whether any released records exist, and the first offset that has never been acquired.
+    pub fn fetch_position(&self) -> (bool, i64) {
+        let state = self.state.lock();
+        let progress = state.progress();
+        (
+            progress.counts().available > 0,
+            progress.first_undelivered(),
+        )
+    }
+}
+
+/// The maximum timestamp of the batch that contains `offset`.
+fn written_ms(reader: LogReader<'_>, offset: i64) -> Option<i64> {
+    let read = reader.read(ReadRange::one_batch(offset)).ok()?.batches;
+    Some(BatchHeader::parse(read.slices.first()?).ok()?.max_timestamp)
+}

@@ -1,0 +1,177 @@
+//! Finds the partitions, and the metadata, that would not survive the loss of one broker or rack.
+
+use std::collections::{BTreeMap, BTreeSet};
+use tidelog_broker_api::stats::Finding;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_replication::{BrokerId, METADATA_GROUP};
+
+/// The first loss after which a Raft group could not be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Weakness {
+    /// The only replica would be lost, with its records.
+    SingleCopy,
+    /// One broker's loss would leave no majority.
+    Broker,
+    /// One broker's loss would leave fewer replicas than `min.insync.replicas`.
+    MinInSync,
+    /// One rack's loss would leave no majority, or fewer replicas than `min.insync.replicas`.
+    Rack,
+    /// The replicas have one of these weaknesses until their reassignment is complete.
+    Reassigning,
+}
+
+/// `racks` has the rack of each replica, and `None` for a broker without one.
+fn weakness(racks: &[Option<&str>], min_in_sync: usize) -> Option<Weakness> {
+    let replicas = racks.len();
+    let majority = replicas / 2 + 1;
+    let needed = min_in_sync.clamp(majority, replicas.max(majority));
+    let in_rack_of = |rack| racks.iter().filter(|other| **other == Some(rack)).count();
+    let fullest_rack = racks.iter().flatten().map(|rack| in_rack_of(*rack)).max();
+    match replicas {
+        0 => None,
+        1 => Some(Weakness::SingleCopy),
+        _ if replicas - 1 < majority => Some(Weakness::Broker),
+        _ if replicas - 1 < needed => Some(Weakness::MinInSync),
+        _ => (replicas - fullest_rack? < needed).then_some(Weakness::Rack),
+    }
+}
+
+impl Weakness {
+    /// The name of the check, what would happen to a partition, and the remedy.
+    fn describe(self) -> (&'static str, &'static str, &'static str) {
+        const MORE_REPLICAS: &str = "With three brokers or more, run `tidelog topic move TOPIC... \
+                                     --replication-factor 3 --wait 600`.";
+        match self {
+            Weakness::SingleCopy => (
+                "replicas",
+                "would be lost with one disk, having a single replica",
+                MORE_REPLICAS,
+            ),
+            Weakness::Broker => (
+                "replicas",
+                "would be unavailable after the loss of one broker, having two replicas",
+                MORE_REPLICAS,
+            ),
+            Weakness::MinInSync => (
+                "replicas",
+                "would reject writes after the loss of one broker, because min.insync.replicas \
+                 requires every replica",
+                "Lower the setting with `tidelog topic alter TOPIC --config min.insync.replicas=2`.",
+            ),
+            Weakness::Reassigning => (
+                "replicas",
+                "would not survive the loss of one broker or rack before a running reassignment \
+                 is complete",
+                "Wait for the reassignments that `tidelog cluster status` shows.",
+            ),
+            Weakness::Rack => (
+                "racks",
+                "would reject writes after the loss of one rack",
+                "Place the brokers in three racks or more. Then spread the replicas with `tidelog \
+                 broker alter all --config balance.enable=true`.",
+            ),
+        }
+    }
+}
+
+/// Checks every partition, and the voters of the metadata.
+pub fn check(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    is_visible: &dyn Fn(&str) -> bool,
+) -> Vec<Finding> {
+    let settings = cluster.settings();
+    let mut weak: BTreeMap<Weakness, (usize, BTreeSet<&str>)> = BTreeMap::new();
+    for topic in image.topics.values() {
+        let min_in_sync = settings.topic(topic).min_insync_replicas;
+        for partition in &topic.partitions {
+            let of = |replicas: &[BrokerId]| weakness(&racks(image, replicas), min_in_sync);
+            let reassignment = partition.reassignment.as_ref();
+            let found = match reassignment.and_then(|running| of(&running.original)) {
+                Some(_) => Some(Weakness::Reassigning),
+                None => of(partition.target()),
+            };
+            if let Some(weakness) = found {
+                let (partitions, topics) = weak.entry(weakness).or_default();
+                *partitions += 1;
+                topics.insert(&topic.name);
+            }
+        }
+    }
+    let partitions = weak.into_iter().map(|(weakness, (count, topics))| {
+        let (check, consequence, remedy) = weakness.describe();
+        let noun = if count == 1 {
+            "partition"
+        } else {
+            "partitions"
+        };
+        let visible = topics.into_iter().filter(|topic| is_visible(topic));
+        Finding {
+            check: check.to_owned(),
+            problem: format!("{count} {noun} {consequence}."),
+            remedy: remedy.to_owned(),
+            brokers: Vec::new(),
+            topics: visible.map(str::to_owned).collect(),
+        }
+    });
+    let metadata = metadata_quorum(cluster, image);
+    metadata.into_iter().chain(partitions).collect()
+}
+
+fn racks<'a>(image: &'a MetadataImage, brokers: &[BrokerId]) -> Vec<Option<&'a str>> {
+    let rack = |id| image.brokers.get(id)?.rack.as_deref();
+    brokers.iter().map(rack).collect()
+}
+
+fn metadata_quorum(cluster: &Cluster, image: &MetadataImage) -> Option<Finding> {
+    let voters = cluster.node.members(METADATA_GROUP)?.configs.pop()?;
+    let voters: Vec<BrokerId> = voters.into_iter().collect();
+    let (check, lost, remedy) = match weakness(&racks(image, &voters), 1)? {
+        Weakness::Rack => (
+            "racks",
+            "rack",
+            "Add brokers to other racks, or change broker.rack, until every rack has fewer than \
+             half of these brokers.",
+        ),
+        _ => (
+            "replicas",
+            "broker",
+            "Run three brokers or more; see docs/guides/scaling-and-upgrades.md.",
+        ),
+    };
+    Some(Finding {
+        check: check.to_owned(),
+        problem: format!("The metadata quorum would not survive the loss of one {lost}."),
+        remedy: remedy.to_owned(),
+        brokers: voters.iter().map(|id| id.0).collect(),
+        topics: Vec::new(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_must_keep_its_majority_and_its_minimum_of_replicas() {
+        use Weakness::*;
+        // Each letter is the rack of a replica, and `-` is a replica without a rack.
+        for (racks, min_in_sync, expected) in [
+            ("-", 1, Some(SingleCopy)),
+            ("ab", 1, Some(Broker)),
+            ("---", 2, None),
+            ("abc", 3, Some(MinInSync)),
+            ("abc", 7, Some(MinInSync)),
+            ("abc", 2, None),
+            ("aab", 1, Some(Rack)),
+            ("aabc", 1, Some(Rack)),
+            ("aabbc", 3, None),
+            ("aabbc", 4, Some(Rack)),
+        ] {
+            let rack = |at| Some(&racks[at..=at]).filter(|rack| *rack != "-");
+            let of_replicas: Vec<_> = (0..racks.len()).map(rack).collect();
+            assert_eq!(weakness(&of_replicas, min_in_sync), expected, "{racks}");
+        }
+    }
+}

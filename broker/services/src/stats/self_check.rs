@@ -1,0 +1,219 @@
+//! A broker's findings about its own settings and machine.
+
+use super::ring::STEP_MS;
+use super::{Collector, Metric};
+use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
+use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
+use tidelog_storage::journal::JournalMetrics;
+use tidelog_values::clock::now_ms;
+
+/// A sync that takes longer is slow. This is the bound of one of the journal's buckets.
+const SLOW_SYNC_US: u64 = 50_000;
+/// The disk is slow if this share of at least [`SYNCS_MIN`] syncs was slow.
+const SLOW_SYNCS_PERCENT: u64 = 10;
+const SYNCS_MIN: u64 = 20;
+/// The limits of the alert `TidelogDiskFilling`.
+const FREE_PERCENT_MIN: u64 = 20;
+const HOURS_LEFT_MIN: f64 = 48.0;
+/// Growth is extrapolated only from ten minutes of samples or more.
+const GROWTH_STEPS_MIN: usize = 60;
+
+pub fn run(collector: &Collector) -> BrokerCheck {
+    let cluster = &collector.cluster;
+    let stored = {
+        let history = collector.history.history.lock();
+        let ring = history.broker.get(&Metric::StoredBytes);
+        ring.map(|ring| ring.values().1).unwrap_or_default()
+    };
+    // Slow with thousands of partitions.
+    let journal = blocking(|| cluster.node.metrics()).journal;
+    let mut findings = exposed_ports(&cluster.config);
+    findings.extend(few_default_replicas(
+        &cluster.config,
+        cluster.metadata.load().brokers.len(),
+    ));
+    findings.extend(slow_syncs(&journal));
+    findings.extend(filling_disk(cluster.disk_space(), &stored));
+    BrokerCheck {
+        now_ms: now_ms(),
+        findings,
+    }
+}
+
+fn finding(check: &str, problem: String, remedy: &str) -> BrokerFinding {
+    BrokerFinding {
+        check: check.to_owned(),
+        problem,
+        remedy: remedy.to_owned(),
+    }
+}
+
+/// The unprotected ports that other machines can reach.
+fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
+    let mut findings = Vec::new();
+    let of_services = Service::ALL.map(|service| (service.setting(), config.listeners_of(service)));
+    let all = std::iter::once(("listeners", config.client_listeners())).chain(of_services);
+    for (setting, listeners) in all {
+        let listeners = listeners.unwrap_or_default();
+        for listener in listeners.iter().filter(|l| !l.address.is_loopback()) {
+            let subject = format!("The listener {} in {setting}", listener.name);
+            if !listener.protocol.has_tls {
+                findings.push(finding(
+                    "tls",
+                    format!("{subject} has no TLS, so its traffic can be read on the network."),
+                    "Give it the protocol SSL or SASL_SSL; see docs/guides/tls.md.",
+                ));
+            }
+            if config.allows_anonymous(listener) {
+                findings.push(finding(
+                    "authentication",
+                    format!("{subject} accepts clients that have not authenticated."),
+                    "Give it the protocol SASL_SSL, or require client certificates; see \
+                     docs/guides/authentication.md.",
+                ));
+            }
+        }
+    }
+    let fixed = &config.fixed;
+    let is_exposed = |address: &str| address.parse().is_ok_and(|a: Address| !a.is_loopback());
+    if is_exposed(&fixed.http_listener) && !fixed.http_tls {
+        findings.push(finding(
+            "tls",
+            "The HTTP port has no TLS, so its traffic can be read on the network.".to_owned(),
+            "Set http.tls = true, or bind http.listener to 127.0.0.1; see docs/guides/tls.md.",
+        ));
+    }
+    if is_exposed(&fixed.peer_listener) && fixed.peer_tls != "require" {
+        findings.push(finding(
+            "peer-port",
+            "The peer port accepts connections without a certificate, so any machine that reaches \
+             it can read and change all data."
+                .to_owned(),
+            "Set peer.tls = \"require\", by the steps in docs/guides/tls.md.",
+        ));
+    }
+    findings
+}
+
+fn few_default_replicas(config: &BrokerConfig, brokers: usize) -> Option<BrokerFinding> {
+    let factor = config.fixed.default_replication_factor;
+    (factor < 3 && brokers >= 3).then(|| {
+        finding(
+            "replicas",
+            format!(
+                "New topics and queues would not survive the loss of one broker, because \
+                 default.replication.factor is {factor}."
+            ),
+            "Set default.replication.factor = 3, and restart the broker.",
+        )
+    })
+}
+
+fn slow_syncs(journal: &JournalMetrics) -> Option<BrokerFinding> {
+    let bounds = JournalMetrics::bucket_bounds_us();
+    let quick_buckets = bounds.partition_point(|bound| *bound <= SLOW_SYNC_US);
+    let slow: u64 = journal.sync_buckets[quick_buckets..].iter().sum();
+    let percent = slow * 100 / journal.syncs.max(1);
+    (journal.syncs >= SYNCS_MIN && percent >= SLOW_SYNCS_PERCENT).then(|| {
+        finding(
+            "syncs",
+            format!(
+                "Since the broker's start, {percent} % of its syncs have taken more than {} ms. \
+                 Every acknowledgement waits for a sync.",
+                SLOW_SYNC_US / 1000
+            ),
+            "Put data.dir on a faster disk that no other program uses.",
+        )
+    })
+}
+
+/// `stored` is the size of the broker's replicas at each sample of the last hour.
+fn filling_disk((total, free): (u64, u64), stored: &[f32]) -> Option<BrokerFinding> {
+    let percent = free.saturating_mul(100).checked_div(total)?;
+    let hours_left = growth_per_hour(stored).map(|growth| free as f64 / growth);
+    let problem = match hours_left {
+        Some(hours) if hours < HOURS_LEFT_MIN => format!(
+            "At the recent growth of its replicas, the data disk is full in {hours:.1} hours."
+        ),
+        _ if percent < FREE_PERCENT_MIN => format!("Only {percent} % of the data disk is free."),
+        _ => return None,
+    };
+    let remedy = "Enlarge the disk, add a broker, or lower retention.ms or retention.bytes.";
+    Some(finding("disk", problem, remedy))
+}
+
+/// Returns `None` unless the replicas have grown, over enough samples.
+fn growth_per_hour(stored: &[f32]) -> Option<f64> {
+    let mut samples = stored.iter().enumerate().filter(|(_, b)| b.is_finite());
+    let ((first_step, first), (last_step, last)) = (samples.next()?, samples.next_back()?);
+    let steps = last_step - first_step;
+    let hours = steps as f64 * STEP_MS as f64 / 3_600_000.0;
+    (steps >= GROWTH_STEPS_MIN && last > first).then(|| f64::from(last - first) / hours)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checks_of(set: &[&str]) -> Vec<String> {
+        let mut config = BrokerConfig::default();
+        for (name, value) in set.iter().filter_map(|setting| setting.split_once('=')) {
+            let source = tidelog_broker_metadata::config::Source::Set;
+            config.put(name, value, source).expect("a valid setting");
+        }
+        let findings = exposed_ports(&config).into_iter();
+        findings.map(|finding| finding.check).collect()
+    }
+
+    #[test]
+    fn only_ports_that_other_machines_reach_need_protection() {
+        assert!(checks_of(&["mqtt.listeners=127.0.0.1:1883"]).is_empty());
+        for (setting, expected) in [
+            ("listeners=0.0.0.0:9092", &["tls", "authentication"][..]),
+            ("listeners=SSL://10.0.0.1:9092", &["authentication"]),
+            ("amqp.listeners=SASL_PLAINTEXT://:5672", &["tls"]),
+            ("amqp.listeners=SASL_SSL://:5671", &[]),
+            ("http.listener=0.0.0.0:9292", &["tls"]),
+            ("peer.listener=0.0.0.0:9192", &["peer-port"]),
+        ] {
+            assert_eq!(checks_of(&[setting]), expected, "{setting}");
+        }
+        let peer = "peer.listener=0.0.0.0:9192";
+        assert_eq!(checks_of(&[peer, "peer.tls=connect"]), ["peer-port"]);
+        assert!(checks_of(&[peer, "peer.tls=require"]).is_empty());
+    }
+
+    #[test]
+    fn a_disk_is_slow_if_a_tenth_of_its_syncs_are() {
+        let is_slow = |quick: u64, slow: u64| {
+            let mut journal = JournalMetrics {
+                syncs: quick + slow,
+                ..JournalMetrics::default()
+            };
+            // The buckets up to 50 ms and up to 250 ms.
+            (journal.sync_buckets[7], journal.sync_buckets[8]) = (quick, slow);
+            slow_syncs(&journal).is_some()
+        };
+        assert!(is_slow(90, 10));
+        assert!(!is_slow(91, 9));
+        assert!(!is_slow(0, 0) && !is_slow(1, 2), "too few syncs");
+    }
+
+    #[test]
+    fn a_disk_is_reported_when_it_is_nearly_full_or_fills_quickly() {
+        let problem = |free, stored: &[f32]| filling_disk((1000, free), stored).map(|f| f.problem);
+        assert_eq!(problem(200, &[]), None);
+        let nearly_full = problem(199, &[]).expect("a finding");
+        assert!(nearly_full.contains("Only 19 %"), "{nearly_full}");
+        // Ten minutes, in which the replicas grow by 10.
+        let mut stored = [f32::NAN; 62];
+        (stored[1], stored[61]) = (100.0, 110.0);
+        let filling = problem(600, &stored).expect("a finding");
+        assert!(filling.contains("full in 10.0 hours"), "{filling}");
+        assert_eq!(problem(600, &[100.0, 500.0]), None, "too few samples");
+        stored.reverse();
+        assert_eq!(problem(600, &stored), None);
+        assert_eq!(filling_disk((0, 0), &[]), None, "the size is unknown");
+    }
+}

@@ -1,0 +1,138 @@
+//! Makes a partition's objects and its log agree again after a forced recovery.
+//!
+//! Any object that covers an offset counts as correct. That no longer holds for those of a lost tail,
+//! because the new history gives their offsets to other records.
+
+use super::replica::{Replica, TaskError};
+use super::{adopt, ownership};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::remote::{Bucket, RemoteError};
+use tidelog_broker_metadata::metadata::Topic;
+use tidelog_remote::{ObjectInfo, PART_BYTES_MIN};
+use tidelog_replication::{Partition, Role};
+use tidelog_storage::log::{Adoption, RemoteRange};
+
+const PART_BYTES: u64 = 2 * PART_BYTES_MIN as u64;
+
+/// `None` unless the topic may have objects.
+fn tiered(
+    cluster: &Arc<Cluster>,
+    topic: &Arc<Topic>,
+    partition: &Arc<Partition>,
+) -> Option<Replica> {
+    let remote = cluster.remote.as_ref().filter(|_| topic.remote.is_some())?;
+    Some(Replica {
+        cluster: cluster.clone(),
+        bucket: remote.bucket.clone(),
+        topic: topic.clone(),
+        config: cluster.settings().topic(topic),
+        partition: partition.clone(),
+        leader_epoch: match partition.role() {
+            Role::Leader { epoch, ready } => ready.then_some(epoch),
+            Role::Follower { .. } => None,
+        },
+    })
+}
+
+fn described(error: TaskError) -> String {
+    format!("remote storage: {error}")
+}
+
+/// The objects of a partition that has no surviving replica. There are none unless it is tiered.
+///
+/// # Errors
+/// Fails if the store cannot be read, or is not this cluster's.
+pub async fn stored_objects(
+    cluster: &Arc<Cluster>,
+    topic: &Arc<Topic>,
+    partition: &Arc<Partition>,
+) -> Result<Adoption, String> {
+    let Some(replica) = tiered(cluster, topic, partition) else {
+        return Ok(Adoption::default());
+    };
+    let found = async {
+        if topic.owns_objects() {
+            ownership::check(cluster, &replica.bucket).await?;
+        }
+        Ok(adopt::find_objects(&replica).await?)
+    };
+    found.await.map_err(described)
+}
+
+/// Moves the objects that the surviving log does not list to `lost-NUMBER/` below the partition's
+/// prefix, and starts the log after the listed ones that the lost leader has expired.
+///
+/// # Errors
+/// Fails if the store cannot be changed. The call can be repeated.
+pub async fn match_objects(
+    cluster: &Arc<Cluster>,
+    topic: &Arc<Topic>,
+    partition: &Arc<Partition>,
+    number: u64,
+) -> Result<(), String> {
+    match tiered(cluster, topic, partition).filter(|_| topic.owns_objects()) {
+        Some(replica) => match_objects_of(&replica, number).await.map_err(described),
+        None => Ok(()),
+    }
+}
+
+async fn match_objects_of(replica: &Replica, number: u64) -> Result<(), TaskError> {
+    let (bucket, log, prefix) = (&replica.bucket, replica.log(), replica.key().prefix());
+    // This also shuts the lost brokers out of the store.
+    ownership::check(&replica.cluster, bucket).await?;
+    let objects = bucket.list(&prefix).await?.objects;
+    let listed = log.remote_ranges(i64::MIN, i64::MAX);
+    let names: BTreeSet<String> = listed.iter().map(RemoteRange::object_name).collect();
+    for object in &objects {
+        if RemoteRange::from_object_name(&object.name).is_some() && !names.contains(&object.name) {
+            replica.check_leader()?;
+            let from = format!("{prefix}/{}", object.name);
+            let to = format!("{prefix}/lost-{number}/{}", object.name);
+            copy(bucket, object, &from, &to).await?;
+            bucket.delete(&from).await?;
+            tracing::warn!(
+                "{}: moved an object of the lost history to {to}",
+                replica.name()
+            );
+        }
+    }
+    let present: BTreeSet<&str> = objects.iter().map(|object| &*object.name).collect();
+    let is_missing = |range: &&RemoteRange| !present.contains(&*range.object_name());
+    if let Some(expired) = listed.iter().take_while(is_missing).last()
+        && expired.end > log.log_start_offset()
+    {
+        replica
+            .partition
+            .propose_mirrored_start(expired.end)
+            .await?;
+    }
+    Ok(())
+}
+
+async fn copy(
+    bucket: &Bucket,
+    object: &ObjectInfo,
+    from: &str,
+    to: &str,
+) -> Result<(), RemoteError> {
+    if object.bytes <= PART_BYTES {
+        let content = bucket
+            .send(from, object.bytes, bucket.store.get(from, None))
+            .await?;
+        return bucket
+            .send(to, object.bytes, bucket.store.put(to, vec![content]))
+            .await;
+    }
+    let mut upload = bucket.send(to, 0, bucket.store.begin_upload(to)).await?;
+    for start in (0..object.bytes).step_by(PART_BYTES as usize) {
+        let part = bucket
+            .get_range(from, start..object.bytes.min(start + PART_BYTES))
+            .await?;
+        bucket
+            .send(to, PART_BYTES, upload.put_part(vec![part]))
+            .await?;
+    }
+    bucket.send(to, object.bytes, upload.complete()).await
+}

@@ -1,0 +1,24 @@
+//! Tiered storage: moves the old records of partitions to remote storage.
+//!
+//! `scheduler` scans the tiered replicas and runs the tasks that `plan` and `policy` select. A leader
+//! [`upload`]s closed segments, lists the objects in the partition's Raft group, and [`delete`]s
+//! them again. Every replica drops its own `local` copies. [`recover`] creates a topic from its
+//! `description` in the store, and its leaders [`adopt`] the objects and end the transactions that
+//! are [`cut`]. [`forced`] makes the objects agree with the log after a forced recovery. `ownership`
+//! guards all changes to the store. Reads are in [`tidelog_broker_cluster::remote`].
+
+pub mod adopt;
+pub mod cut;
+pub mod delete;
+mod description;
+pub mod forced;
+mod local;
+mod ownership;
+mod plan;
+mod policy;
+pub mod recover;
+mod replica;
+mod scheduler;
+mod upload;
+
+pub use scheduler::run;

@@ -1,0 +1,65 @@
+//! Decides whether this cluster may change the store.
+//!
+//! A cluster claims a store only once. An empty store that it meets later is an unmounted file
+//! system or a wrong prefix, where uploaded records would be lost.
+
+use super::replica::TaskError;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::controller::changes;
+use tidelog_broker_cluster::remote::{Bucket, RemoteError};
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::command::Command;
+use tidelog_broker_metadata::metadata::remote::ClaimStore;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_TIERING;
+use uuid::Uuid;
+
+/// Whether the cluster has no objects of its own.
+fn is_unused(image: &MetadataImage) -> bool {
+    image.unpurged.is_empty() && !image.topics.values().any(|topic| topic.owns_objects())
+}
+
+/// The periodic check of the store. A cluster without objects of its own may only be there to read
+/// those of another, so it claims no store that has topics.
+pub async fn probe(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> {
+    let image = cluster.metadata.load_full();
+    if is_unused(&image) {
+        let owner = bucket.owner().await?;
+        if image.topics.values().any(|topic| topic.is_read_only()) {
+            return Ok(());
+        }
+        if owner.is_none() {
+            let prefixes = bucket.list("").await?.prefixes;
+            if prefixes.iter().any(|name| Uuid::try_parse(name).is_ok()) {
+                return Ok(());
+            }
+        }
+    }
+    check(cluster, bucket).await
+}
+
+/// Checks the store's owner. Call it before each upload and deletion.
+pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> {
+    // Read before loading the image, so that it holds for that image.
+    let is_current = *cluster.registered.borrow();
+    let image = cluster.metadata.load_full();
+    let may_claim = !image.has_claimed_store || is_unused(&image);
+    let stale = || {
+        Err(TaskError::Interrupted(
+            "the metadata may be stale".to_owned(),
+        ))
+    };
+    let (cluster_id, recovery) = (&image.cluster_id, image.recoveries.epoch());
+    match bucket
+        .check_owner(cluster_id, recovery, may_claim && is_current)
+        .await
+    {
+        Err(RemoteError::Unclaimed { .. }) if may_claim => return stale(),
+        Err(RemoteError::Recovered) if !is_current => return stale(),
+        checked => checked?,
+    }
+    if !image.has_claimed_store && image.metadata_version() >= FIRST_WITH_TIERING {
+        let recorded = changes::propose(cluster, Command::ClaimStore(ClaimStore {})).await;
+        recorded.map_err(|error| TaskError::Interrupted(error.message))?;
+    }
+    Ok(())
+}

@@ -1,8 +1,0 @@
-//! The wire encoding of requests and responses.
-
-pub mod bounds_check;
-mod error;
-pub mod layout;
-pub mod response;
-pub mod text;
-pub mod throttle;
