@@ -241,8 +241,8 @@ settings! {
     /// the state of an idempotent producer may expire after it has been inactive for this long
     producer_id_expiration_ms: i64 = 86400000, POSITIVE, "producer.id.expiration.ms";
 
-    /// how long a fetch with nothing else to return waits for a download, if that is longer than
-    /// the wait that it requests
+    /// how long a fetch with nothing else to return waits for a download. The fetch's own maximum
+    /// wait applies if it is longer
     remote_fetch_max_wait_ms: i64 = 500, COUNT, "remote.fetch.max.wait.ms";
 
     /// how long a look-up by timestamp may take in remote storage, unless the request has a timeout

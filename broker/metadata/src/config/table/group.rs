@@ -43,8 +43,8 @@ settings! {
     share_assignor_offload_enable: bool = true, Kind::Bool,
         "share.assignor.offload.enable", "group.share.assignor.offload.enable";
 
-    /// where the share group starts in a topic: latest, earliest, or by_duration:PT1H for the
-    /// records of the last hour; in partitions added to the topic later, it starts at offset 0
+    /// where the share group starts in a topic: latest, earliest, or by_duration:PT1H for the last
+    /// hour. In partitions that are added later, it starts at offset 0
     share_auto_offset_reset: String = "latest", Kind::OffsetReset, "share.auto.offset.reset";
 
     /// how many times a record is delivered before it is archived; -1: no limit

@@ -12,24 +12,22 @@ settings! {
     /// `--set`.
     FixedValues, FIXED: Setting = fixed;
 
-    /// the address advertised to the clients of each listener; a listener that is not listed
-    /// advertises its bind address or, if it binds all interfaces and this setting is empty, the
-    /// host that other brokers use
+    /// the address that each listener gives its clients. An unlisted listener gives its bind
+    /// address. With an empty setting, a listener on all interfaces gives the host that brokers use
     advertised_listeners: String = "", Kind::Advertised, "advertised.listeners";
 
     /// with authorization enabled, allows everyone to access resources that have no ACL
     allow_everyone_if_no_acl_found: bool = false, Kind::Bool, "allow.everyone.if.no.acl.found";
 
-    /// bind addresses for [AMQP](../guides/amqp.md), written like `listeners`; a name has the
-    /// same security protocol and `listener.name.NAME.…` settings as there. Empty: AMQP is off
+    /// bind addresses for [AMQP](../guides/amqp.md), written like `listeners`. A listener's name
+    /// selects its security protocol and its `listener.name.NAME.…` settings; empty: AMQP is off
     amqp_listeners: String = "", Kind::Text, "amqp.listeners";
 
     /// like `amqp.listeners`, for RabbitMQ's management HTTP API
     amqp_management_listeners: String = "", Kind::Text, "amqp.management.listeners";
 
-    /// lets the AMQP listeners without TLS also accept clients that begin a TLS handshake, with the
-    /// `ssl.keystore.…` settings. [Azure's administration clients](service-bus.md#listeners) use TLS
-    /// on the same port on which the other clients of an emulator use none
+    /// lets AMQP listeners without TLS also accept TLS clients, with the `ssl.keystore.…` settings.
+    /// [Azure's administration clients](service-bus.md#listeners) need this
     amqp_tls_detection_enable: bool = false, Kind::Bool, "amqp.tls.detection.enable";
 
     /// also records allowed operations in the audit log
@@ -62,24 +60,24 @@ settings! {
     /// their own rack
     broker_rack: String = "", Kind::Text, "broker.rack";
 
-    /// bounds the [memory of all queues, exchanges and bindings](limits.md#shared-resources), which
-    /// every broker keeps; beyond it, only additions are refused
+    /// limit on the [memory of all queues, exchanges and bindings](limits.md#shared-resources),
+    /// which every broker keeps. Beyond it, the broker refuses additions, but no other changes
     catalog_max_bytes: u64 = 402653184, Kind::Int(1 << 20, 1 << 42), "catalog.max.bytes";
 
     /// the part of `catalog.max.bytes` for the entries that one authenticated user has declared
     catalog_max_bytes_per_user: u64 = 134217728, Kind::Int(1 << 16, 1 << 42),
         "catalog.max.bytes.per.user";
 
-    /// bounds the [memory of all clients](limits.md#memory-of-clients), on every listener, to at least 64 MiB;
-    /// 0: half of the container's limit or a quarter of the machine's memory, whichever is lower
+    /// limit on the [memory of all clients](limits.md#memory-of-clients), at least 64 MiB; 0: half
+    /// of the container's limit or a quarter of the machine's memory, whichever is lower
     client_memory_max_bytes: usize = 0, Kind::Int(0, 1 << 42), "client.memory.max.bytes";
 
-    /// how long the lowest of several seed brokers waits after its start before it forms a new
-    /// cluster, so that the brokers of an existing one reach it first
+    /// how long the seed broker with the lowest id waits before it forms a new cluster, so that the
+    /// brokers of an existing cluster can reach it first
     cluster_formation_delay_ms: u64 = 1000, Kind::Int(0, 600_000), "cluster.formation.delay.ms";
 
-    /// lets seed brokers with empty data directories form a new cluster; turn it off after the first
-    /// start, so that brokers that have lost their disks only wait for their cluster
+    /// lets seed brokers with empty data directories form a new cluster. Turn it off after the
+    /// first start, so that lost disks cannot lead to a second cluster
     cluster_formation_enable: bool = true, Kind::Bool, "cluster.formation.enable";
 
     /// delay before the response to a failed authentication, which slows down password guessing
@@ -89,16 +87,15 @@ settings! {
     /// closes a client connection that has been idle for this long
     connections_max_idle_ms: Option<u64> = 600000, OR_NONE, "connections.max.idle.ms";
 
-    /// maximum session lifetime: clients must re-authenticate on the same connection within this
-    /// time, or are disconnected; 0: a session lasts as long as the connection, or as the token
-    /// used to authenticate
+    /// time within which a client must authenticate again on its connection, or be disconnected; 0:
+    /// a session lasts as long as the connection or the client's token
     connections_max_reauth_ms: u64 = 0, NOT_NEGATIVE, "connections.max.reauth.ms";
 
     /// serves the web [console](../guides/console.md) on `http.listener`, under `/ui/`
     console_enable: bool = true, Kind::Bool, "console.enable";
 
-    /// host names under which clients reach the console and the schema registry, such as that of a
-    /// reverse proxy; without authentication, both respond only to these and to IP addresses
+    /// host names of the console and the schema registry, such as a reverse proxy's. Without
+    /// authentication, both respond only to these names and to IP addresses
     console_hosts: String = "", Kind::List, "console.hosts";
 
     /// like quota.window.num, for the quota on creating and deleting partitions
@@ -110,8 +107,8 @@ settings! {
     /// directory for all data of this broker
     data_dir: String = "./tidelog-data/1", Kind::Text, "data.dir";
 
-    /// replication factor of a new topic or queue that names none. Unless it is set, it is at most
-    /// the number of seed brokers, and at most the number of brokers that remain in the cluster
+    /// replication factor of a new topic or queue that names none. The built-in default is capped
+    /// at the number of seed brokers, and of brokers that remain in the cluster
     default_replication_factor: i16 = 3, Kind::Int(1, i16::MAX as i64),
         "default.replication.factor";
 
@@ -125,13 +122,13 @@ settings! {
     /// maximum lifetime of a delegation token, including renewals
     delegation_token_max_lifetime_ms: i64 = 604800000, POSITIVE, "delegation.token.max.lifetime.ms";
 
-    /// key from which the secrets of delegation tokens and access keys are derived; must be long,
-    /// and the same on all brokers; empty: keys and
-    /// [tokens](../guides/authentication.md#delegation-tokens) are disabled
+    /// a long key, the same on all brokers, from which the secrets of [delegation
+    /// tokens](../guides/authentication.md#delegation-tokens) and access keys are derived; empty:
+    /// both are disabled
     delegation_token_secret_key: Secret = "", Kind::Secret, "delegation.token.secret.key";
 
-    /// below this much free space, producers get a retriable storage error; below twice this much,
-    /// the retention check runs immediately
+    /// free space below which producers get a retriable storage error. Below twice this amount, the
+    /// broker checks retention immediately
     disk_reserve_bytes: u64 = 67108864, NOT_NEGATIVE, "disk.reserve.bytes";
 
     /// NAME:PASSWORD of a user that is created if the cluster has no users, for initial access to a
@@ -318,8 +315,8 @@ settings! {
     /// a member of a streams group is removed if it sends no heartbeat for this long
     group_streams_session_timeout_ms: i32 = 45000, COUNT, "group.streams.session.timeout.ms";
 
-    /// an HTTP connection is closed when it has sent no complete request header or body for this
-    /// long; responses in progress, such as the console's live streams, are not limited
+    /// closes an HTTP connection that has sent no complete request header or body for this long.
+    /// Responses in progress, such as live streams, are not limited
     http_connections_max_idle_ms: u64 = 30000, Kind::Int(100, 86_400_000),
         "http.connections.max.idle.ms";
 
@@ -333,9 +330,8 @@ settings! {
     /// if set, /metrics requires this password; see [metrics](../guides/tls.md#the-http-port)
     http_password: Secret = "", Kind::Secret, "http.password";
 
-    /// serves /metrics only over HTTPS, with `http.ssl.…` overriding the broker's `ssl.…`;
-    /// `http.ssl.client.auth` makes a client certificate an alternative to the password
-    /// (`requested`) or mandatory (`required`)
+    /// serves /metrics only over HTTPS. `http.ssl.…` overrides the broker's `ssl.…`, and can
+    /// require [client certificates](../guides/tls.md#the-http-port)
     http_tls: bool = false, Kind::Bool, "http.tls";
 
     /// the user name for `http.password`
@@ -354,9 +350,9 @@ settings! {
     /// size of a journal file
     journal_file_bytes: u64 = 67108864, Kind::Int(65536, 1 << 34), "journal.file.bytes";
 
-    /// when this many bytes of a partition are waiting to be written, its batches go only to the
-    /// segment, and the journal stores references to them; smaller batches first need a backlog of
-    /// four times this size; 0: never
+    /// a partition's backlog at which its batches are [written
+    /// once](../decisions/0020-large-writes-go-to-the-segment-only.md), to the segment and not to
+    /// the journal. Smaller batches first need four times this backlog; 0: never
     journal_reference_bytes: usize = 65536, Kind::Int(0, 1 << 34), "journal.reference.bytes";
 
     /// leadership moves back to the preferred replicas once no broker has joined or left for this
@@ -371,10 +367,10 @@ settings! {
         "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL", Kind::List,
         "listener.security.protocol.map";
 
-    /// bind addresses for Kafka clients; `0.0.0.0:9092` binds all interfaces; multiple
-    /// [listeners](../guides/deployment.md#listeners) need names. `listener.name.NAME.max.connections` and
-    /// `listener.name.NAME.connections.max.idle.ms`, with the name in lower case, apply to one
-    /// listener; the same prefix works for all `ssl.…` and authentication settings
+    /// bind addresses for Kafka clients; `0.0.0.0:9092` binds all interfaces. Several
+    /// [listeners](../guides/deployment.md#listeners) need names. The prefix `listener.name.NAME.`,
+    /// in lower case, applies `max.connections`, `connections.max.idle.ms`, `ssl.…` or
+    /// authentication settings to one listener
     listeners: String = "127.0.0.1:9092", Kind::Listeners, "listeners";
 
     /// enables compaction of topics with cleanup.policy=compact
@@ -413,8 +409,8 @@ settings! {
     /// maximum number of partitions of a topic
     max_topic_partitions: i32 = 10000, COUNT, "max.topic.partitions";
 
-    /// time after which the exclusive queues of an unreachable broker's connections are deleted, and
-    /// the messages that its consumers hold are returned, unless its port refuses connections
+    /// how long a broker may be silent before its clients' exclusive queues are deleted and their
+    /// unacknowledged messages are returned. A broker that refuses connections gets no such delay
     messaging_broker_timeout_ms: u64 = 30000, Kind::Int(1000, 3_600_000),
         "messaging.broker.timeout.ms";
 
@@ -491,9 +487,9 @@ settings! {
     /// exited is detected immediately
     peer_suspicion_timeout_ms: u64 = 2000, Kind::Int(50, 60_000), "peer.suspicion.timeout.ms";
 
-    /// [TLS between brokers](../guides/tls.md#tls-between-brokers), with `peer.ssl.…` overriding the
-    /// broker's `ssl.…`. `off`: plaintext only; `accept`: also accepts TLS; `connect`: also uses
-    /// TLS for outgoing connections; `require`: TLS only
+    /// [TLS between brokers](../guides/tls.md#tls-between-brokers). `off`: plaintext only;
+    /// `accept`: also accepts TLS; `connect`: also uses TLS for outgoing connections; `require`:
+    /// TLS only. `peer.ssl.…` overrides the broker's `ssl.…`
     peer_tls: String = "off", Kind::Word(&["off", "accept", "connect", "require"]), "peer.tls";
 
     /// the Pub/Sub project whose topics are the Kafka topics of the same names
@@ -511,8 +507,9 @@ settings! {
     queued_max_request_bytes: usize = 134217728, Kind::Int(1 << 20, 1 << 36),
         "queued.max.request.bytes";
 
-    /// number of samples over which [quota](../guides/quotas-and-audit.md#quotas) usage is measured; a client that
-    /// has been idle for the whole window may use the allowance of all but one sample in a burst
+    /// number of samples over which [quota](../guides/quotas-and-audit.md#quotas) usage is
+    /// measured. After a whole idle window, a client may use the allowance of all but one sample at
+    /// once
     quota_window_num: u64 = 11, COUNT, "quota.window.num";
 
     /// duration of each quota sample
@@ -531,7 +528,7 @@ settings! {
     /// partition that is read from there at a time
     remote_cache_bytes: u64 = 2147483648, Kind::Int(16 << 20, 1 << 40), "remote.cache.bytes";
 
-    /// how long less than 16 MiB of closed segments wait for more before they are uploaded; also
+    /// how long an upload waits for more data while the closed segments have less than 16 MiB; also
     /// the interval between checks that the store is available
     remote_log_manager_task_interval_ms: i64 = 30000, Kind::Int(10, 86_400_000),
         "remote.log.manager.task.interval.ms";
@@ -543,8 +540,8 @@ settings! {
     /// the access key for remote.storage.credentials=static
     remote_storage_access_key_id: Secret = "", Kind::Secret, "remote.storage.access.key.id";
 
-    /// the checksum of uploads to S3; auto: crc64nvme for Amazon S3, and sha256 for another server
-    /// unless it rejects that
+    /// the checksum of uploads to S3; auto: crc64nvme for Amazon S3, and sha256 for any other
+    /// server that accepts it
     remote_storage_checksum: String = "auto", Kind::Word(&["auto", "crc64nvme", "sha256", "none"]),
         "remote.storage.checksum";
 
@@ -588,8 +585,8 @@ settings! {
     /// the session token of temporary keys for remote.storage.credentials=static
     remote_storage_session_token: Secret = "", Kind::Secret, "remote.storage.session.token";
 
-    /// how often a leader compares its objects with the store, and the age at which it deletes
-    /// those of interrupted uploads; keep it well above the duration of an upload
+    /// how often a leader compares its objects with the store, and the age at which it deletes the
+    /// objects of interrupted uploads. Keep it well above an upload's duration
     remote_storage_sweep_interval_ms: u64 = 86400000, Kind::Int(1000, 31_536_000_000),
         "remote.storage.sweep.interval.ms";
 
@@ -670,9 +667,8 @@ settings! {
     security_inter_broker_protocol: String = "PLAINTEXT", PEER_PROTOCOLS,
         "security.inter.broker.protocol";
 
-    /// comma-separated ID@HOST:PORT of the peer listeners of the initial brokers; empty: a
-    /// single-broker cluster. A broker that is not in its own list joins the cluster of the listed
-    /// brokers
+    /// the peer listeners of the initial brokers, as comma-separated ID@HOST:PORT. A broker that is
+    /// not in its own list joins the listed brokers' cluster; empty: a single-broker cluster
     seed_brokers: String = "", Kind::Text, "seed.brokers";
 
     /// a PEM file with the RSA key and the certificate that sign SNS notifications
@@ -691,14 +687,14 @@ settings! {
     /// like `amqp.listeners`, for [Amazon SQS and SNS](../guides/sqs.md)
     sqs_listeners: String = "", Kind::Text, "sqs.listeners";
 
-    /// the region in those ARNs; signatures may name any region
+    /// the region in the ARNs of SQS and SNS; signatures may name any region
     sqs_region: String = "us-east-1", Kind::Text, "sqs.region";
 
     /// stores [policies that demand TLS](sqs.md#policies-that-demand-tls) without enforcing them, for
     /// development or behind a proxy that terminates TLS
     sqs_tls_policies_ignore: bool = false, Kind::Bool, "sqs.tls.policies.ignore";
 
-    /// what queue URLs begin with. Empty: the scheme and host of the request
+    /// the beginning of every SQS queue URL; empty: the scheme and host of the request
     sqs_url: String = "", Kind::Text, "sqs.url";
 
     /// accepts a [new certificate](../guides/tls.md#replace-certificates) that lacks host names of the
@@ -791,8 +787,7 @@ settings! {
     /// a transactional id expires after it has had no transaction for this long
     transactional_id_expiration_ms: i64 = 604800000, POSITIVE, "transactional.id.expiration.ms";
 
-    /// the receivers that webhooks and SNS may call, such as `*.example.com,10.1.0.0/16:8080`; the
-    /// default port is 443, and `:*` is any; an internal address needs its network listed; empty:
-    /// none
+    /// the [receivers](rest.md#allowed-receivers) that webhooks, SNS and Pub/Sub may call, such as
+    /// `*.example.com,10.1.0.0/16:8080`; empty: none
     webhook_targets: String = "", Kind::List, "webhook.targets";
 }

@@ -135,12 +135,12 @@ settings! {
     /// accepted for compatibility
     preallocate: bool = false, Kind::Bool, "preallocate", "log.preallocate";
 
-    /// a closed segment is uploaded once this many bytes follow it, or after remote.copy.lag.ms; -1:
-    /// the local retention
+    /// a closed segment is uploaded once this many bytes follow it, or after remote.copy.lag.ms;
+    /// -1: the same as the local retention
     remote_copy_lag_bytes: i64 = -1, OR_NONE, "remote.copy.lag.bytes", "log.remote.copy.lag.bytes";
 
-    /// a closed segment is uploaded at this age, or after remote.copy.lag.bytes; -1: the local
-    /// retention
+    /// a closed segment is uploaded at this age, or after remote.copy.lag.bytes; -1: the same as
+    /// the local retention
     remote_copy_lag_ms: i64 = 0, OR_NONE, "remote.copy.lag.ms", "log.remote.copy.lag.ms";
 
     /// stops uploading and dropping segments; the remote records stay readable
@@ -156,7 +156,7 @@ settings! {
     retention_bytes: i64 = -1, OR_NONE, "retention.bytes", "log.retention.bytes";
 
     /// with cleanup.policy=consumed, how long a record is kept after all share groups have finished
-    /// it; it also stays until all consumer groups with a committed offset have passed it
+    /// it. A consumer group whose committed offset has not passed the record keeps it longer
     retention_consumed_ms: u64 = 300000, NOT_NEGATIVE, "retention.consumed.ms";
 
     /// age at which a segment is deleted; -1: no limit
