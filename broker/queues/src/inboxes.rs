@@ -23,7 +23,8 @@ struct Inbox {
 pub struct Inboxes(Mutex<HashMap<String, Inbox>>);
 
 impl Inboxes {
-    /// The consumer's credit bounds the length of the returned channel.
+    /// Opens the inbox of a consumer. The consumer's credit bounds the length of the returned
+    /// channel.
     pub fn open(&self, holder: &str, groups: &[GroupId]) -> mpsc::UnboundedReceiver<Notice> {
         let (notices, receiver) = mpsc::unbounded_channel();
         let leaders = groups.iter().map(|group| (*group, None)).collect();
@@ -33,7 +34,7 @@ impl Inboxes {
         receiver
     }
 
-    /// Also reports the leader changes of a partition that was added later.
+    /// Makes an inbox also report the leader changes of a partition that was added later.
     pub fn watch(&self, holder: &str, group: GroupId) {
         if let Some(inbox) = self.0.lock().get_mut(holder) {
             inbox.leaders.push((group, None));

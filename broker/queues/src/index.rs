@@ -1,8 +1,8 @@
 //! The unfinished messages that the leader has read, in the order of delivery.
 //!
-//! Every change of a message's [`DeliveryState`] updates all sets at once, and is added to the step that is
-//! replicated next. A message that was never delivered stays `New` in the replicated state, so the
-//! next leader finds it by reading the log.
+//! Every change of a message's [`DeliveryState`] updates all sets at once, and is added to the step
+//! that is replicated next. A message that was never delivered stays `New` in the replicated state,
+//! so the next leader finds it by reading the log.
 
 use super::windows::Windows;
 use bytes::Bytes;
@@ -15,20 +15,20 @@ use tidelog_storage::log::{
     QueuedPhase, QueuedState, SessionRecord, ShareState, ShareStep, ShareTotals, StateBatch,
 };
 
-/// Times are in milliseconds since the Unix epoch.
+/// The delivery state of an unfinished message. Times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeliveryState {
-    /// Deliverable, unless an earlier message has the same key.
+    /// The message is deliverable, unless an earlier message has the same key.
     Ready,
     Delayed {
         until_ms: i64,
     },
-    /// A `deadline_ms` of 0 means none.
+    /// A holder has the message. A `deadline_ms` of 0 means none.
     Leased {
         holder: Arc<str>,
         deadline_ms: i64,
     },
-    /// Waits for a receive that names its offset.
+    /// The message waits for a receive that names its offset.
     Deferred,
 }
 
@@ -39,24 +39,24 @@ pub type GroupHash = NonZeroU32;
 pub struct Entry {
     pub delivery_state: DeliveryState,
     pub priority: u8,
-    /// Orders the messages of one priority. It rises with the offset, except that a scheduled message
-    /// has its due time.
+    /// The time that orders the messages of one priority. It rises with the offset, except that a
+    /// scheduled message has its due time.
     pub order_ms: i64,
     /// The hash of the key, in an ordered queue.
     pub key: Option<u64>,
-    /// The hash of the key, in any other queue.
+    /// The hash of the key, in a queue that is not ordered.
     pub group: Option<GroupHash>,
     pub body_bytes: u32,
     pub expires_ms: i64,
-    /// The message expires unless a consumer waits for it.
+    /// Whether the message expires at once unless a consumer waits for it.
     pub is_immediate: bool,
     pub deliveries: u16,
     pub failures: u16,
     /// The start of the first timed lease, or 0.
     pub first_delivered_ms: i64,
-    /// The message returns to [`DeliveryState::Deferred`] after a lease.
+    /// Whether the message returns to [`DeliveryState::Deferred`] after a lease.
     pub is_deferred: bool,
-    /// An encoded table of properties.
+    /// The properties that consumers have added, as an encoded table.
     pub annotations: Option<Arc<Bytes>>,
 }
 
@@ -105,7 +105,8 @@ impl Entry {
     }
 }
 
-/// The position of a message in the order of delivery: its priority, [`Entry::order_ms`] and offset.
+/// The position of a message in the order of delivery: its priority, [`Entry::order_ms`] and
+/// offset.
 pub type Rank = (Reverse<u8>, i64, i64);
 
 /// The messages with one key.
@@ -115,12 +116,12 @@ struct MessageGroup {
     ready: BTreeMap<(i64, i64), u8>,
     leased: u32,
     retrying: u32,
-    /// A session has the key.
+    /// Whether a session has locked the key.
     is_locked: bool,
 }
 
 impl MessageGroup {
-    /// The next message for the holder of the key.
+    /// Returns the next message for the holder of the key.
     fn next(&self) -> Option<Rank> {
         let ((order_ms, offset), priority) = self.ready.first_key_value()?;
         (self.retrying == 0).then_some((Reverse(*priority), *order_ms, *offset))
@@ -130,7 +131,7 @@ impl MessageGroup {
         self.leased > 0 || self.is_locked
     }
 
-    /// The next message for any other client.
+    /// Returns the next message for any other client.
     fn head(&self) -> Option<Rank> {
         self.next().filter(|_| !self.is_held())
     }
@@ -143,7 +144,7 @@ pub struct Counts {
     pub delayed: u64,
     pub leased: u64,
     pub deferred: u64,
-    /// The delayed messages that have been delivered before.
+    /// The number of delayed messages that have been delivered before.
     pub retrying: u64,
     pub annotation_bytes: u64,
 }
@@ -159,12 +160,12 @@ struct Sets {
     counts: Counts,
     /// The messages that have become deliverable, while consumers have selectors.
     arrivals: Option<Vec<i64>>,
-    /// The locked keys that have got a message for their session.
+    /// The locked keys that have received a message for their session.
     woken: BTreeSet<u64>,
 }
 
 impl Sets {
-    /// Adds the entry to the sets of its place, or removes it.
+    /// Adds the entry to the sets for its delivery state, or removes it from them.
     fn link(&mut self, offset: i64, entry: &Entry, is_added: bool) {
         let count = |count: &mut u64, by: u64| match is_added {
             true => *count += by,
@@ -257,7 +258,7 @@ pub struct Index {
 }
 
 impl Index {
-    /// An empty index, whose next step begins with `step`.
+    /// Creates an empty index, whose next step begins with `step`.
     pub fn after(step: ShareStep) -> Index {
         Index {
             step,
@@ -282,7 +283,8 @@ impl Index {
         }
     }
 
-    /// Moves a message to a place that the next leader can derive, or need not know.
+    /// Changes the delivery state of a message without replicating it, because the next leader can
+    /// derive the state or does not need it.
     pub fn move_locally(&mut self, offset: i64, delivery_state: DeliveryState) {
         self.relink(offset, |entry| entry.delivery_state = delivery_state);
     }
@@ -328,30 +330,30 @@ impl Index {
         }
     }
 
-    /// The increments of the group's totals in the next step.
+    /// Returns the increments of the group's totals in the next step.
     pub fn totals(&mut self) -> &mut ShareTotals {
         &mut self.step.totals
     }
 
-    /// The changes since the last call.
+    /// Takes the changes since the last call.
     pub fn take_step(&mut self) -> ShareStep {
         std::mem::take(&mut self.step)
     }
 
-    /// The next message to deliver.
+    /// Returns the next message to deliver.
     pub fn head(&self) -> Option<(i64, &Entry)> {
         let (.., offset) = self.sets.deliverable.first()?;
         Some((*offset, self.entries.get(offset)?))
     }
 
-    /// The next message among those of the lowest priority.
+    /// Returns the next message among those of the lowest priority.
     pub fn head_without_priority(&self) -> Option<(i64, &Entry)> {
         let from = (Reverse(0), i64::MIN, i64::MIN);
         let (.., offset) = self.sets.deliverable.range(from..).next()?;
         Some((*offset, self.entries.get(offset)?))
     }
 
-    /// The messages that any client may get now, in the order of delivery.
+    /// Returns the messages that any client may get now, in the order of delivery.
     pub fn deliverable(&self) -> impl Iterator<Item = i64> {
         self.sets.deliverable.iter().map(|(.., offset)| *offset)
     }
@@ -360,17 +362,18 @@ impl Index {
         self.sets.deliverable.contains(&rank)
     }
 
-    /// The messages that have become deliverable since the last call, if that call asked for them.
+    /// Takes the messages that have become deliverable since the last call, if that call asked for
+    /// them.
     pub fn take_arrivals(&mut self, wants_more: bool) -> Vec<i64> {
         std::mem::replace(&mut self.sets.arrivals, wants_more.then(Vec::new)).unwrap_or_default()
     }
 
-    /// The next message for the holder of a key.
+    /// Returns the next message for the holder of a key.
     pub fn next_of_key(&self, key: u64) -> Option<i64> {
         Some(self.sets.groups.get(&key)?.next()?.2)
     }
 
-    /// The next deliverable message that has a key. Visits every key.
+    /// Returns the next deliverable message that has a key. The search visits every key.
     pub fn first_with_key(&self) -> Option<i64> {
         Some(
             self.sets
@@ -382,13 +385,13 @@ impl Index {
         )
     }
 
-    /// One ready message of each key.
+    /// Returns one ready message of each key.
     pub fn first_of_keys(&self) -> impl Iterator<Item = i64> {
         let groups = self.sets.groups.values();
         groups.filter_map(|group| Some(group.ready.keys().next()?.1))
     }
 
-    /// Whether the key is locked, or one of its messages is leased.
+    /// Returns whether the key is locked, or one of its messages is leased.
     pub fn is_key_held(&self, key: u64) -> bool {
         self.sets
             .groups
@@ -401,7 +404,7 @@ impl Index {
             .change_group(key, |group| group.is_locked = is_locked);
     }
 
-    /// The locked keys that have got a message since the last call.
+    /// Takes the locked keys that have received a message since the last call.
     pub fn take_woken(&mut self) -> BTreeSet<u64> {
         std::mem::take(&mut self.sets.woken)
     }
@@ -410,7 +413,7 @@ impl Index {
         self.step.sessions.push(session);
     }
 
-    /// The messages of all holders whose names begin with `prefix`.
+    /// Returns the messages of all holders whose names begin with `prefix`.
     pub fn held_under(&self, prefix: &str) -> Vec<i64> {
         let from = (Bound::Included(prefix), Bound::Unbounded);
         let holders = self.sets.held.range::<str, _>(from);
@@ -418,13 +421,13 @@ impl Index {
         holders.flat_map(|(_, held)| held).copied().collect()
     }
 
-    /// The first message at or after `offset`.
+    /// Returns the first message at or after `offset`.
     pub fn first_from(&self, offset: i64) -> Option<(i64, &Entry)> {
         let (offset, entry) = self.entries.range(offset..).next()?;
         Some((*offset, entry))
     }
 
-    /// The time and offset of the earliest end of a delay or a lease.
+    /// Returns the time and offset of the earliest end of a delay or a lease.
     pub fn first_timer(&self) -> Option<(i64, i64)> {
         self.sets.timers.first().copied()
     }

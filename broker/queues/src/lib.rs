@@ -1,17 +1,31 @@
-//! The queues of the catalog, at the leaders of their partitions.
+//! The queues of the catalog, served at the leaders of their partitions.
 //!
 //! A queue's progress is that of a share group, so it is replicated with the partition's log. One
-//! task ([`actor`]) for each open partition feeds requests to the state machine ([`engine`]),
-//! replicates its changes, and releases replies and deliveries once those are committed. If a change
-//! fails, the task ends, and the next request opens the partition again from the replicated state.
+//! task for each open partition feeds requests to a state machine, replicates its changes, and
+//! releases replies and deliveries once those changes are committed. If a change fails, the task
+//! ends, and the next request opens the partition again from the replicated state. The other side,
+//! at the broker that holds a client's connection, is `broker/messaging-core`.
 //!
-//! `broker/messaging-core` is the other side: the broker that holds a client's connection. The queues of a
-//! standby have no actors, and get their progress from [`copies`].
+//! # Modules
 //!
-//! [`topic_logs`] reads ordinary topics for MQTT and Redis Streams.
+//! Requests enter through [`QueueManager`]. Read `actor` first, and then `engine`.
+//!
+//! - `actor` is the task of one partition, and `open` takes over the partition's progress for it.
+//! - `engine` is the state machine. It reads records through `source`, keeps the unfinished
+//!   messages in `index`, and keeps the dead letters in `outbox`.
+//! - `named` serves the pending entries of Redis consumer groups, [`windows`] limits timed leases,
+//!   and `outcomes` converts the totals of discarded messages.
+//! - `supervisor` follows changes of the catalog and of leaders, and `inboxes` passes pushes to the
+//!   consumers that are connected to this broker.
+//! - [`copies`] gives the queues of a standby their progress, because those have no actors.
+//! - [`topic_logs`] reads ordinary topics for MQTT and Redis Streams, and `streams` tracks the
+//!   trims of streams.
+//!
+//! # Dependencies
 //!
 //! Of the broker's parts, this crate may use `broker/metadata`, `broker/cluster` and
-//! `broker/coordinator`.
+//! `broker/coordinator`. It also uses the model in `broker/messaging`, and the storage and
+//! replication crates.
 
 mod actor;
 pub mod copies;
@@ -67,7 +81,7 @@ pub type Engine = engine::Engine<LogSource>;
 pub struct ForwardJob {
     pub queue: Arc<Queue>,
     pub batch: ForwardBatch,
-    /// If it is closed, the job must be abandoned.
+    /// Receives the report. If the channel is closed, the job must be abandoned.
     pub done: oneshot::Sender<ForwardReport>,
 }
 
@@ -79,11 +93,11 @@ pub struct QueueManager {
     pub streams: streams::LedStreams,
     cluster: Arc<Cluster>,
     count_discards: CountDiscards,
-    /// For pushes to other brokers.
+    /// The account that pays for the pushes to other brokers.
     account: Account,
     stop: watch::Receiver<bool>,
     actors: Mutex<BTreeMap<QueuePartition, mpsc::UnboundedSender<Command>>>,
-    /// Held by the actor that may write to a partition of the pool.
+    /// One lock for each partition of the pool. The actor that may write to the partition holds it.
     pool_locks: Mutex<HashMap<i32, Arc<tokio::sync::Mutex<()>>>>,
     forward_jobs: mpsc::UnboundedSender<ForwardJob>,
     /// The number of messages that all engines keep in memory.
@@ -153,14 +167,16 @@ impl QueueManager {
         self.send(key, Command::Check);
     }
 
-    /// Makes an open partition read its replicated state again, after somebody else has changed it.
+    /// Makes an open partition read its replicated state again, after another writer has changed
+    /// it.
     pub fn reopen(&self, key: QueuePartition) {
         if let Some(actor) = self.actors.lock().get(&key) {
             let _ = actor.send(Command::Reopen);
         }
     }
 
-    /// Returns false if this broker does not lead the partition, or does not know the queue.
+    /// Sends a command to the actor of a partition. Returns false if this broker does not lead the
+    /// partition, or does not know the queue.
     fn send(self: &Arc<Self>, key: QueuePartition, command: Command) -> bool {
         let mut actors = self.actors.lock();
         if let Some(actor) = actors.get(&key) {
@@ -190,7 +206,7 @@ fn not_leader() -> QueueReply {
     QueueReply::of(QueueStatus::Retry, "the broker does not lead the queue")
 }
 
-/// The partitions of its topic that a queue uses.
+/// Returns the partitions of its topic that a queue uses.
 pub fn partitions_of(image: &MetadataImage, queue: &Queue) -> Range<i32> {
     if let Storage::Pooled { partition } = queue.storage {
         return partition..partition + 1;
@@ -199,7 +215,7 @@ pub fn partitions_of(image: &MetadataImage, queue: &Queue) -> Range<i32> {
     0..topic.map_or(0, |topic| topic.partitions.len() as i32)
 }
 
-/// This broker's replica of a queue's partition, if it is ready to lead.
+/// Returns this broker's replica of a queue's partition, if it is ready to lead.
 pub fn led_replica(
     cluster: &Cluster,
     image: &MetadataImage,
@@ -211,7 +227,7 @@ pub fn led_replica(
     found.filter(|_| partitions_of(image, queue).contains(&partition))
 }
 
-/// Like [`led_replica`], unless another cluster serves the queue.
+/// Like [`led_replica`], but returns `None` if another cluster serves the queue.
 pub fn served_replica(
     cluster: &Cluster,
     image: &MetadataImage,

@@ -1,8 +1,9 @@
 //! Takes over a queue's share group at the partition's leader, and returns borrowed partitions.
 //!
-//! The group of a temporary queue is named after the queue's id. A new borrower deletes the groups of
-//! earlier ones, and starts at the end of the log. Only an actor appends to a partition of the pool,
-//! and only while it has the partition's lock, so a late message never reaches the next borrower.
+//! The group of a temporary queue is named after the queue's id. A new borrower deletes the groups
+//! of earlier ones, and starts at the end of the log. Only an actor appends to a partition of the
+//! pool, and only while it has the partition's lock, so a late message never reaches the next
+//! borrower.
 
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_messaging::Cursor;
@@ -11,7 +12,8 @@ use tidelog_replication::{Partition, ProposeError};
 use tidelog_storage::log::{ShareChange, ShareProgress, ShareVersion};
 
 const POOLED_PREFIX: &str = "queue-";
-/// A change of the previous writer may be applied first, after which a retry succeeds.
+/// The most attempts to take a group over. A change of the previous writer may be applied first,
+/// after which a retry succeeds.
 const ATTEMPTS_MAX: usize = 6;
 
 pub fn group_of(queue: &Queue) -> String {
@@ -21,7 +23,8 @@ pub fn group_of(queue: &Queue) -> String {
     }
 }
 
-/// `None` if leadership has moved, or a later queue has the partition or the group.
+/// Takes over the queue's share group, and returns its progress. Returns `None` if leadership has
+/// moved, or if a later queue has the partition or the group.
 pub async fn take_over(partition: &Partition, queue: &Queue) -> Option<ShareProgress> {
     let (log, group) = (partition.log(), group_of(queue));
     let is_pooled = matches!(queue.storage, Storage::Pooled { .. });
@@ -70,7 +73,7 @@ pub async fn take_over(partition: &Partition, queue: &Queue) -> Option<ShareProg
     None
 }
 
-/// Where a queue starts in a partition that has no progress for it.
+/// Returns the offset at which a queue starts in a partition that has no progress for it.
 fn first_offset(partition: &Partition, queue: &Queue) -> i64 {
     let (log, index) = (partition.log(), partition.spec().partition as u32);
     if queue.definition.subscription.is_some()
@@ -95,8 +98,8 @@ pub async fn unsubscribe(partition: &Partition, queue: &Queue, follows: ShareVer
     propose(partition, &ShareChange::Delete { group, follows }).await;
 }
 
-/// Like [`unsubscribe`], for the subscriptions of `owner`'s topic that were deleted while they were
-/// not open here.
+/// Like [`unsubscribe`], but for the subscriptions of `owner`'s topic that were deleted while they
+/// were not open here.
 pub fn remove_leftovers(partition: &Partition, catalog: &Catalog, owner: &Queue) {
     let log = partition.log();
     for group in log.share_groups() {
@@ -131,7 +134,8 @@ async fn delete(partition: &Partition, group: &str) -> Option<()> {
     None
 }
 
-/// The inner result is `None` if the change was based on an outdated version.
+/// Proposes a change of a share group. The inner result is `None` if the change was based on an
+/// outdated version.
 async fn propose(partition: &Partition, change: &ShareChange) -> Option<Option<u64>> {
     match partition.propose_share(change).await {
         Ok(since) => Some(Some(since)),

@@ -1,8 +1,8 @@
 //! The messages that a queue has to publish to others: its dead letters, and the due messages of a
 //! logged exchange. Consecutive ones are kept as one span, so a backlog takes little memory.
 //!
-//! New messages leave in the order of their arrival, one batch at a time. Those that meet an obstacle
-//! wait in a *lane* for that obstacle, so that one target does not hold up the others.
+//! New messages leave in the order of their arrival, one batch at a time. Those that meet an
+//! obstacle wait in a *lane* for that obstacle, so that one target does not hold up the others.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,7 +12,8 @@ use tidelog_storage::log::DeadReason;
 
 /// The most messages that are forwarded together.
 const BATCH_MAX: usize = 1024;
-/// New messages wait while there are this many lanes, or while those have this many spans.
+/// The most lanes, and the most spans in all lanes. New messages wait while either limit is
+/// reached.
 const LANES_MAX: usize = 256;
 const PARKED_SPANS_MAX: usize = 100_000;
 const RUNNING_LANES_MAX: usize = 4;
@@ -25,7 +26,7 @@ const REJECTED_RETRY_MAX_MS: i64 = 60_000;
 pub struct Span {
     pub first: i64,
     pub last: i64,
-    /// `None` for the messages of a logged exchange.
+    /// The reason for dead-lettering, which is `None` for the messages of a logged exchange.
     pub reason: Option<DeadReason>,
     pub annotations: Option<Arc<Bytes>>,
 }
@@ -47,7 +48,8 @@ impl Span {
     }
 }
 
-/// Why messages wait. The targets are sorted, and are those that do not have the messages yet.
+/// The reason why messages wait. Its targets are sorted, and are those that do not have the
+/// messages yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     /// A target is unavailable or full. Later messages for the targets wait behind these.
@@ -121,7 +123,8 @@ struct Lane {
     pause_ms: i64,
     /// The size of the next batch. A blocked target is probed with a single message.
     batch: usize,
-    /// False once an attempt has shown that the obstacle is more than an unavailable target.
+    /// Whether the messages count as in transit. This is false once an attempt has shown that the
+    /// obstacle is more than an unavailable target.
     is_in_transit: bool,
 }
 
@@ -145,7 +148,7 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Adds messages that have not been attempted.
+    /// Adds messages that have had no attempt yet.
     pub fn push(&mut self, span: Span) {
         self.new.waiting.push_back(span);
     }
@@ -175,12 +178,12 @@ impl Outbox {
         self.all().map(Lane::messages).sum()
     }
 
-    /// The messages that have met an obstacle.
+    /// Returns the number of messages that have met an obstacle.
     pub fn parked(&self) -> u64 {
         self.lanes.values().map(Lane::messages).sum()
     }
 
-    /// The messages that will reach their targets once those are available.
+    /// Returns the number of messages that will reach their targets once those are available.
     pub fn in_transit(&self) -> u64 {
         let waiting = self.lanes.values().filter(|lane| lane.is_in_transit);
         self.new.messages() + waiting.map(Lane::messages).sum::<u64>()
@@ -193,7 +196,7 @@ impl Outbox {
         }
     }
 
-    /// What the outbox takes of the look-ahead.
+    /// Returns the number of waiting spans, which is the outbox's share of the read-ahead.
     pub fn spans(&self) -> usize {
         self.all().map(|lane| lane.waiting.all.len()).sum()
     }
@@ -206,7 +209,7 @@ impl Outbox {
         self.all().any(|lane| !lane.running.is_empty())
     }
 
-    /// The targets for which later messages must wait.
+    /// Returns the targets for which later messages must wait.
     pub fn blocked_targets(&self) -> BTreeSet<QueueId> {
         let blocked = self.lanes.keys().filter_map(|obstacle| match obstacle {
             Obstacle::Blocked(targets) => Some(targets),
@@ -215,14 +218,14 @@ impl Outbox {
         blocked.flatten().copied().collect()
     }
 
-    /// Whether a batch of new messages could start now.
+    /// Returns whether a batch of new messages could start now.
     pub fn takes_new(&self) -> bool {
         self.new.running.is_empty()
             && self.lanes.len() < LANES_MAX
             && self.spans() - self.new.waiting.all.len() < PARKED_SPANS_MAX
     }
 
-    /// Whether the next batch of new messages has room for another one.
+    /// Returns whether the next batch of new messages has room for another one.
     pub fn wants_more(&self) -> bool {
         self.takes_new() && self.new.waiting.messages < BATCH_MAX as u64
     }
@@ -240,7 +243,7 @@ impl Outbox {
         self.next_retry().map(|(_, lane)| lane.retry_ms)
     }
 
-    /// A lane whose next batch is due, and the most messages for that.
+    /// Returns a lane whose next batch is due, and the most messages that this batch may have.
     pub fn due(&self, now_ms: i64) -> Option<(LaneId, usize)> {
         if self.new.is_startable() && self.takes_new() {
             return Some((None, BATCH_MAX));
@@ -253,8 +256,8 @@ impl Outbox {
         (lane.retry_ms <= now_ms).then(|| (Some(obstacle.clone()), batch))
     }
 
-    /// Takes the lane's next message, or a span of those below `log_start`. The caller finishes it, or
-    /// passes it to [`Outbox::start`] or [`Outbox::put_back`].
+    /// Takes the lane's next message, or a span of those below `log_start`. The caller finishes it,
+    /// or passes it to [`Outbox::start`] or [`Outbox::put_back`].
     pub fn pop(&mut self, id: &LaneId, log_start: i64) -> Option<Span> {
         self.lane(id)?.waiting.pop_front(log_start)
     }
@@ -280,8 +283,8 @@ impl Outbox {
         self.lane(id).map(ended).unwrap_or_default()
     }
 
-    /// Returns those messages of a batch to their lane that have met its obstacle again, and schedules
-    /// the next batch.
+    /// Returns those messages of a batch to their lane that have met its obstacle again, and
+    /// schedules the next batch.
     pub fn resume(&mut self, id: &LaneId, failed: Vec<Span>, attempt: Attempt, now_ms: i64) {
         let Some((obstacle, lane)) = (id.as_ref()).and_then(|o| Some((o, self.lanes.get_mut(o)?)))
         else {
@@ -309,7 +312,8 @@ impl Outbox {
         self.lanes.retain(|_, lane| lane.messages() > 0);
     }
 
-    /// Removes the messages that have met an obstacle. Those of a running batch follow if they meet one.
+    /// Removes the messages that have met an obstacle. Those of a running batch are removed later
+    /// if they meet one.
     pub fn purge(&mut self) -> Vec<Span> {
         self.new.is_purged = true;
         let mut purged = Vec::new();
@@ -322,7 +326,7 @@ impl Outbox {
     }
 }
 
-/// How a lane's batch has fared.
+/// The outcome of the attempt to forward a lane's batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt {
     /// Whether any message has left the lane.

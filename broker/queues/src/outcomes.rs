@@ -13,7 +13,7 @@ pub fn discards_of(totals: &ShareTotals) -> Discards {
 
 pub fn count_discards(totals: &mut ShareTotals, reason: DiscardReason, count: u64) {
     match reason {
-        // All share groups have this total.
+        // Retention uses the total that all share groups have for lost records.
         DiscardReason::Retention => totals.lost += count,
         reason => totals.discarded[reason as usize] += count,
     }

@@ -15,9 +15,9 @@ use tidelog_storage::error::StorageError;
 use tidelog_storage::log::AbortedTransaction;
 
 const CHUNK_BYTES: usize = 64 << 10;
-/// A priority queue reads at one position for each priority in use.
+/// The most chunks in the cache. A priority queue reads at one position for each priority in use.
 const CACHED_CHUNKS: usize = 16;
-/// The newest chunk is kept even if it is larger.
+/// The size limit of the cache. The newest chunk is kept even if it is larger.
 const CACHED_BYTES: usize = 2 << 20;
 
 #[derive(Debug, Clone)]
@@ -34,30 +34,30 @@ pub struct Unreadable;
 
 /// The deliverable records of a log. Tests implement it in memory.
 pub trait Source {
-    /// The log start offset, and the last stable offset.
+    /// Returns the log start offset, and the last stable offset.
     fn bounds(&self) -> (i64, i64);
 
-    /// The end of the log while a transaction is open, and otherwise 0.
+    /// Returns the end of the log while a transaction is open, and otherwise 0.
     fn unstable_end(&self) -> i64 {
         0
     }
 
-    /// One past the last marker of a transaction, or 0.
+    /// Returns one past the last marker of a transaction, or 0.
     fn markers_end(&self) -> i64 {
         0
     }
 
-    /// The range of singly deleted records that contains `offset`, or else the first one after it.
-    /// Only [`Undeleted`] skips them.
+    /// Returns the range of singly deleted records that contains `offset`, or else the first one
+    /// after it. Only [`Undeleted`] skips such records.
     fn deleted_from(&self, _offset: i64) -> Option<Range<i64>> {
         None
     }
 
-    /// Some records from `from` on, and the offset up to which there are no others. `from` must be
-    /// within the bounds.
+    /// Reads some records from `from` on. Returns them with the offset up to which the log has no
+    /// others. `from` must be within the bounds.
     fn read(&mut self, from: i64) -> Result<(&[Record], i64), Unreadable>;
 
-    /// `None` if compaction has removed the record.
+    /// Reads the record at `offset`. Returns `None` if compaction has removed it.
     fn record(&mut self, offset: i64) -> Result<Option<Record>, Unreadable> {
         let first = self.read(offset)?.0.first();
         Ok(first.filter(|record| record.offset == offset).cloned())
@@ -104,7 +104,7 @@ struct Chunk {
 pub struct LogSource {
     cluster: Arc<Cluster>,
     partition: Arc<Partition>,
-    /// The most recently used first.
+    /// The cached chunks, the most recently used first.
     chunks: VecDeque<Chunk>,
     is_failing: bool,
 }
@@ -124,8 +124,8 @@ impl LogSource {
         self.chunks = VecDeque::new();
     }
 
-    /// Releases the records of a batch that is larger than the cache, unless `account` has room for them.
-    /// A queue calls this between its turns.
+    /// Releases the records of a batch that is larger than the cache, unless `account` has room for
+    /// them. A queue calls this between its iterations.
     pub fn charge_or_clear(&mut self, account: &Account) {
         let Some(chunk) = self.chunks.front_mut().filter(|c| c.bytes > CACHED_BYTES) else {
             return;

@@ -1,4 +1,4 @@
-//! What a leader remembers between the trims of streams. None of it is replicated.
+//! The state that a leader keeps between the trims of streams. None of it is replicated.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -11,7 +11,8 @@ pub struct LedStreams {
 }
 
 impl LedStreams {
-    /// Returns the highest offset that was requested before, or 0.
+    /// Records a request to trim up to `offset`. Returns the highest offset that was requested
+    /// before, or 0.
     pub fn request_trim(&self, partition: (Uuid, i32), offset: i64) -> i64 {
         let mut trims = self.trims.lock();
         let highest = trims.entry(partition).or_default();

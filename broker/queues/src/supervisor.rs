@@ -1,5 +1,5 @@
-//! Tells queues and consumers about changes of the catalog and of leaders, and opens the queues that
-//! have work to do without a request.
+//! Tells queues and consumers about changes of the catalog and of leaders, and opens the queues
+//! that have work to do without a request.
 
 use super::actor::Command;
 use super::open::{group_of, remove_leftovers};
@@ -10,15 +10,17 @@ use tidelog_messaging::catalog::{Queue, QueueKind, Storage};
 use tidelog_storage::log::PartitionLog;
 use tokio::time::{sleep, sleep_until};
 
-/// Finds the closed queues that Kafka producers have written to.
+/// The interval between the sweeps that find the closed queues to which Kafka producers have
+/// written.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// Elections come in bursts, and each pass visits every consumer and queue.
+/// The pause between passes. Elections come in bursts, and each pass visits every consumer and
+/// queue.
 const CONSUMERS_PAUSE: Duration = Duration::from_millis(50);
 const SWEEP_PAUSE: Duration = Duration::from_millis(500);
 /// One in this many sweeps looks for the progress of deleted subscriptions.
 const LEFTOVER_SWEEPS: u64 = 12;
 
-/// Runs until the broker stops.
+/// Supervises the queues and consumers of this broker until it stops.
 pub async fn supervise(queues: Arc<QueueManager>) {
     let all = async {
         tokio::join!(
@@ -89,8 +91,8 @@ async fn sweep(queues: &Arc<QueueManager>) {
     }
 }
 
-/// Whether the queue may expire or have lost its last consumer, or has
-/// messages, which may expire or have to be forwarded.
+/// Returns whether the queue may expire or have lost its last consumer, or has messages, which may
+/// expire or have to be forwarded.
 fn has_work(queue: &Queue, log: &PartitionLog) -> bool {
     let end = log.log_end_offset();
     let progress = || log.share_progress(&group_of(queue));

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use tidelog_messaging::{Credit, Window};
 
-/// Begins with the prefix of all timed leases.
+/// The prefix of the names of a window's holders. It begins with the prefix of all timed leases.
 const PREFIX: &str = "receive/window/";
 
 pub fn holder_prefix(Window { id, limit }: Window, partitions: usize) -> String {
@@ -30,7 +30,7 @@ fn window_of(holder: &str) -> Option<Window> {
     })
 }
 
-/// What each window holds.
+/// The messages and bytes that each window holds, by the window's id.
 #[derive(Debug, Default)]
 pub struct Windows(HashMap<u64, Credit>);
 
@@ -47,7 +47,8 @@ impl Windows {
         }
     }
 
-    /// Always true for a holder without a window.
+    /// Returns whether the holder's window allows another lease, which is always true for a holder
+    /// without a window.
     pub fn has_credit(&self, holder: &str) -> bool {
         window_of(holder).is_none_or(|Window { id, limit }| {
             let held = self.0.get(&id).copied().unwrap_or_default();

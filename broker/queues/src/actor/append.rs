@@ -17,12 +17,12 @@ use tidelog_storage::log::{DeadReason, ProducerRejection};
 use tidelog_values::clock::now_ms;
 use tokio::sync::oneshot;
 
-/// How long a publisher waits for the dead letters of its refused messages. They are not stored in
-/// the queue, so they are dropped afterwards.
+/// How long a publisher waits for the dead letters of its refused messages. The queue does not
+/// store such messages, so they are dropped after this time.
 const DEAD_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Actor {
-    /// `batch` must be valid and uncompressed.
+    /// Appends a published batch, which must be valid and uncompressed.
     pub(super) fn append(&mut self, batch: Bytes, responder: Responder) {
         let records = || {
             let mut records = Vec::new();
@@ -74,7 +74,8 @@ impl Actor {
             })
     }
 
-    /// The batch keeps its producer and sequence, because it is accepted or refused as a whole.
+    /// Admits and appends the batch of a transaction. The batch keeps its producer and sequence,
+    /// because it is accepted or refused as a whole.
     fn admit_and_append_transaction(
         &mut self,
         batch: Bytes,
@@ -113,7 +114,7 @@ impl Actor {
             return;
         };
         let proposal = if admitted.accepted.is_empty() {
-            // Only confirms that this broker is still the leader.
+            // This proposal only confirms that this broker is still the leader.
             self.partition.propose_log_start(0)
         } else {
             let mut batch = BatchBuilder::new(0, -1, 0, None);
@@ -176,7 +177,7 @@ impl Actor {
     }
 }
 
-/// Tells a publisher what has become of its batch.
+/// Converts the result of a proposal into the reply for the publisher of the batch.
 pub fn proposal_reply(result: Result<Appended, ProposeError>) -> QueueReply {
     let error = match result {
         Ok(appended) => {

@@ -4,7 +4,8 @@ use super::{Actor, Responder};
 use crate::Holder;
 use tidelog_broker_cluster::rpc::{QueueCall, QueueReply, QueueStatus, SeekCall};
 
-/// A count waits this many turns for the engine to catch up with the log.
+/// The most iterations for which a request for the counts waits until the engine has caught up with
+/// the log.
 const COUNT_ITERATIONS_MAX: u32 = 256;
 
 impl Actor {

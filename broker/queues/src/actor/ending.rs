@@ -1,7 +1,7 @@
 //! Deletes a queue at its leader, after its dead letters have left.
 //!
-//! If a target is unavailable, a queue that has ended by itself *lingers*: it is served as before, until
-//! the target returns or a client uses it again.
+//! If a target is unavailable, a queue that is due for automatic deletion *lingers*: it is served
+//! as before, until the target returns or a client uses it again.
 
 use super::{Actor, DELETE_RETRY, End, PUSH_TIMEOUT, Responder};
 use futures_util::StreamExt as _;
@@ -11,22 +11,24 @@ use tidelog_messaging::{DiscardReason, Discards};
 use tidelog_replication::tasks;
 use tokio::time::sleep;
 
-/// The calls that wait for the dead letters in transit.
+/// The calls that wait until the dead letters in transit have been forwarded.
 #[derive(Default)]
 pub(super) struct Ending {
     flushes: Vec<Responder>,
-    /// With the reply that follows the deletion.
+    /// The call that deletes the queue, and the reply that it gets after the deletion.
     deletion: Option<(Responder, QueueReply)>,
     is_lingering: bool,
 }
 
 impl Actor {
-    /// The actor accepts no message and no consumer between the check and the deletion.
+    /// Deletes the queue if it meets the conditions of the call. The actor accepts no message and
+    /// no consumer between the check and the deletion.
     pub(super) fn delete(&mut self, call: DeleteCall, responder: Responder) {
         self.engine.end_iteration();
         let mut counts = self.engine.counts();
         counts.consumers = counts.consumers.max(self.engine.may_be_in_use().into());
-        // The dead letters that a target refuses would be lost.
+        // The dead letters that a target refuses would be lost, so a queue that has any is not
+        // empty.
         counts.delayed += (counts.waiting_dead_letters).saturating_sub(self.engine.in_transit());
         let is_refused = (call.if_unused && counts.consumers > 0)
             || (call.if_empty && counts.ready + counts.delayed > 0);
@@ -42,7 +44,8 @@ impl Actor {
         self.ending.flushes.push(responder);
     }
 
-    /// Ends the turn's service if the queue must be deleted, or a call waits for its dead letters.
+    /// Stops serving commands in this iteration if the queue must be deleted, or if a call waits
+    /// for its dead letters.
     pub(super) fn check_ending(&mut self) {
         let is_abandoned = self.engine.is_abandoned();
         self.ending.is_lingering &= is_abandoned;
@@ -53,10 +56,10 @@ impl Actor {
         }
     }
 
-    /// Waits for the dead letters that `end` depends on. `None` if the actor must go on.
+    /// Waits for the dead letters that `end` depends on. Returns `None` if the actor must continue.
     pub(super) async fn prepare_end(&mut self, end: End) -> Option<End> {
         if end == End::Reopen {
-            // Clients use a queue when they change it.
+            // A client's change of the queue counts as a use.
             self.engine.note_use();
             self.complete_batches().await;
         }
@@ -86,7 +89,7 @@ impl Actor {
         self.end
     }
 
-    /// Counts what a deleted queue has taken with it.
+    /// Counts the messages that were discarded with a deleted queue.
     pub(super) fn count_remains(&mut self) {
         let (counts, mut discards) = (self.engine.counts(), Discards::default());
         let remains = counts.ready + counts.leased + counts.delayed + counts.waiting_dead_letters;
@@ -95,7 +98,8 @@ impl Actor {
         (self.queues.count_discards)(discards);
     }
 
-    /// Completes what is in flight. The last replies of an abandoned queue follow its deletion.
+    /// Completes the work that is in flight. The last replies of an abandoned queue are sent after
+    /// its deletion.
     pub(super) async fn finish(&mut self, end: End) {
         if end == End::Lost {
             return;

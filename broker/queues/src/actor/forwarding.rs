@@ -8,13 +8,13 @@ use tidelog_values::clock::now_ms;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The actor takes no command while it waits for dead letters, so it stops waiting after this time without
-/// progress.
+/// The actor handles no command while it waits for dead letters, so it stops waiting after this
+/// time without progress.
 const PATIENCE: Duration = Duration::from_secs(2);
 const RETRY_CHECK: Duration = Duration::from_millis(50);
 
 impl Actor {
-    /// Starts the batches that are due, once the changes so far are committed.
+    /// Starts forwarding the batches that are due, once the changes so far are committed.
     pub(super) fn forward(&mut self) {
         while let Some(batch) = self.engine.take_batch() {
             let (lane, (done, report)) = (batch.lane.clone(), oneshot::channel());
@@ -29,11 +29,13 @@ impl Actor {
         }
     }
 
-    /// Forwards the dead letters that are in transit, and returns whether all have arrived. The replies
-    /// of the last turn keep waiting, because they may have to follow the queue's deletion.
+    /// Forwards the dead letters that are in transit, and returns whether all have arrived. The
+    /// replies of the last iteration keep waiting, because they may have to follow the queue's
+    /// deletion.
     pub(super) async fn flush(&mut self) -> bool {
         let held = std::mem::take(&mut self.effects.replies);
-        // A running attempt may report an obstacle that is gone by now.
+        // An attempt that is still running may report an obstacle that no longer exists, so it must
+        // complete before the retry.
         self.complete_batches().await;
         self.engine.retry_dead_letters();
         let (mut left, mut deadline) = (self.engine.in_transit(), Instant::now() + PATIENCE);
@@ -50,7 +52,7 @@ impl Actor {
         left == 0
     }
 
-    /// Lets the running batches end, which the next actor would otherwise repeat.
+    /// Waits for the batches in flight, because the next actor would otherwise repeat them.
     pub(super) async fn complete_batches(&mut self) {
         let deadline = Instant::now() + PATIENCE;
         while self.engine.is_forwarding()

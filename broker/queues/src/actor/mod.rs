@@ -1,8 +1,8 @@
 //! The task that serves one open partition of a queue.
 //!
-//! Each turn applies the waiting commands to the engine, and proposes all their changes as one step.
-//! The turn's replies, pushes and dead letters are its effects: they leave the broker when the step
-//! and all earlier ones are committed.
+//! Each iteration applies the waiting commands to the engine, and proposes all their changes as one
+//! step. The iteration's replies, pushes and dead letters are its effects: they leave the broker
+//! when the step and all earlier ones are committed.
 
 mod append;
 mod calls;
@@ -40,17 +40,19 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-/// With more steps in flight, the changes of several turns are proposed together.
+/// The most steps that are proposed but not committed. At this limit, the changes of several
+/// iterations are proposed together.
 const STEPS_IN_FLIGHT_MAX: usize = 3;
 const COMMANDS_PER_ITERATION: usize = 1024;
-/// The engine counts a consumer's silence in these.
+/// The interval between ticks, which are the unit in which the engine measures a consumer's
+/// silence.
 const TICK: Duration = Duration::from_secs(5);
 /// An empty queue without consumers is closed after this many ticks without a command.
 const IDLE_TICKS_MAX: u32 = 12;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(20);
 const DELETE_RETRY: Duration = Duration::from_secs(1);
 
-/// What happens once a turn's changes are committed.
+/// An action that runs once the changes of an iteration are committed.
 pub type Effect = Box<dyn FnOnce() + Send>;
 type Responder = oneshot::Sender<QueueReply>;
 
@@ -58,9 +60,9 @@ pub enum Command {
     Call(QueueCall, Responder),
     Change(Box<dyn FnOnce(&mut Engine) -> Effect + Send>),
     Wait(Weak<Notify>),
-    /// Only starts a turn.
+    /// Starts an iteration, and does nothing else.
     Check,
-    /// The run of a broker may have ended.
+    /// Makes the actor check for broker sessions that have ended.
     CheckBrokerSessions,
     Reopen,
 }
@@ -73,7 +75,7 @@ struct Effects {
     discards: Option<Box<Discards>>,
 }
 
-/// The end of something that the actor has started.
+/// The completion of an operation that the actor has started.
 enum Event {
     None,
     PushFailed {
@@ -81,12 +83,13 @@ enum Event {
         session: u64,
         is_gone: bool,
     },
-    /// For the first of the unsent pushes.
+    /// The memory for the first of the unsent pushes has been granted.
     PushMemory(Charge),
     Forwarded(LaneId, ForwardReport),
     /// A batch that the engine has counted may not be in the log.
     AppendLost,
-    /// The deduplication ids of a committed batch with their indexes, and its base offset.
+    /// A batch has been committed. The event has its deduplication ids with their indexes, and its
+    /// base offset.
     Appended(HashMap<u128, usize>, i64),
 }
 
@@ -96,7 +99,7 @@ enum End {
     Lost,
     Reopen,
     Idle,
-    /// The actor goes on after it has waited for its dead letters.
+    /// The actor waits for its dead letters, and then continues.
     Flush,
     Abandoned,
     Deleted,
@@ -112,10 +115,10 @@ struct Actor {
     engine: Engine,
     /// The effects of the changes that have not been proposed.
     effects: Effects,
-    /// `None` is a step that has failed.
+    /// The proposed steps, in order. Each yields its effects, or `None` if it has failed.
     steps: FuturesOrdered<BoxFuture<'static, Option<Effects>>>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
-    /// Committed pushes, of which the first waits for memory.
+    /// The committed pushes that have not been sent, because the first of them waits for memory.
     unsent_pushes: VecDeque<Push>,
     counts: Vec<Responder>,
     count_iterations: u32,
@@ -123,7 +126,7 @@ struct Actor {
     waiters: VecDeque<Weak<Notify>>,
     receivers: Receivers,
     ending: ending::Ending,
-    /// Whether the engine may have consumers whose run has ended.
+    /// Whether the engine may have consumers whose broker session has ended.
     must_check_broker_sessions: bool,
     last_append_ms: i64,
     idle_ticks: u32,
@@ -262,7 +265,7 @@ impl Actor {
         let mut alarm = pin!(sleep_until(next_tick));
         let mut received = Vec::new();
         loop {
-            // The turn must see every record that was confirmed before its commands were sent.
+            // The iteration must see every record that was confirmed before its commands were sent.
             while received.len() < COMMANDS_PER_ITERATION
                 && let Ok(command) = commands.try_recv()
             {
@@ -297,7 +300,8 @@ impl Actor {
         }
     }
 
-    /// Leaves the commands in `received` while the engine is recovering.
+    /// Runs one iteration, which applies the commands in `received`. The commands stay there while
+    /// the engine is recovering.
     fn iteration(&mut self, received: &mut Vec<Command>) {
         self.end = self.end.or_else(|| self.check());
         if self.end.is_some() {
@@ -344,7 +348,8 @@ impl Actor {
         }
     }
 
-    /// Why the actor must end, if the leader or the queue's entry has changed.
+    /// Returns the reason why the actor must end, if the leader or the queue's catalog entry has
+    /// changed.
     fn check(&self) -> Option<End> {
         if !matches!(self.partition.role(), Role::Leader { epoch, .. } if epoch == self.epoch) {
             return Some(End::Lost);
@@ -391,7 +396,8 @@ impl Actor {
             .push(Box::new(move || drop(responder.send(reply))));
     }
 
-    /// Replicates the engine's changes. Effects without a change wait until leadership is confirmed.
+    /// Replicates the engine's changes. Effects without a change wait until leadership is
+    /// confirmed.
     fn propose(&mut self) {
         let discards = self.engine.pending_discards();
         let (step, mut effects) = (self.engine.take_step(), std::mem::take(&mut self.effects));

@@ -1,11 +1,13 @@
-//! Lets a purge wait for the messages that were confirmed before it, but lie behind an open transaction.
+//! Lets a purge wait for the messages that were confirmed before it, but lie behind an open
+//! transaction.
 
 use super::{Actor, Responder};
 use std::time::Duration;
 use tidelog_broker_cluster::rpc::{CountsRecord, QueueReply};
 use tokio::time::Instant;
 
-/// Longer than the transaction of a failed broker stays open. Then the purge takes what it can see.
+/// The longest wait of a purge, which is longer than the transaction of a failed broker stays open.
+/// After this time, the purge removes the messages that are visible.
 const PATIENCE: Duration = Duration::from_secs(12);
 
 pub(super) struct Purge {

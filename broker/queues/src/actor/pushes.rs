@@ -17,7 +17,8 @@ impl Actor {
         }
     }
 
-    /// `granted` is the memory that the first push has waited for.
+    /// Sends the committed pushes in order. `granted` is the memory that the first push has waited
+    /// for.
     pub(super) fn send_pushes(&mut self, mut granted: Option<Charge>) {
         while let Some(push) = self.unsent_pushes.pop_front() {
             let is_remote = |holder: Holder| holder.broker != self.queues.cluster.id;
@@ -28,7 +29,8 @@ impl Actor {
                 if !new.resize_if_free(bytes) {
                     self.unsent_pushes.push_front(push);
                     return self.events.push(Box::pin(async move {
-                        // The broker's own account is never closed.
+                        // The result can be ignored, because the broker's own account is never
+                        // closed.
                         let _ = new.resize(bytes).await;
                         Event::PushMemory(new)
                     }));

@@ -7,7 +7,8 @@ use tidelog_broker_cluster::rpc::{
     AbandonReceive, DeliveredRecord, Disposition, LeaseCall, QueueReply, QueueStatus, ReceiveCall,
 };
 
-/// The lock of the receive's session or 0, and the number of its arrival.
+/// Identifies a waiting receive by the lock of its session (0 without a session) and its number in
+/// the order of arrival.
 type Ticket = (u64, u64);
 
 #[derive(Default)]

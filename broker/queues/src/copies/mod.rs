@@ -1,8 +1,8 @@
 //! Copies the progress of queues from one cluster to its standby.
 //!
-//! The *portable* form of a queue's progress has nothing that belongs to a connection: a leased
-//! message is ready again, and a session is unlocked. A standby whose progress is current exports the
-//! same bytes as its source, so a link compares digests.
+//! The *portable* form of a queue's progress contains nothing that belongs to a connection: a
+//! leased message is ready again, and a session is unlocked. A standby whose progress is current
+//! exports the same bytes as its source, so a link compares digests.
 
 #[cfg(test)]
 mod tests;
@@ -18,13 +18,14 @@ use tidelog_storage::log::{
     ShareState, ShareStep, ShareTotals, ShareVersion, StateBatch,
 };
 
-/// [`QueueInfo::subscription`] of the queue's progress.
+/// Returns the value of [`QueueInfo::subscription`] for the queue's progress.
 fn subscription_id(queue: &Queue) -> u64 {
     let subscription = queue.definition.subscription.as_ref();
     subscription.map_or(0, |_| queue.id.0)
 }
 
-/// A deleted subscription of the same name may have left its progress behind.
+/// Returns whether `progress` belongs to `queue`. A deleted subscription of the same name may have
+/// left its progress behind.
 fn is_own(progress: &ShareProgress, queue: &Queue) -> bool {
     let subscription = progress.queue.map_or(0, |info| info.subscription);
     subscription == 0 || subscription == queue.id.0
@@ -40,15 +41,16 @@ fn without_lease(mut state_batch: StateBatch) -> StateBatch {
         if matches!(state.phase, QueuedPhase::Leased { .. }) {
             state.phase = QueuedPhase::Returned { not_before_ms: 0 };
         }
-        // The ids are those of the source, so the standby routes the message again.
+        // The ids of the targets are those of the source cluster, so the standby must route the
+        // message again.
         state.pending_targets = None;
     }
     state_batch
 }
 
-/// The step that gives a new share group the portable form of `progress`.
+/// Returns the step that gives a new share group the portable form of `progress`.
 fn portable(progress: &ShareProgress, is_subscription: bool) -> ShareStep {
-    // Runs that differ only in their leases merge, as they do on the standby.
+    // State batches that differ only in their leases merge, as they do on the standby.
     let mut merged = ShareProgress::begin(0, progress.start);
     merged.advance(&ShareStep {
         state_batches: progress.state_batches().map(without_lease).collect(),
@@ -93,8 +95,9 @@ fn encode(step: ShareStep) -> Bytes {
     change.to_bytes()
 }
 
-/// The portable progress, which is empty if the queue has not started in the partition. The totals of
-/// a former source may be ahead of those that it copies, so a comparison must leave them out.
+/// Returns the portable progress, which is empty if the queue has not started in the partition. The
+/// totals of a former source may be ahead of those that it copies, so a comparison must leave them
+/// out.
 pub fn export(partition: &Partition, queue: &Queue, has_totals: bool) -> Bytes {
     let Some(progress) = own_progress(partition, queue) else {
         return Bytes::new();
@@ -106,7 +109,7 @@ pub fn export(partition: &Partition, queue: &Queue, has_totals: bool) -> Bytes {
     encode(step)
 }
 
-/// The single step that turns `current` into the portable progress `wanted`.
+/// Returns the single step that turns `current` into the portable progress `wanted`.
 fn replacement(current: &ShareProgress, mut wanted: ShareStep, subscription: u64) -> ShareStep {
     let cleared = StateBatch {
         first: current.start,
@@ -163,7 +166,8 @@ fn increase(from: ShareTotals, to: ShareTotals) -> ShareTotals {
 /// Returns the reason why the caller must try again.
 pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Result<(), String> {
     let (log, group) = (partition.log(), queue.resource.clone());
-    // In this order, the queue that opens after a failover has changed the version, and fences the import.
+    // The progress is read before the mode. A queue that opens after a failover has then changed
+    // the version, which fences the import.
     let current = log.share_progress(&group);
     if log.mirror_status().mode() != LogMode::Mirror {
         return Err("the partition is not a mirror".to_owned());
@@ -183,7 +187,8 @@ pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Resul
         return Err("the progress is malformed".to_owned());
     };
     let start = step.start.unwrap_or(0);
-    // After a failover, new messages would get the offsets of finished ones.
+    // The progress must not pass the end of the log, because new messages would get the offsets of
+    // finished ones after a failover.
     if step
         .state_batches
         .last()
@@ -212,7 +217,8 @@ pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Resul
     propose(advance).await.map(drop)
 }
 
-/// The counts of a queue that no engine serves. Delayed and filtered messages count as ready.
+/// Returns the counts of a queue that no engine serves. Delayed and filtered messages count as
+/// ready.
 pub fn counts(partition: &Partition, queue: &Queue) -> CountsRecord {
     let (log, progress) = (partition.log(), own_progress(partition, queue));
     let progress = progress.unwrap_or_default();

@@ -1,3 +1,5 @@
+//! Tests that one step turns any progress into a copy of the source's, without its leases.
+
 use super::*;
 use proptest::collection::vec;
 use proptest::prelude::*;

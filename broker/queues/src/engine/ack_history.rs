@@ -1,7 +1,8 @@
-//! Remembers which delivery has accepted a message that had several.
+//! The acknowledgement history, which records the delivery that accepted a redelivered message.
 //!
-//! A finished message has no state, so the repetition of a successful acknowledgement would look like
-//! the expired token of an earlier delivery. A message with one delivery needs no receipt.
+//! A finished message has no state, so without the history a repeated successful acknowledgement
+//! would look like the expired token of an earlier delivery. A message that was delivered only once
+//! needs no entry.
 
 use crate::named::RECEIPT;
 use prost::Message;
@@ -25,9 +26,9 @@ struct AckRecord {
 pub struct AckHistory {
     /// The number of the accepting delivery, by offset.
     deliveries: BTreeMap<i64, u32>,
-    /// The time and the offset of each.
+    /// The time and the offset of each entry, the oldest first.
     by_age: BTreeSet<(i64, i64)>,
-    /// Not replicated yet.
+    /// The changes that have not been replicated yet.
     pub changes: Vec<NamedRecord>,
 }
 
@@ -43,7 +44,7 @@ impl AckHistory {
         ack_history
     }
 
-    /// Whether another delivery is known to have accepted the message.
+    /// Returns whether another delivery is known to have accepted the message.
     pub fn is_superseded(&self, offset: i64, delivery: u32) -> bool {
         self.deliveries
             .get(&offset)
@@ -61,7 +62,7 @@ impl AckHistory {
         self.expire(accepted_ms);
     }
 
-    /// Forgets the receipts that are too old or too many.
+    /// Removes the entries that are too old, or that exceed the maximum number.
     pub fn expire(&mut self, now_ms: i64) {
         while let Some(&(accepted_ms, offset)) = self.by_age.first()
             && (accepted_ms < now_ms - RETENTION_MS || self.by_age.len() > ACK_HISTORY_MAX)

@@ -1,4 +1,5 @@
-//! Judges published messages by the queue's length limit and its deduplication window.
+//! Admits or refuses published messages according to the queue's length limit and its deduplication
+//! window.
 
 use super::Engine;
 use super::read_ahead::PARTITION_MAX;
@@ -9,13 +10,14 @@ use tidelog_messaging::DiscardReason;
 use tidelog_messaging::catalog::{Overflow, Queue};
 use tidelog_messaging::record::scheduling;
 
-/// The most deduplication ids of one partition. Beyond that, publishes wait.
+/// The most deduplication ids that one partition keeps. At this limit, publishes wait.
 const IDS_MAX: usize = 5_000_000;
 
-/// The offset of a message that is not committed yet.
+/// The placeholder for the offset of a message that is not committed yet.
 const IN_FLIGHT: i64 = -1;
 
-/// Whether the leader must judge each message that is published to the queue.
+/// Returns whether the leader must decide on the admission of each message that is published to the
+/// queue.
 pub fn needs_admission(queue: &Queue) -> bool {
     let settings = &queue.settings;
     let refuses = settings.overflow.is_some_and(|o| o != Overflow::DropOldest)
@@ -25,32 +27,34 @@ pub fn needs_admission(queue: &Queue) -> bool {
 
 #[derive(Debug, Default)]
 pub(super) struct Admission {
-    /// The accepted batches that the scan has not passed: their expected end, and their body bytes.
+    /// The expected end offset and the body bytes of each accepted batch that the scan has not
+    /// passed.
     unscanned: VecDeque<(i64, u64)>,
-    /// The offsets of the messages by their ids.
+    /// The offsets of the messages by their deduplication ids.
     ids: HashMap<u128, i64>,
-    /// The same ids with their append times, the oldest first.
+    /// The deduplication ids with their append times, the oldest first.
     history: VecDeque<(i64, u128)>,
     /// The offset from which a new leader still has to read ids.
     restore_from: Option<i64>,
 }
 
 impl Admission {
-    /// After a seek, the scan reads the accepted batches again, and the ids are all known.
+    /// Resets the positions after a seek. The scan reads the accepted batches again, and all
+    /// deduplication ids are already known.
     pub fn forget_positions(&mut self) {
         self.unscanned.iter_mut().for_each(|(_, bytes)| *bytes = 0);
         self.restore_from = None;
     }
 }
 
-/// What becomes of one record of a batch.
+/// The admission result of one record of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AdmissionResult {
-    /// It is, or is a duplicate of, the accepted record with this index.
+    /// The record is, or is a duplicate of, the accepted record with this index.
     Accepted(usize),
-    /// Its original is at this offset.
+    /// The record is a duplicate of the message at this offset.
     Duplicate(i64),
-    /// It exceeds the length limit.
+    /// The record exceeds the length limit.
     Refused,
 }
 
@@ -63,12 +67,15 @@ pub struct AdmittedBatch {
 }
 
 impl<S: Source> Engine<S> {
+    /// Decides which records of a batch the queue accepts. Returns `None` if the batch must be sent
+    /// again later.
+    ///
     /// The caller must propose the accepted records at once, and discard the engine if that fails.
-    /// `None` means that the batch must be sent again later. The records of a transaction are accepted
-    /// or refused together, and none of them counts as a duplicate.
+    /// The records of a transaction are accepted or refused together, and none of them counts as a
+    /// duplicate.
     pub fn admit(&mut self, records: Vec<Record>, is_transaction: bool) -> Option<AdmittedBatch> {
-        // Delivered and expired messages do not count, and a limit in bytes needs the sizes of all
-        // others.
+        // Delivered and expired messages do not count towards the limit, and a limit in bytes needs
+        // the sizes of all other messages. The engine therefore catches up first.
         let refuses = (self.settings().overflow).is_some_and(|o| o != Overflow::DropOldest);
         if refuses {
             self.dispatch();
@@ -92,7 +99,8 @@ impl<S: Source> Engine<S> {
             .back()
             .map_or(counted, |(end, _)| counted.max(*end));
         let mut earlier_bytes: u64 = unscanned.iter().map(|(_, bytes)| bytes).sum();
-        // Nor do the messages in flight count that consumers wait for, unless older ones wait too.
+        // A message in flight does not count either if a consumer waits for it, unless older
+        // messages are still ready.
         let in_flight = (end - counted) as u64;
         let credit = match refuses && self.index.counts().ready == 0 {
             true => self.waiting_credit(),
@@ -145,7 +153,8 @@ impl<S: Source> Engine<S> {
             admitted.results.fill(AdmissionResult::Refused);
             (admitted.accepted, bytes) = (Vec::new(), 0);
         }
-        // Only a limit in bytes needs more than the last batch, and it keeps the scan at the end.
+        // Only a limit in bytes needs to know more than the last batch, and such a limit keeps the
+        // scan at the end of the log.
         if self.settings().max_length_bytes.is_none() {
             self.admission.unscanned.clear();
         }
@@ -156,7 +165,8 @@ impl<S: Source> Engine<S> {
         Some(admitted)
     }
 
-    /// Whether delayed messages fill half the look-ahead, so that no more of them are accepted.
+    /// Returns whether delayed messages fill half of the read-ahead, so that no more of them are
+    /// accepted.
     pub fn has_too_many_delayed(&self) -> bool {
         self.index.counts().delayed >= PARTITION_MAX as u64 / 2
     }
@@ -168,7 +178,7 @@ impl<S: Source> Engine<S> {
         Some(half(0) << 64 | half(1))
     }
 
-    /// Records the offsets of a verdict's accepted records, which have been committed.
+    /// Records the offsets of the accepted records of an admitted batch, after their commit.
     pub fn committed(&mut self, ids: &HashMap<u128, usize>, base_offset: i64) {
         for (id, index) in ids {
             if let Some(offset) = self.admission.ids.get_mut(id) {

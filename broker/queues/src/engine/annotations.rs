@@ -1,5 +1,6 @@
-//! Properties that consumers add to a message. The record stays as it is: they are part of the
-//! replicated state, and are merged into each delivery and into the dead letter.
+//! Annotations: the properties that consumers add to a message. The record does not change. The
+//! annotations are part of the replicated state, and are merged into each delivery and into the
+//! dead letter.
 
 use super::Engine;
 use crate::source::{Record, Source};
@@ -9,7 +10,8 @@ use std::sync::Arc;
 use tidelog_messaging::record::{decode, decode_table, encode, encode_table};
 use tidelog_messaging::{ANNOTATION_BYTES_MAX, Table};
 
-/// For all messages of a partition, because every checkpoint stores them.
+/// The most bytes of annotations for all messages of a partition. The size is limited because every
+/// checkpoint stores them.
 const PARTITION_BYTES_MAX: u64 = 8 << 20;
 
 fn merge(table: &mut Table, encoded: &Bytes) {
@@ -29,7 +31,8 @@ pub(super) fn annotated(mut record: Record, annotations: Option<&Bytes>) -> Reco
 }
 
 impl<S: Source> Engine<S> {
-    /// Returns false, and changes nothing, if the annotations would exceed a limit.
+    /// Adds annotations to a message. Returns false, and changes nothing, if the annotations would
+    /// exceed a limit.
     pub(super) fn annotate(&mut self, offset: i64, added: &Bytes) -> bool {
         let earlier = self.annotations_of(offset).cloned().unwrap_or_default();
         let others = self.index.counts().annotation_bytes + self.outbox.annotation_bytes()

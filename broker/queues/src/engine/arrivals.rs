@@ -1,20 +1,20 @@
-//! Estimates when records were appended, for a topic whose producers choose the timestamps. A backfill
-//! would otherwise expire as soon as it arrives.
+//! Estimates when records were appended, for a topic whose producers choose the timestamps. A
+//! backfill would otherwise expire as soon as it arrives.
 //!
-//! The leader divides the time into periods, and replicates the first offset of each. An estimate is
-//! never earlier than the append, unless the partition had no leader in between.
+//! The leader divides the time into periods, and replicates the first offset of each. An estimate
+//! is never earlier than the append, unless the partition had no leader in between.
 
 use std::collections::BTreeMap;
 use tidelog_storage::log::NamedRecord;
 
-/// The first byte of the keys, which continue with an offset.
+/// The first byte of the key of a replicated period. The period's first offset follows.
 const ARRIVAL: u8 = 5;
-/// A message may expire late by this fraction of the time to live.
+/// The number of periods in one time to live. A message may expire late by one period.
 const PERIODS: u64 = 16;
 const PERIOD_MIN_MS: u64 = 1000;
 /// A timestamp may precede its period by this much, and still count as the time of the append.
 const TRANSIT_MS: i64 = 10_000;
-/// Stands for the end of a period that begins with the next record.
+/// The placeholder for the end of a period that begins with the next record.
 const PENDING: i64 = 0;
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct Arrivals {
     periods: BTreeMap<i64, i64>,
     /// The records before this offset are known to belong to their periods.
     seen: i64,
-    /// Not replicated yet.
+    /// The changes that have not been replicated yet.
     pub changes: Vec<NamedRecord>,
 }
 
@@ -71,7 +71,8 @@ impl Arrivals {
         }
     }
 
-    /// The record's timestamp if that is plausible, and otherwise the end of its period.
+    /// Estimates the append time of a record. The estimate is the record's timestamp if that is
+    /// plausible, and otherwise the end of its period.
     pub fn appended_ms(&self, offset: i64, timestamp_ms: i64) -> i64 {
         match self.periods.range(..=offset).next_back() {
             Some((_, until_ms)) if timestamp_ms < until_ms - self.period_ms() - TRANSIT_MS => {

@@ -1,7 +1,8 @@
 //! The consumers of a queue, to which the leader pushes messages against credit.
 //!
-//! The leases are replicated, and which consumers are subscribed, exclusive or active. After a change
-//! of the leader, each consumer attaches again and reports what its client holds.
+//! The replicated state has the leases, and says which consumers are subscribed, exclusive or
+//! active. After a change of the leader, each consumer attaches again and reports what its client
+//! holds.
 
 use super::Engine;
 use crate::source::Source;
@@ -19,11 +20,11 @@ use tidelog_messaging::catalog::BrokerSessionId;
 use tidelog_replication::BrokerId;
 use tidelog_storage::log::{ConsumerRecord, NamedRecord, QueueInfo};
 
-/// A consumer loses its leases at the tick after this many without a call.
+/// The most ticks that a consumer may stay without a call. It loses its leases at the next tick.
 pub const SILENT_TICKS_MAX: u32 = 6;
-/// A publish looks at the credit of this many consumers.
+/// The most consumers whose credit the admission of a publish considers.
 const CREDITS_COUNTED_MAX: usize = 256;
-/// The first byte of the keys that list the subscribed consumers. The holder follows.
+/// The first byte of the keys that list the subscribed consumers. The name of the holder follows.
 pub const SUBSCRIBER: u8 = 4;
 
 /// The holder of a consumer's leases. Other holders, such as the members of a share group, have
@@ -74,18 +75,20 @@ impl fmt::Display for Holder {
     }
 }
 
-/// Orders consumers by priority, and then by a number.
+/// The sort key of a consumer: its priority, a number that orders the consumers of one priority,
+/// and its holder.
 type Rank = (Reverse<i32>, i64, Arc<str>);
 
 #[derive(Debug, Default)]
 struct Consumer {
-    /// 0 while the leader waits for the consumer to attach.
+    /// The number of the consumer's session, which is 0 while the leader waits for the consumer to
+    /// attach.
     session: u64,
     priority: i32,
     since_ms: i64,
     messages: u64,
     bytes: i64,
-    /// The consumer's place in the rotation, while it has credit.
+    /// The consumer's position in the rotation, while it has credit.
     turn: Option<i64>,
     pushes: u64,
     silent_ticks: u32,
@@ -96,21 +99,22 @@ pub(super) struct Consumers {
     all: BTreeMap<Arc<str>, Consumer>,
     /// The consumers that take credit, the oldest first.
     subscribed: BTreeSet<Rank>,
-    /// Those that have credit, in the order in which they get messages.
+    /// The consumers that have credit, in the order in which they get messages.
     rotation: BTreeSet<Rank>,
     next_turn: i64,
     exclusive: Option<Arc<str>>,
     /// The only consumer that gets messages, if the queue has a single active one.
     active: Option<Arc<str>>,
-    /// Whether that consumer must release its role once it has settled its messages.
+    /// Whether the active consumer must release its role once it has settled its messages.
     is_displaced: bool,
     pushes: Vec<Push>,
     has_had_subscriber: bool,
-    /// The ticks for which a consumer that has not left by itself may still come back.
+    /// The remaining ticks in which a consumer may still return, if it was lost and did not leave
+    /// voluntarily.
     grace_ticks: u32,
     /// The subscribers of the previous leader that have not attached yet.
     expected: BTreeSet<Arc<str>>,
-    /// Whether that leader can have had no others.
+    /// Whether the previous leader is known to have had no subscribers besides the expected ones.
     expects_all: bool,
     /// The subscribers in the replicated state, and the consumers for which that may be outdated.
     listed: BTreeSet<Arc<str>>,
@@ -138,7 +142,8 @@ impl Consumers {
         }
     }
 
-    /// Updates `info`, and returns the changes of the list of subscribers if that `is_kept`.
+    /// Updates `info`, and returns the changes of the list of subscribers if `is_kept` says that
+    /// the list is replicated.
     pub fn replicate(&mut self, info: &mut QueueInfo, is_kept: bool) -> Vec<NamedRecord> {
         info.exclusive_consumer = record_of(self.exclusive.as_ref());
         info.active_consumer = record_of(self.active.as_ref());
@@ -161,7 +166,8 @@ impl Consumers {
         records
     }
 
-    /// The subscribed consumers, including those that have yet to attach to this leader.
+    /// Returns the number of subscribed consumers, including those that have yet to attach to this
+    /// leader.
     pub fn count(&self) -> usize {
         self.subscribed.len() + self.expected.len()
     }
@@ -177,7 +183,7 @@ impl Consumers {
         })
     }
 
-    /// Whether the queue has had subscribers, and has none now.
+    /// Returns whether the queue has had subscribers, and has none now.
     pub fn is_left(&self) -> bool {
         self.has_had_subscriber && self.count() == 0
     }
@@ -194,7 +200,8 @@ impl Consumers {
         self.exclusive.is_some()
     }
 
-    /// Whether a consumer is subscribed, or one of the previous leader may be.
+    /// Returns whether a consumer is subscribed, or a consumer of the previous leader may still be
+    /// subscribed.
     pub fn may_be_in_use(&self) -> bool {
         self.count() > 0 || self.all.values().any(|c| c.session == 0)
     }
@@ -299,7 +306,8 @@ impl<S: Source> Engine<S> {
         reply
     }
 
-    /// Returns false if the consumer conflicts with an exclusive one.
+    /// Attaches a consumer in a new session. Returns false if the consumer conflicts with an
+    /// exclusive one.
     fn attach(&mut self, holder: &Arc<str>, session: u64, attachment: &Attachment) -> bool {
         for offset in self.index.held_by(holder) {
             if attachment.held.binary_search(&offset).is_err() {
@@ -329,11 +337,13 @@ impl<S: Source> Engine<S> {
             }
             consumers.exclusive = attachment.is_exclusive.then(|| holder.clone());
             consumers.has_had_subscriber = true;
-            // A queue with an owner ends with that connection in any case.
+            // A queue with an owner is deleted with the owner's connection in any case, so it does
+            // not need this flag.
             let definition = &self.queue.definition;
             self.info.has_had_consumer = definition.auto_delete && definition.owner.is_none();
         } else {
-            // It only holds messages, for example from a `basic.get`.
+            // This consumer is not subscribed and only holds messages, for example from a
+            // `basic.get`, so it cannot be the active one.
             consumers.active.take_if(|active| active == holder);
         }
         let consumer = Consumer {
@@ -421,7 +431,7 @@ impl<S: Source> Engine<S> {
     pub(super) fn expect_holders(&mut self) {
         for holder in self.index.holders().filter(|h| Holder::parse(h).is_some()) {
             self.consumers.all.entry(holder.clone()).or_default();
-            // From version 8 on, the active consumer is replicated.
+            // From `metadata.version` 8 on, the active consumer is replicated.
             if self.queue.settings.single_active_consumer && !self.has_version_8 {
                 self.consumers.active.get_or_insert_with(|| holder.clone());
             }
@@ -457,8 +467,8 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Removes the consumers whose broker's run has ended. Their clients get some time to consume again
-    /// through another broker, before a queue ends with its last consumer.
+    /// Removes the consumers whose broker session has ended. Their clients get some time to consume
+    /// again through another broker, before a queue is deleted with its last consumer.
     pub fn remove_ended(&mut self, has_ended: impl Fn(BrokerSessionId) -> bool) {
         let is_gone =
             |holder: &&Arc<str>| Holder::parse(holder).is_some_and(|h| has_ended(h.broker_session));
@@ -475,7 +485,7 @@ impl<S: Source> Engine<S> {
     pub(super) fn dispatch(&mut self) {
         let mut deliveries: BTreeMap<Arc<str>, Vec<DeliveredRecord>> = BTreeMap::new();
         self.advance_selectors();
-        // The last consumer whose selector has found nothing.
+        // `passed` is the last consumer whose selector has found no message.
         let mut passed = Bound::Unbounded;
         while let Some(rank) = self.next_consumer(passed.as_ref()) {
             let Some(record) = self.lease_to(&rank.2) else {
@@ -513,7 +523,8 @@ impl<S: Source> Engine<S> {
         }
         let current = consumers.all.get(active)?;
         let rank = (Reverse(current.priority), current.since_ms, active.clone());
-        // In RabbitMQ's classic queues, a priority displaces no active consumer.
+        // In RabbitMQ's classic queues, a consumer of a higher priority does not displace the
+        // active one.
         let definition = &self.queue.definition;
         consumers.is_displaced |=
             current.priority < *priority && (definition.is_quorum() || !definition.is_amqp());
@@ -528,7 +539,7 @@ impl<S: Source> Engine<S> {
         Some((Reverse(consumer.priority), consumer.turn?, active.clone()))
     }
 
-    /// How many messages the consumers would take at once.
+    /// Returns how many messages the consumers would take at once.
     pub(super) fn waiting_credit(&mut self) -> u64 {
         let active =
             (self.settings().single_active_consumer).then(|| self.next_consumer(Bound::Unbounded));
@@ -543,12 +554,12 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// The pushes of this turn. The caller sets their partition.
+    /// Takes the pushes of this iteration. The caller sets their partition.
     pub fn take_pushes(&mut self) -> Vec<Push> {
         std::mem::take(&mut self.consumers.pushes)
     }
 
-    /// The pushes that tell all consumers that their sessions have ended.
+    /// Returns the pushes that tell all consumers that their sessions have ended.
     pub fn final_pushes(&self) -> impl Iterator<Item = Push> {
         self.consumers.all.iter().map(|(holder, consumer)| Push {
             holder: holder.to_string(),

@@ -1,5 +1,5 @@
-//! Ends messages that no consumer has acknowledged: it discards them, or passes them through the
-//! [outbox](crate::outbox) to other queues.
+//! Finishes messages that no consumer has acknowledged. The engine discards them, or passes them
+//! through the [outbox](crate::outbox) to other queues.
 
 use super::Engine;
 use super::annotations::annotated;
@@ -12,10 +12,11 @@ use tidelog_messaging::DiscardReason;
 use tidelog_messaging::catalog::QueueId;
 use tidelog_storage::log::{DeadReason, QueuedPhase, QueuedState, ShareState};
 
-/// The last message of a batch may exceed it.
+/// The size limit of a forwarded batch. The last message of a batch may exceed it.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// A dead letter, or without a reason, a due message of a logged exchange.
+/// A message to republish. With a reason it is a dead letter, and without one it is a due message
+/// of a logged exchange.
 #[derive(Debug, Clone)]
 pub struct Forwarded {
     pub record: Record,
@@ -25,7 +26,8 @@ pub struct Forwarded {
 /// Messages that the broker must publish to other queues.
 #[derive(Debug, Default)]
 pub struct ForwardBatch {
-    /// If its obstacle names targets, the messages go only to those. Otherwise they are routed.
+    /// The lane of the batch. If its obstacle names targets, the messages go only to those targets.
+    /// Otherwise they are routed.
     pub lane: LaneId,
     /// No copy may be sent to these targets, because earlier messages wait for them.
     pub blocked: BTreeSet<QueueId>,
@@ -42,13 +44,14 @@ pub enum ForwardOutcome {
 
 #[derive(Debug, Default)]
 pub struct ForwardReport {
-    /// One for each message.
+    /// The outcome of each message of the batch.
     pub outcomes: Vec<ForwardOutcome>,
     /// Whether a target was unavailable, rather than full.
     pub is_unavailable: bool,
 }
 
-/// The replicated state of messages in the outbox. It has no counts, so that it forms long runs.
+/// Returns the replicated state of messages in the outbox. The state has no counts, so that many
+/// messages fit into one state batch.
 fn state_of(span: &Span, targets: Option<&[QueueId]>) -> ShareState {
     ShareState::Queued(QueuedState {
         deliveries: 0,
@@ -65,7 +68,7 @@ fn state_of(span: &Span, targets: Option<&[QueueId]>) -> ShareState {
 }
 
 impl<S: Source> Engine<S> {
-    /// Makes a message a dead letter, or discards it if the queue has no target for those.
+    /// Dead-letters a message, or discards it if the queue has no dead-letter target.
     pub(super) fn dead_letter(&mut self, offset: i64, reason: DeadReason) {
         self.spend(1);
         let discard = match reason {
@@ -112,7 +115,8 @@ impl<S: Source> Engine<S> {
         })
     }
 
-    /// Returns false unless the previous leader had these messages in its outbox.
+    /// Puts messages back into the outbox if the previous leader had them there, and returns
+    /// whether it had.
     pub(super) fn restore_to_outbox(
         &mut self,
         (first, last): (i64, i64),
@@ -151,8 +155,9 @@ impl<S: Source> Engine<S> {
         spans.iter().map(Span::messages).sum()
     }
 
-    /// The dead letters that will reach their targets once those are available. A queue must not end
-    /// before them. As in RabbitMQ, it takes with it those that a target refuses.
+    /// Returns the number of dead letters that will reach their targets once those are available. A
+    /// queue must not be deleted before these are forwarded. As in RabbitMQ, the dead letters that
+    /// a target refuses are deleted with the queue.
     pub fn in_transit(&self) -> u64 {
         self.outbox.in_transit()
     }
@@ -170,7 +175,7 @@ impl<S: Source> Engine<S> {
         self.outbox.next_retry_ms()
     }
 
-    /// Lets time pass for the outbox alone, in place of a turn.
+    /// Advances the time for the outbox alone, instead of starting a full iteration.
     pub fn begin_forwarding_iteration(&mut self, now_ms: i64) {
         (self.now_ms, self.is_unreadable) = (now_ms, false);
     }
@@ -256,7 +261,8 @@ impl<S: Source> Engine<S> {
                 }
                 ForwardOutcome::Waiting(obstacle) => {
                     if self.has_version_8 {
-                        // The next leader then repeats no copy that a target has committed.
+                        // The remaining targets are replicated, so that the next leader repeats no
+                        // copy that a target has committed.
                         let state = state_of(&span, obstacle.targets());
                         self.index.replicate(span.first, span.last, state);
                     }

@@ -12,16 +12,18 @@ use tidelog_storage::log::{DeadReason, QueuedPhase, ShareState};
 /// A message with a time to live of 0 expires after this time even if a consumer waits for it,
 /// because it must have waited behind others.
 const IMMEDIATE_MS: i64 = 1000;
-/// With two priorities, a message's own priority is high above this one.
+/// The highest message priority that counts as normal in a queue with two priorities.
 const NORMAL_PRIORITY_MAX: u8 = 4;
-/// The priorities of entries in such a queue, besides 0. Returned messages come first.
+/// The priorities that entries have in a queue with two priorities, besides 0. Returned messages
+/// come first.
 const HIGH: u8 = 1;
 pub(super) const RETURNED: u8 = 2;
-/// In such a queue, one in this many messages that leave the line is the oldest one.
+/// In a queue with two priorities, one in this many dequeued messages is the oldest one, whatever
+/// its priority.
 const PRIORITY_CYCLE: u64 = 3;
 
 impl<S: Source> Engine<S> {
-    /// The deliverable message that comes first.
+    /// Returns the deliverable message that comes first.
     pub(super) fn head(&self) -> Option<(i64, &Entry)> {
         let head = self.index.head()?;
         let is_for_oldest = self.settings().has_two_priorities
@@ -60,7 +62,7 @@ impl<S: Source> Engine<S> {
                 (entry.is_deferred, entry.annotations) = (state.is_deferred, state.annotations);
                 (state.deliveries, state.failures, state.phase)
             }
-            // The states of a share group that has become a queue.
+            // These states remain from a share group that has become a queue.
             ShareState::Available { delivery_count, .. }
             | ShareState::Acquired { delivery_count, .. }
             | ShareState::Dead { delivery_count, .. } => (
@@ -105,7 +107,7 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// The entry of a record that has never been delivered.
+    /// Returns the entry of a record that has never been delivered.
     pub(super) fn entry_of(&mut self, record: &Record) -> Entry {
         let (fields, settings) = (scheduling(&record.fields), &self.queue.settings);
         let after = |ms: u64| record.timestamp_ms.saturating_add_unsigned(ms);
@@ -146,7 +148,8 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// When the message expires, and whether it does so unless a consumer waits for it.
+    /// Returns when the message expires, and whether it expires at once unless a consumer waits for
+    /// it.
     fn expiry_of(&self, record: &Record, own_ttl_ms: Option<u64>) -> (i64, bool) {
         let current_ms = self.settings().message_ttl_ms;
         let may_expire = own_ttl_ms.or(current_ms).is_some() || !self.ttl_history.is_empty();

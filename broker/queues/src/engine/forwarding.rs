@@ -7,13 +7,13 @@ use tidelog_messaging::FORWARD_TIMEOUT;
 
 /// The holder of the messages that a front end's forwarder works on.
 pub const FORWARDER: &str = "forwarder";
-/// A forwarder takes no message while this many wait for a retry, so that a dead receiver does not
-/// put the whole backlog into the replicated state.
+/// The most messages that may wait for a retry before a forwarder stops taking new ones. An
+/// unreachable receiver would otherwise put the whole backlog into the replicated state.
 const RETRYING_MAX: u64 = 10_000;
 
 impl<S: Source> Engine<S> {
-    /// Leases messages for a forwarder, which must have been appended up to `until_ms`. A forwarder
-    /// that `keeps_order` by itself gets several messages of a key together.
+    /// Leases messages that were appended up to `until_ms` to a forwarder. A forwarder that
+    /// `keeps_order` by itself gets several messages of a key together.
     pub fn lease_to_forwarder(
         &mut self,
         (messages, bytes_max): (usize, usize),
@@ -27,7 +27,8 @@ impl<S: Source> Engine<S> {
             && self.may_lease()
             && self.index.counts().retrying < RETRYING_MAX
         {
-            // This also reads on, if the key's next message is not in the index yet.
+            // This call also advances the scan, in case the key's next message is not in the index
+            // yet.
             let any = self.next_appended_until(until_ms);
             let following = key.and_then(|key| self.index.next_of_key(key));
             let Some(offset) = following.or(any) else {
@@ -52,7 +53,7 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Whether the forwarder has no more messages that were appended up to `until_ms`.
+    /// Returns whether the forwarder has no more messages that were appended up to `until_ms`.
     pub fn has_forwarded(&mut self, until_ms: i64) -> bool {
         self.next_appended_until(until_ms).is_none()
             && !self.is_behind()

@@ -1,12 +1,13 @@
 //! Keeps the messages of one key with one consumer, as the message groups of JMS require.
 //!
-//! The first consumer that gets a message of a group owns the group until it is closed. Once another
-//! consumer owns a group, a consumer finds its messages with a [selector](super::selectors), which
-//! passes over those of the others. Owners are not replicated: a new leader derives them from the
-//! leases, so a group can move only while none of its messages is in flight.
+//! The first consumer that gets a message of a group owns the group until it is closed. Once
+//! another consumer owns a group, a consumer finds its messages with a
+//! [selector](super::selectors), which skips the messages of the other consumers' groups. Owners
+//! are not replicated: a new leader derives them from the leases, so a group can move only while
+//! none of its messages is in flight.
 //!
-//! Only consumers with the same selector compete for a group. A message that the owner's selector does
-//! not match would otherwise reach no consumer.
+//! Only consumers with the same selector compete for a group. A message that the owner's selector
+//! does not match would otherwise reach no consumer.
 
 use super::Engine;
 use crate::index::{DeliveryState, GroupHash};
@@ -16,7 +17,8 @@ use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::Attachment;
 
-/// The most recently used groups keep their owners although the queue has none of their messages.
+/// The number of most recently used groups that keep their owners although the queue has none of
+/// their messages.
 pub(super) const IDLE_GROUPS_MAX: usize = 1024;
 
 #[derive(Debug)]
@@ -26,8 +28,8 @@ struct Ownership {
     last_claim: u64,
 }
 
-/// The hash of a consumer's selector. `None` stands for a consumer that has yet to attach to this leader,
-/// and whose groups no other consumer may take meanwhile.
+/// The hash of a consumer's selector. `None` stands for a consumer that has yet to attach to this
+/// leader, and whose groups no other consumer may take meanwhile.
 type SelectorHash = Option<u64>;
 
 #[derive(Debug)]
@@ -40,7 +42,7 @@ struct Member {
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     owners: HashMap<(GroupHash, SelectorHash), Ownership>,
-    /// The consumers that take part.
+    /// The consumers that take part in message groups.
     members: BTreeMap<Arc<str>, Member>,
     claims: u64,
     /// The number of groups that the last sweep has kept.
@@ -48,7 +50,8 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    /// Whether the consumer takes part, and may have to pass over the messages of some groups.
+    /// Returns whether the consumer takes part in message groups, and may have to skip the messages
+    /// of some groups.
     pub fn restricts(&self, holder: &str) -> bool {
         !self.owners.is_empty()
             && self
@@ -57,7 +60,7 @@ impl Groups {
                 .is_some_and(|member| member.owned < self.owners.len())
     }
 
-    /// Whether the consumer may get a message of this group.
+    /// Returns whether the consumer may get a message of this group.
     pub fn admits(&self, holder: &str, group: Option<GroupHash>) -> bool {
         let Some((group, member)) =
             group.and_then(|group| Some((group, self.members.get(holder)?)))
@@ -112,9 +115,11 @@ impl Groups {
 }
 
 impl<S: Source> Engine<S> {
-    /// Lets a consumer that attaches take part, with the groups of the messages that it holds.
+    /// Adds an attaching consumer to the members, and gives it the groups of the messages that it
+    /// holds.
     pub(super) fn join_groups(&mut self, holder: &Arc<str>, attachment: &Attachment) {
-        // A single active consumer gets all groups, also those of the consumer that it has displaced.
+        // A single active consumer gets all groups, also those of the consumer that it has
+        // displaced.
         if !attachment.owns_groups || self.settings().single_active_consumer {
             return self.release_groups(holder);
         }
@@ -135,7 +140,7 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Makes the consumer the owner of the group of a message that it has got.
+    /// Makes the consumer the owner of the group of a message that it has received.
     pub(super) fn claim_group(&mut self, holder: &Arc<str>, offset: i64) {
         let Some(group) = self.index.get(offset).and_then(|entry| entry.group) else {
             return;
@@ -149,7 +154,8 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Frees the groups of a consumer that has gone, or that takes no part.
+    /// Releases the groups of a consumer that has left, or that does not take part in message
+    /// groups.
     pub(super) fn release_groups(&mut self, holder: &str) {
         if self
             .groups
@@ -164,8 +170,8 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Gives each group to the consumer that holds one of its messages from the previous leader. The
-    /// consumer reports whether it takes part when it attaches.
+    /// Gives each group to the consumer that holds one of its messages from the previous leader.
+    /// The consumer reports whether it takes part when it attaches.
     pub(super) fn restore_groups(&mut self) {
         for (_, entry) in self.index.entries() {
             if let (Some(group), DeliveryState::Leased { holder, .. }) =

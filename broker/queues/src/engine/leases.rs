@@ -14,7 +14,7 @@ use tidelog_storage::log::DeadReason;
 pub struct Receive {
     pub holder: Arc<str>,
     pub messages: usize,
-    /// The last message may exceed it.
+    /// The most bytes to lease. The last message may exceed the limit.
     pub bytes: usize,
     pub lease_ms: u64,
 }
@@ -51,7 +51,8 @@ impl<S: Source> Engine<S> {
         self.index.counts().leased < LEASES_MAX && !self.is_unreadable
     }
 
-    /// `None` if the message has expired, or as for [`Engine::read_record`].
+    /// Leases the message at `offset`. Returns `None` if the message has expired, or if
+    /// [`Engine::read_record`] does.
     pub(super) fn lease_at(
         &mut self,
         offset: i64,
@@ -67,7 +68,8 @@ impl<S: Source> Engine<S> {
         let deadline_ms = lease_ms.map_or(0, |ms| now_ms.saturating_add_unsigned(ms));
         let mut delivered = DeliveredRecord::default();
         self.index.change(offset, |entry| {
-            // Without a time, the leases of a consumer are stored as one run.
+            // Only timed leases record this time, so that the leases of a consumer can be stored as
+            // one state batch.
             if entry.first_delivered_ms == 0 && deadline_ms != 0 {
                 entry.first_delivered_ms = now_ms;
             }
@@ -83,13 +85,14 @@ impl<S: Source> Engine<S> {
         Some(delivered)
     }
 
-    /// The current delivery of a leased message.
+    /// Returns the current delivery of a leased message.
     pub(super) fn delivered(&mut self, offset: i64) -> Option<DeliveredRecord> {
         let record = self.read_record(offset)?;
         Some(delivery(record, self.index.get(offset)?))
     }
 
-    /// `None` if the log is unreadable, or the record is gone and its message has been finished.
+    /// Reads the record of a message. Returns `None` if the log is unreadable, or if the record is
+    /// gone, in which case its message has been finished.
     pub(super) fn read_record(&mut self, offset: i64) -> Option<Record> {
         self.spend(1);
         match self.source.record(offset) {
@@ -100,8 +103,8 @@ impl<S: Source> Engine<S> {
         None
     }
 
-    /// Leases the messages that are ready now, in the order of delivery. Stops before a lower offset,
-    /// because a Kafka consumer sorts what it receives.
+    /// Leases the messages that are ready now, in the order of delivery. Stops before a lower
+    /// offset, because a Kafka consumer sorts what it receives.
     pub fn receive(&mut self, request: &Receive) -> Vec<DeliveredRecord> {
         self.note_use();
         let (mut records, mut bytes) = (Vec::<DeliveredRecord>::new(), 0);
@@ -117,14 +120,14 @@ impl<S: Source> Engine<S> {
         records
     }
 
-    /// The number of the message's deliveries, if `holder` holds it.
+    /// Returns the number of the message's deliveries, if `holder` holds it.
     pub fn lease_of(&self, holder: &str, offset: i64) -> Option<u16> {
         let entry = self.index.get(offset)?;
         let is_held = matches!(&entry.delivery_state, DeliveryState::Leased { holder: by, .. } if **by == *holder);
         is_held.then_some(entry.deliveries)
     }
 
-    /// Whether the message was read, and no consumer can get it any more.
+    /// Returns whether the message was read, and no consumer can get it any more.
     pub fn is_finished(&self, offset: i64) -> bool {
         offset < self.scan && self.index.get(offset).is_none()
     }
@@ -144,7 +147,7 @@ impl<S: Source> Engine<S> {
         self.settle_with_delay(offset, disposition, None);
     }
 
-    /// `delay_ms` replaces the queue's retry delay.
+    /// Ends the lease of a message. `delay_ms`, if it is set, replaces the queue's retry delay.
     pub(super) fn settle_with_delay(
         &mut self,
         offset: i64,

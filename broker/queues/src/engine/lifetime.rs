@@ -1,13 +1,15 @@
-//! Decides when a queue ends by itself: after its last consumer, or after a time without use.
+//! Decides when a queue is deleted automatically: after its last consumer has left, or after a time
+//! without use.
 
 use super::Engine;
 use crate::source::Source;
 use tidelog_messaging::catalog::QueueKind;
 
-/// Clients get this long to return after a change of the leader, which may have followed an outage.
-/// A shorter idle expiry simply starts again.
+/// The time that clients get to return after a change of the leader, which may have followed an
+/// outage. An idle expiry that is shorter starts again instead.
 const RETURN_MS: u64 = 3_600_000;
-/// The replicated time of the last use may be late by this fraction of the idle expiry.
+/// The precision of the replicated time of the last use, which may be late by the idle expiry
+/// divided by this number.
 const PRECISION: u64 = 16;
 
 impl<S: Source> Engine<S> {
@@ -15,8 +17,8 @@ impl<S: Source> Engine<S> {
         self.last_used_ms = self.now_ms;
     }
 
-    /// A client has declared the queue. If the queue is only waiting to be deleted, that client takes
-    /// it for a new one, which has had no consumer.
+    /// Notes that a client has declared the queue. If the queue is only waiting to be deleted, the
+    /// client takes it for a new queue that has had no consumer.
     pub fn note_declaration(&mut self) {
         self.note_use();
         if self.consumers.is_left() {
@@ -47,8 +49,9 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Whether held messages keep the queue from expiring. A quorum queue of RabbitMQ counts a
-    /// `basic.get` or a cancelled consumer as a consumer until it has settled its messages.
+    /// Returns whether held messages keep the queue from expiring. A quorum queue of RabbitMQ
+    /// counts a `basic.get` or a cancelled consumer as a consumer until it has settled its
+    /// messages.
     pub(super) fn is_held(&self) -> bool {
         self.settings().idle_expiry_ms.is_some()
             && self.index.counts().leased > 0
@@ -61,13 +64,13 @@ impl<S: Source> Engine<S> {
         (self.consumers.count() == 0 && !self.is_held()).then_some(expiry_ms)
     }
 
-    /// Whether the queue must be deleted, once its dead letters are forwarded.
+    /// Returns whether the queue must be deleted, once its dead letters are forwarded.
     pub fn is_abandoned(&self) -> bool {
         let definition = &self.queue.definition;
         let has_ended = definition.kind == QueueKind::Retired
             || (definition.auto_delete && self.consumers.is_left() && !self.consumers.has_grace())
             || self.idle_expiry_ms().is_some_and(|ms| ms <= self.now_ms);
-        // The turn may not have reached all messages that have expired.
+        // The iteration may not have reached all messages that have expired.
         let may_have_more = || self.is_behind() || !self.hidden().is_empty();
         has_ended && !(self.settings().dead_letter_exchange.is_some() && may_have_more())
     }

@@ -1,9 +1,9 @@
-//! The state machine of one partition of a queue. It takes the time as a parameter and reads through
-//! a [`Source`], so tests run it without a broker.
+//! The state machine of one partition of a queue. It takes the time as a parameter and reads
+//! through a [`Source`], so tests run it without a broker.
 //!
 //! The engine reads the log from a scan position. A plain queue reads only when it has nothing to
-//! deliver, so its waiting messages take no memory. A queue with priorities, delays, a filter or
-//! a limit in bytes reads as far as its look-ahead allows.
+//! deliver, so its waiting messages take no memory. A queue with priorities, delays, a filter or a
+//! limit in bytes reads as far as its read-ahead limit allows.
 
 mod ack_history;
 mod admission;
@@ -63,9 +63,11 @@ use tidelog_storage::log::{
 
 /// The most records that one step of the scan adds.
 const SCAN_RECORDS: usize = 128;
-/// The messages that one turn may read, deliver or remove before other tasks get the thread.
+/// The number of messages that one iteration may read, deliver or remove before other tasks get the
+/// thread.
 const ITERATION_WORK: usize = 8192;
-/// The work of applying a filter to one message, besides one for each 64 bytes of its headers.
+/// The work that applying a filter to one message counts as. Every 64 bytes of the message's
+/// headers add one unit.
 const FILTER_WORK: usize = 8;
 /// The pause before the next attempt to read a log that was unreadable.
 const READ_RETRY_MS: i64 = 100;
@@ -75,31 +77,34 @@ pub struct Engine<S> {
     pub source: S,
     index: Index,
     outbox: Outbox,
-    /// Whether the state of `metadata.version` 8 is replicated. Otherwise it ends with this engine.
+    /// Whether the state of `metadata.version` 8 is replicated. Otherwise that state is lost with
+    /// this engine.
     pub has_version_8: bool,
     /// Whether the timestamps of the records are the times of their appends.
     pub has_append_time: bool,
-    /// All earlier messages are finished, in the index or in the outbox.
+    /// The scan position. Each earlier message is finished, or is in the index or in the outbox.
     scan: i64,
-    /// The last stable offset at the start of the turn.
+    /// The last stable offset at the start of the iteration.
     end: i64,
-    /// No transaction has ended at this offset or after it.
+    /// The offset after the last transaction marker.
     markers_end: i64,
     /// The state that the previous leader left, until the scan has passed all of it.
     inherited: Option<ShareProgress>,
     totals: ShareTotals,
     info: QueueInfo,
-    /// `info` as of the last step.
+    /// The value of `info` as of the last step.
     replicated_info: QueueInfo,
     /// Whether the scan runs ahead of the deliveries.
     is_eager: bool,
-    /// Whether a message without a key is a dead letter, because no client could receive it.
+    /// Whether a message without a key is dead-lettered, because no client could receive it.
     requires_sessions: bool,
-    /// No message between the scan position and this offset has a priority or a delay.
+    /// The offset up to which the log has been inspected. No message between the scan position and
+    /// this offset has a priority or a delay.
     inspected: i64,
     /// The latest timestamp that the scan has passed.
     newest_ms: i64,
-    /// The number of messages that have left the line: by their first delivery, or by dying in it.
+    /// The number of messages that have stopped waiting, either through their first delivery or
+    /// because they were dead-lettered before it.
     dequeued: u64,
     last_used_ms: i64,
     arrivals: Arrivals,
@@ -116,14 +121,15 @@ pub struct Engine<S> {
     named: Option<Box<PendingEntries>>,
     ack_history: AckHistory,
     pub forwarder: Option<Box<ForwarderStatus>>,
-    /// The time of the turn, in milliseconds since the Unix epoch.
+    /// The time of the iteration, in milliseconds since the Unix epoch.
     now_ms: i64,
     work_left: usize,
     is_unreadable: bool,
 }
 
 impl<S: Source> Engine<S> {
-    /// The engine serves no request while it [is recovering](Self::is_recovering).
+    /// Creates an engine from the replicated progress. The engine serves no request while it
+    /// [is recovering](Self::is_recovering).
     pub fn new(
         queue: Arc<Queue>,
         source: S,
@@ -194,7 +200,7 @@ impl<S: Source> Engine<S> {
         &self.queue.settings
     }
 
-    /// The number of seeks.
+    /// Returns the number of seeks.
     pub fn generation(&self) -> u64 {
         self.info.generation
     }
@@ -203,7 +209,7 @@ impl<S: Source> Engine<S> {
         self.inherited.is_some()
     }
 
-    /// Starts a turn: applies what has happened to the log, and the timers that are due.
+    /// Starts an iteration: applies the changes of the log, and the timers that are due.
     pub fn begin_iteration(&mut self, now_ms: i64) {
         let (start, end) = self.source.bounds();
         (self.now_ms, self.end, self.markers_end) = (now_ms, end, self.source.markers_end());
@@ -224,7 +230,8 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Ends a turn: delivers to the consumers that have credit, and enforces the length limit.
+    /// Ends an iteration: delivers to the consumers that have credit, and enforces the length
+    /// limit.
     pub fn end_iteration(&mut self) {
         if self.is_recovering() {
             return;
@@ -247,12 +254,14 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Whether the turn has left work undone, so that counts and an empty result may be wrong.
+    /// Returns whether the iteration has left work undone, so that counts and an empty result may
+    /// be wrong.
     pub fn is_behind(&self) -> bool {
         self.work_left == 0 || self.is_unreadable || self.is_recovering()
     }
 
-    /// The offsets that an open transaction keeps from the queue, with the messages behind it.
+    /// Returns the offsets that an open transaction hides from the queue, including those of the
+    /// messages that follow it.
     pub fn hidden(&self) -> Range<i64> {
         self.end..self.source.unstable_end()
     }
@@ -261,7 +270,7 @@ impl<S: Source> Engine<S> {
         self.is_unreadable
     }
 
-    /// When the next turn is due, even without a request or a new record.
+    /// Returns the time at which the next iteration is due, even without a request or a new record.
     pub fn next_iteration_ms(&self) -> i64 {
         if self.is_unreadable {
             return self.now_ms + READ_RETRY_MS;
@@ -274,7 +283,8 @@ impl<S: Source> Engine<S> {
         let times = [
             timer,
             expiry,
-            // An abandoned queue may have to wait for its dead letters.
+            // An expiry in the past is ignored, because an abandoned queue may have to wait for its
+            // dead letters.
             self.idle_expiry_ms().filter(|ms| *ms > self.now_ms),
             self.next_retry_ms(),
             self.sessions.first_deadline_ms(),
@@ -283,14 +293,15 @@ impl<S: Source> Engine<S> {
         times.into_iter().flatten().min().unwrap_or(i64::MAX)
     }
 
-    /// The changes to replicate before the results of this turn leave the broker.
+    /// Takes the changes that must be replicated before the results of this iteration leave the
+    /// broker.
     pub fn take_step(&mut self) -> ShareStep {
         let mut step = self.index.take_step();
         if let Some(pending_entries) = &mut self.named {
             step.named = pending_entries.take_changes();
         }
         step.named.append(&mut self.ack_history.changes);
-        // The consumers of an exclusive queue end with it.
+        // The consumers of an exclusive queue end with the queue, so they need not be listed.
         let lists_consumers = self.has_version_8 && self.queue.definition.owner.is_none();
         (step.named).extend(self.consumers.replicate(&mut self.info, lists_consumers));
         self.record_last_use();
@@ -309,12 +320,13 @@ impl<S: Source> Engine<S> {
         step
     }
 
-    /// The discards that the next step has, whether or not it replicates them.
+    /// Returns the discards of the next step, whether or not that step replicates them.
     pub fn pending_discards(&mut self) -> Discards {
         discards_of(self.index.totals())
     }
 
-    /// Records that have not been read count as ready, and those behind an open transaction as delayed.
+    /// Counts the messages of the queue by their states. Records that have not been read count as
+    /// ready, and those behind an open transaction count as delayed.
     pub fn counts(&mut self) -> CountsRecord {
         let (counts, mut totals) = (self.index.counts(), self.totals);
         totals.add(*self.index.totals());
@@ -338,7 +350,8 @@ impl<S: Source> Engine<S> {
             waiting_dead_letters,
             consumers: (self.consumers.count() + holders) as u64,
             published: match self.queue.storage {
-                // These offsets also count messages from before the queue's creation.
+                // The offsets of such a partition also count messages from before the queue's
+                // creation, so the total is summed up instead.
                 Storage::Pooled { .. } | Storage::Subscribed { .. } => {
                     finished + ready + leased + delayed + waiting_dead_letters
                 }
@@ -351,7 +364,7 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Whether the queue has neither messages nor consumers, and no timer.
+    /// Returns whether the queue has neither messages nor consumers, and no timer.
     pub fn is_dormant(&self) -> bool {
         let is_empty = self.index.size() == 0 && self.unscanned() + self.outbox.messages() == 0;
         let has_timer = self.idle_expiry_ms().is_some() || self.consumers.has_grace();
@@ -362,8 +375,8 @@ impl<S: Source> Engine<S> {
         self.index.head().is_some() && self.index.counts().leased < LEASES_MAX
     }
 
-    /// Discards the messages that are ready, delayed or deferred, and the dead letters that wait for a
-    /// target. Returns their number.
+    /// Discards the messages that are ready, delayed or deferred, and the dead letters that wait
+    /// for a target. Returns their number.
     pub fn purge(&mut self) -> u64 {
         let count = self.finish_waiting();
         self.count_discards(DiscardReason::Purged, count);
@@ -403,7 +416,7 @@ impl<S: Source> Engine<S> {
         (self.end - self.scan.max(cursor)).max(0) as u64
     }
 
-    /// Whether the ready messages, with these additional ones, exceed a length limit.
+    /// Returns whether the ready messages, with these additional ones, exceed a length limit.
     fn exceeds_limit(&self, messages: u64, bytes: u64) -> bool {
         let (counts, settings) = (self.index.counts(), self.settings());
         let length = counts.ready + self.unscanned() + messages;
@@ -415,7 +428,7 @@ impl<S: Source> Engine<S> {
         self.work_left = self.work_left.saturating_sub(work);
     }
 
-    /// The next message to deliver. Removes the expired ones before it.
+    /// Returns the next message to deliver. Expired messages that precede it are removed.
     fn next_ready(&mut self) -> Option<i64> {
         while !self.is_behind() && self.named.is_none() {
             if self.read_ahead() {
@@ -450,7 +463,7 @@ impl<S: Source> Engine<S> {
         self.scan = self.scan.max(offset);
     }
 
-    /// Reads the records that the previous leader had reached, except for finished runs.
+    /// Reads the records that the previous leader had reached, except for finished state batches.
     fn recover(&mut self) {
         while let Some(inherited) = &self.inherited {
             if self.work_left == 0 || self.is_unreadable {

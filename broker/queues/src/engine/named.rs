@@ -18,7 +18,8 @@ impl<S: Source> Engine<S> {
                 .index
                 .first_from(0)
                 .map_or(self.scan, |(offset, _)| offset);
-            // A restored subscription has only its share group, and may have other offsets.
+            // A restored subscription has only its share group, whose offsets may differ from those
+            // of the declared cursor.
             match first.max(start) == request.first_cursor.offset.max(start) {
                 true => pending_entries.set_cursor(request.first_cursor),
                 false => pending_entries.move_to(first),

@@ -10,7 +10,8 @@ use tidelog_messaging::record::scheduling;
 const PEEK_BYTES_MAX: usize = 4 << 20;
 
 impl<S: Source> Engine<S> {
-    /// Stops at the end of the turn's work, so the reply may be empty before the end of the queue.
+    /// Reads unfinished messages. It stops when the iteration's work is used up, so the reply may
+    /// be empty before the end of the queue.
     pub fn peek(&mut self, call: &PeekCall) -> QueueReply {
         let (mut reply, mut next, mut bytes) = (QueueReply::ok(), call.from, 0);
         while reply.records.len() < call.messages as usize
@@ -43,7 +44,8 @@ impl<S: Source> Engine<S> {
         reply
     }
 
-    /// Advances `next` by at least one offset. Records beyond the scan position stay out of the index.
+    /// Advances `next` by at least one offset. Records beyond the scan position stay out of the
+    /// index.
     fn peek_next(&mut self, next: &mut i64) -> Option<(Record, Entry)> {
         if let Some((offset, entry)) = self.index.first_from(*next) {
             let entry = entry.clone();

@@ -8,9 +8,11 @@ use tidelog_messaging::record::scheduling;
 
 /// The most unfinished messages that the leader keeps in memory for a partition.
 pub(super) const PARTITION_MAX: usize = 1_000_000;
-/// With this many for all partitions, only those that have nothing to deliver read on.
+/// The most unfinished messages in memory for all partitions of a broker. At this limit, only the
+/// partitions that have nothing to deliver continue to read.
 const BROKER_MAX: usize = 4_000_000;
-/// What a partition may keep although the others have used up the broker's budget.
+/// The number of messages that a partition may keep although the others have used up the broker's
+/// budget.
 const PARTITION_MIN: usize = 10_000;
 
 /// One partition's part of the messages that the broker keeps in memory.
@@ -32,7 +34,7 @@ impl Budget {
         }
     }
 
-    /// The most messages that the partition may keep now.
+    /// Returns the most messages that the partition may keep now.
     pub(super) fn limit(&self) -> usize {
         let others = self.total.load(Ordering::Relaxed).saturating_sub(self.own);
         (BROKER_MAX.saturating_sub(others)).clamp(PARTITION_MIN, PARTITION_MAX)
@@ -50,7 +52,7 @@ impl<S: Source> Engine<S> {
         self.index.size() + self.outbox.spans()
     }
 
-    /// Makes the scan run ahead from now on, and advances it as far as the turn allows.
+    /// Makes the scan run ahead from now on, and advances it as far as the iteration allows.
     pub(super) fn index_ahead(&mut self) {
         self.is_eager = true;
         self.next_ready();
@@ -66,7 +68,8 @@ impl<S: Source> Engine<S> {
         } else {
             self.budget.limit()
         };
-        // Markers and aborted records must not count as ready messages.
+        // Markers and aborted records must not count as ready messages, so the scan passes all
+        // markers.
         if self.is_eager || is_stalled || self.scan < self.markers_end {
             let has_room = self.scan < self.end && self.read_ahead_used() < limit;
             if has_room {
@@ -83,8 +86,8 @@ impl<S: Source> Engine<S> {
         is_due
     }
 
-    /// Looks for a message with a priority or a delay, and keeps nothing. Many queues allow
-    /// priorities that nobody sets, and their waiting messages thus take no memory.
+    /// Looks for a message with a priority or a delay, without adding to the index. Many queues
+    /// allow priorities that no publisher sets, and their waiting messages thus take no memory.
     fn inspect(&mut self, from: i64) {
         let is_special = |record: &Record| {
             let fields = scheduling(&record.fields);

@@ -8,7 +8,7 @@ use tidelog_broker_cluster::rpc::SeekCall;
 use tidelog_messaging::DiscardReason;
 use tidelog_storage::log::{ShareProgress, ShareState, ShareStep, StateBatch};
 
-/// The number of these offsets that `progress` has not finished.
+/// Returns the number of the given offsets that `progress` has not finished.
 pub(super) fn unfinished_within(progress: &ShareProgress, offsets: Range<i64>) -> u64 {
     let offsets = offsets.start.max(progress.start)..offsets.end;
     if offsets.is_empty() {
@@ -21,12 +21,12 @@ pub(super) fn unfinished_within(progress: &ShareProgress, offsets: Range<i64>) -
 }
 
 impl<S: Source> Engine<S> {
-    /// Whether dead letters wait to be forwarded. A seek would lose them.
+    /// Returns whether dead letters wait to be forwarded. A seek would lose them.
     pub fn has_dead_letters(&self) -> bool {
         self.outbox.messages() > 0
     }
 
-    /// Moves to the call's offset.
+    /// Moves the queue to the offset of the call.
     pub fn seek_to_offset(&mut self, call: &SeekCall) {
         let first = i64::from(call.stays_in_subscription) * self.info.first_offset;
         let mut target = ShareProgress::begin(0, call.offset.max(first));
@@ -50,14 +50,15 @@ impl<S: Source> Engine<S> {
         self.seek(&target);
     }
 
-    /// Moves to the state of another queue. Its messages stay for this queue's time to live from now.
+    /// Moves the queue to the state of another queue. The messages of that state stay for this
+    /// queue's time to live, counted from now.
     pub fn seek_to_snapshot(&mut self, snapshot: &ShareProgress) {
         (self.info.restored_ms, self.info.restored_below) = (self.now_ms, self.end);
         self.seek(snapshot);
     }
 
-    /// Finishes exactly the messages that `target` has finished, in one change. All others are as if
-    /// they had never been delivered, and earlier tokens are stale. Consumers stay attached.
+    /// Finishes exactly the messages that `target` has finished, in one change. All others are as
+    /// if they had never been delivered, and earlier tokens are stale. Consumers stay attached.
     pub(super) fn seek(&mut self, target: &ShareProgress) {
         let indexed = self.index.entries().map(|(offset, _)| offset);
         let indexed = indexed.filter(|offset| target.state_of(*offset) == ShareState::Done);
@@ -85,7 +86,7 @@ impl<S: Source> Engine<S> {
             .state_batches()
             .filter(|state_batch| state_batch.state == ShareState::Done);
         self.info.generation += 1;
-        // A seek resets the delivery counts, which invalidates the receipts.
+        // A seek resets the delivery counts, which invalidates the acknowledgement history.
         self.ack_history.expire(i64::MAX);
         let pending = self.index.take_step();
         let step = ShareStep {

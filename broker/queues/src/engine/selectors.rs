@@ -1,9 +1,9 @@
-//! Finds messages for the consumers that have a selector of their own, or that must pass over the
-//! [message groups](super::groups) of others.
+//! Finds messages for the consumers that have a selector of their own, or that must skip the
+//! [message groups](super::groups) of other consumers.
 //!
-//! Each selector passes over the look-ahead once, and looks again only at the messages that become
-//! deliverable behind it. The selectors of a partition share a part of each turn, so that a costly
-//! one delays no other consumer.
+//! Each selector examines the read-ahead once, and looks again only at the messages that become
+//! deliverable behind it. The selectors of a partition share a part of each iteration, so that a
+//! costly one delays no other consumer.
 
 use super::{Engine, FILTER_WORK, ITERATION_WORK};
 use crate::index::Rank;
@@ -16,20 +16,23 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_messaging::Filter;
 use tidelog_messaging::record::decode;
 
-/// A selector stops with this many matches, so priorities apply only among those.
+/// The number of matches at which a selector stops searching. Priorities apply only among these
+/// matches.
 const MATCHES_MAX: usize = 1024;
-/// With more messages to look at again, a selector moves its position back instead.
+/// The most messages that a selector remembers to examine again. With more, it moves its position
+/// back instead.
 const REVISITS_MAX: usize = 4096;
-/// The pause between the turns of a selector that is behind.
+/// The pause between the iterations of a selector that is behind.
 const PAUSE_MS: i64 = 1;
-/// Beyond these limits, the thread's other tasks move to another one. Each selector evaluates at least one
-/// message in a turn, and may read all its properties once for each name.
+/// The limits for evaluating selectors inline. Beyond them, the thread's other tasks move to
+/// another thread. Each selector evaluates at least one message in an iteration, and may read all
+/// its properties once for each name.
 const INLINE_SELECTORS_MAX: usize = 64;
 const INLINE_READ_BYTES_MAX: usize = 256 << 10;
-/// A filter counts as one pass over the properties for each part of this length.
+/// The length of filter text that counts as one pass over the properties.
 const PASS_TEXT_BYTES: usize = 32;
 
-/// Whether the record matches, and the work of finding that out.
+/// Returns whether the record matches, and the work of finding that out.
 pub(super) fn evaluate(filter: &Filter, fields: Bytes) -> (bool, usize) {
     let passes = filter.text().len().div_ceil(PASS_TEXT_BYTES).max(1);
     let bytes = fields.len();
@@ -46,9 +49,10 @@ pub(super) fn evaluate(filter: &Filter, fields: Bytes) -> (bool, usize) {
 
 #[derive(Debug)]
 struct Selector {
-    /// `None` matches every message.
+    /// The consumer's filter. `None` matches every message.
     filter: Option<Filter>,
-    /// The deliverable messages before this offset are in one of the sets, or do not match.
+    /// The position of the search. The deliverable messages before this offset are in one of the
+    /// sets, or do not match.
     position: i64,
     revisits: BTreeSet<i64>,
     matches: BTreeSet<Rank>,
@@ -59,7 +63,7 @@ struct Selector {
 pub(super) struct Selectors(BTreeMap<Arc<str>, Selector>);
 
 impl Selectors {
-    /// A consumer that attaches again keeps its progress.
+    /// Adds the selector of a consumer. A consumer that attaches again keeps its progress.
     pub fn add(&mut self, holder: &Arc<str>, filter: Option<Filter>) {
         self.0.entry(holder.clone()).or_insert(Selector {
             filter,
@@ -78,7 +82,8 @@ impl Selectors {
         self.0.contains_key(holder)
     }
 
-    /// Whether the consumer's selector has used up the turn, and may have missed a message.
+    /// Returns whether the consumer's selector has used up its work for the iteration, and may have
+    /// missed a message.
     pub fn is_behind(&self, holder: &str) -> bool {
         self.0.get(holder).is_some_and(|s| s.work_left == 0)
     }
@@ -88,7 +93,7 @@ impl Selectors {
         self.0.values_mut().for_each(|s| s.work_left = share);
     }
 
-    /// Starts again, with a new index.
+    /// Restarts all selectors, because the index is new.
     pub fn restart(&mut self) {
         for selector in self.0.values_mut() {
             selector.position = 0;

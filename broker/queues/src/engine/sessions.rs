@@ -12,15 +12,18 @@ use tidelog_messaging::SESSION_KEY_BYTES_MAX;
 use tidelog_messaging::record::scheduling;
 use tidelog_storage::log::SessionRecord;
 
-/// For all sessions of a partition, because every checkpoint stores them.
+/// The most bytes for all sessions of a partition. The size is limited because every checkpoint
+/// stores them.
 const PARTITION_BYTES_MAX: usize = 16 << 20;
-/// States leave the rest to locks, so that a client can still lock a session to clear its state.
+/// The size up to which sessions may store states. The rest is left for locks, so that a client can
+/// still lock a session to clear its state.
 const WITH_STATES_BYTES_MAX: usize = 12 << 20;
 const OVERHEAD_BYTES: usize = 32;
-/// The most keys that are listed, and the most messages without a key that a lock passes over.
+/// The most keys that are listed, and the most messages without a key that the search for a key to
+/// lock skips.
 const SEARCH_MAX: usize = 10_000;
 
-/// What the holders of a session's messages begin with.
+/// Returns the prefix of the names of the holders of a session's messages.
 pub fn session_holder_prefix(lock: u64) -> String {
     format!("{TIMED_HOLDER_PREFIX}session/{lock:x}/")
 }
@@ -29,12 +32,12 @@ fn size(session: &SessionRecord) -> usize {
     OVERHEAD_BYTES + session.key.len() + session.state.len()
 }
 
-/// Keys are hashed as in the index.
+/// The sessions of a partition. Their keys are hashed as in the index.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     by_key: BTreeMap<u64, SessionRecord>,
     keys_by_lock: BTreeMap<u64, u64>,
-    /// With the locks.
+    /// The deadline of each lock, with the lock's id.
     deadlines: BTreeSet<(i64, u64)>,
     bytes: usize,
 }
@@ -110,7 +113,7 @@ impl<S: Source> Engine<S> {
         self.sessions.key_of(lock).is_some()
     }
 
-    /// The locks whose sessions have got a message since the last call.
+    /// Takes the locks whose sessions have received a message since the last call.
     pub fn take_woken_sessions(&mut self) -> Vec<u64> {
         if !self.sessions.keys_by_lock.is_empty() {
             self.index_ahead();

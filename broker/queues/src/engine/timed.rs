@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidelog_broker_cluster::rpc::{DeliveredRecord, Disposition, LeaseChangeRecord, ReceiveCall};
 use tidelog_messaging::DiscardReason;
 
-/// What the names of their holders begin with. Each receive has its own holder.
+/// The prefix of the names of the holders of timed leases. Each receive has its own holder.
 pub const TIMED_HOLDER_PREFIX: &str = "receive/";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,8 @@ impl<S: Source> Engine<S> {
             && !self.consumers.is_exclusive()
         {
             let next = if call.deferred.is_empty() {
-                // This also reads on, if the key's next message is not in the index yet.
+                // This call also advances the scan, in case the key's next message is not in the
+                // index yet.
                 let any = self.next_ready().filter(|_| session.is_none());
                 key.and_then(|key| self.index.next_of_key(key)).or(any)
             } else {
@@ -62,7 +63,7 @@ impl<S: Source> Engine<S> {
         records
     }
 
-    /// Whether the window of the receive allows another lease.
+    /// Returns whether the window of the receive allows another lease.
     pub fn has_credit(&self, call: &ReceiveCall) -> bool {
         self.index.windows().has_credit(&call.holder)
     }

@@ -1,5 +1,5 @@
-//! Serves [`NamedCall`]s. Named leases are kept apart from the engine's index, because they outlive
-//! their records and stay when the cursor moves.
+//! Serves [`NamedCall`]s. The pending entries are kept apart from the engine's index, because they
+//! outlive their records and stay when the cursor moves.
 
 mod pending_entries;
 #[cfg(test)]
@@ -19,7 +19,7 @@ use tidelog_messaging::{
 pub const LEASES_MAX: u64 = 120_000;
 const HOLDERS_MAX: usize = 10_000;
 const REPLY_LEASES_MAX: u64 = 10_000;
-/// The last record may exceed it.
+/// The size limit of a reply. The last record may exceed it.
 const REPLY_BYTES: usize = 4 << 20;
 /// The most reads of one delivery that find only aborted records or transaction markers.
 const EMPTY_READS_MAX: usize = 256;
@@ -51,8 +51,8 @@ struct Call<'a> {
     bytes: usize,
 }
 
-/// A request that is repeated, also after [`Refusal::Unreadable`], gets the leases of its earlier
-/// attempts and does not count their deliveries again.
+/// Serves one request. A request that is repeated, also after [`Refusal::Unreadable`], gets the
+/// leases of its earlier attempts and does not count their deliveries again.
 pub fn handle(
     pending_entries: &mut PendingEntries,
     source: &mut dyn Source,
@@ -136,13 +136,13 @@ impl Call<'_> {
         (self.now_ms - lease.delivered_ms).max(0) >= idle_min_ms
     }
 
-    /// Whether the record has been trimmed or deleted.
+    /// Returns whether the record has been trimmed or deleted.
     fn is_gone(&self, offset: i64) -> bool {
         let deleted = self.source.deleted_from(offset);
         offset < self.source.bounds().0 || deleted.is_some_and(|range| range.contains(&offset))
     }
 
-    /// `None` if the log has no record with this id.
+    /// Reads the record with this id. Returns `None` if the log has no such record.
     fn read(&mut self, id: EntryId) -> Result<Option<Bytes>, Unreadable> {
         let (start, end) = self.source.bounds();
         if !(start..end).contains(&id.offset()) {

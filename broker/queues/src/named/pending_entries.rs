@@ -1,4 +1,5 @@
-//! The cursor, holders and leases of a subscription, and the records that replicate them.
+//! The cursor, the holders and the pending entries of a subscription, and the records that
+//! replicate them.
 
 use bytes::Bytes;
 use prost::Message;
@@ -6,13 +7,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tidelog_messaging::{Cursor, EntryId, NamedHolder, PendingEntry};
 use tidelog_storage::log::NamedRecord;
 
-/// The first byte of a key. Holders sort before their leases.
+/// The first byte of the key of a replicated record. Holders sort before their leases.
 const CURSOR: u8 = 0;
 const HOLDER: u8 = 1;
 const LEASE: u8 = 2;
-/// The engine's receipts share these records, and are no part of a ledger.
+/// The first byte of the keys of the engine's acknowledgement history, which shares these records
+/// but is no part of the pending entries.
 pub const RECEIPT: u8 = 3;
-/// Empty polls by a holder cause one change in this time.
+/// The precision of the time at which a holder was last seen. Its empty polls cause one change in
+/// this time.
 const SEEN_PRECISION_MS: i64 = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -43,17 +46,19 @@ struct HolderRecord {
 pub struct PendingEntries {
     cursor: Cursor,
     holders: BTreeMap<Bytes, HolderRecord>,
-    /// The name and the leases of each holder's number.
+    /// The name and the leases of each holder, by the holder's number.
     held: HashMap<u64, (Bytes, BTreeSet<EntryId>)>,
     last_number: u64,
     leases: BTreeMap<EntryId, Lease>,
-    /// Of the leases. A leader's wrong clock can make this order differ from that of the ids.
+    /// The offsets of the leases. If a leader's clock was wrong, their order can differ from that
+    /// of the ids.
     offsets: BTreeSet<i64>,
     changes: Vec<NamedRecord>,
 }
 
 impl PendingEntries {
-    /// `None` for a queue that has never had a cursor.
+    /// Restores the pending entries from their replicated records. Returns `None` for a queue that
+    /// has never had a cursor.
     pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> Option<PendingEntries> {
         let mut pending_entries = PendingEntries::default();
         for (key, value) in records {
@@ -95,7 +100,7 @@ impl PendingEntries {
         self.replicate(CURSOR, &[], Some(cursor.encode_to_vec()));
     }
 
-    /// Moves the cursor for an operator, who names no id.
+    /// Moves the cursor to an offset that an operator has chosen without an entry id.
     pub fn move_to(&mut self, offset: i64) {
         let last_delivered = EntryId::of(offset - 1, 0, false);
         self.set_cursor(Cursor {
@@ -105,7 +110,7 @@ impl PendingEntries {
         });
     }
 
-    /// The first offset from `start` on that is leased or has not been delivered.
+    /// Returns the first offset from `start` on that is leased or has not been delivered.
     pub fn first_unfinished(&self, start: i64) -> i64 {
         let leased = self.offsets.range(start..).next().copied();
         leased
@@ -127,7 +132,7 @@ impl PendingEntries {
     }
 
     fn link_holder(&mut self, name: &[u8], holder: HolderRecord) {
-        // A slice would keep the buffer of the whole request.
+        // The name is copied, because a slice would keep the buffer of the whole request alive.
         let new = || (Bytes::copy_from_slice(name), BTreeSet::new());
         let (name, _) = self.held.entry(holder.number).or_insert_with(new);
         self.holders.insert(name.clone(), holder);
@@ -153,7 +158,7 @@ impl PendingEntries {
         new.number
     }
 
-    /// Returns the number of leases that end with the holder.
+    /// Removes a holder, and returns the number of leases that end with it.
     pub fn remove_holder(&mut self, name: &[u8]) -> i64 {
         let Some(holder) = self.holders.remove(name) else {
             return 0;
@@ -167,7 +172,7 @@ impl PendingEntries {
         &self.leases
     }
 
-    /// The leases from `first` on, of one holder or of all.
+    /// Returns the leases from `first` on, of one holder or of all.
     pub fn ids_from(
         &self,
         first: EntryId,
@@ -180,7 +185,8 @@ impl PendingEntries {
         }
     }
 
-    /// A record without a lease has no holder and no deliveries.
+    /// Describes the pending entry with this id. A record without a lease has no holder and no
+    /// deliveries.
     pub fn describe(&self, id: EntryId, fields: Option<Bytes>) -> PendingEntry {
         let lease = self.leases.get(&id).copied().unwrap_or_default();
         let holder = self.held.get(&lease.holder).map(|(name, _)| name.clone());
@@ -216,7 +222,7 @@ impl PendingEntries {
         self.replicate(LEASE, &id.encode_to_vec(), Some(lease.encode_to_vec()));
     }
 
-    /// Returns whether there was such a lease.
+    /// Ends a lease, and returns whether it existed.
     pub fn finish(&mut self, id: EntryId) -> bool {
         let was_leased = self.unlink(id);
         if was_leased {

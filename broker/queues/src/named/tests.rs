@@ -9,7 +9,7 @@ use tidelog_storage::log::{ShareProgress, ShareStep};
 
 const END: i64 = 12;
 
-/// Has a record at every offset.
+/// A log that has a record at every offset.
 struct Log {
     offsets: (i64, i64),
     last_read: Vec<Record>,
@@ -55,7 +55,8 @@ impl Leader {
         }
     }
 
-    /// With `fails_over`, the first reply is lost after the commit, and a new leader gets the request.
+    /// With `fails_over`, the first reply is lost after the commit, and a new leader gets the
+    /// request.
     fn call(&mut self, call: NamedCall, fails_over: bool) -> Result<NamedReply, Refusal> {
         self.request.attempt += 1;
         (self.request.call, self.request.is_repeated) = (Some(call), false);

@@ -1,5 +1,5 @@
-//! What a leader needs to serve [`tidelog_messaging::Topics`]: selective scans, and the search for
-//! messages that must be appended only once. None of this state is replicated.
+//! The leader's part of [`tidelog_messaging::Topics`]: selective scans, and the search for messages
+//! that must be appended only once. None of this state is replicated.
 
 mod summaries;
 #[cfg(test)]
@@ -17,7 +17,7 @@ use tokio::sync::{Mutex as TurnLock, OwnedMutexGuard, Semaphore};
 use uuid::Uuid;
 
 const CONCURRENT_SCANS: usize = 2;
-/// The reads of one search, each of about 64 KiB.
+/// The most reads of one search, each of about 64 KiB.
 const SEARCH_READS_MAX: usize = 64;
 
 /// A topic, a partition and the writer's name.
@@ -41,7 +41,8 @@ impl Default for TopicLogs {
 }
 
 impl TopicLogs {
-    /// Waits until the writer's earlier turns have ended.
+    /// Waits until the writer's earlier operations have ended, and returns the lock that keeps its
+    /// later ones waiting.
     pub fn turn(&self, writer: Writer) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
         let mut turns = self.turns.lock();
         if turns.len() == turns.capacity() {
@@ -56,8 +57,9 @@ impl TopicLogs {
     }
 }
 
-/// Searches the first part of `offsets` for the deduplication ids of `records`. Returns the indexes of
-/// those that it has found, and where it has stopped. `None` if the log is unreadable.
+/// Searches the first part of `offsets` for the deduplication ids of `records`. Returns the indexes
+/// of those that it has found, and the offset at which it has stopped. Returns `None` if the log is
+/// unreadable.
 pub fn search(
     source: &mut dyn Source,
     offsets: Range<i64>,

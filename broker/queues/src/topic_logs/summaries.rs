@@ -1,5 +1,5 @@
-//! Scans a log. A scan by key leaves a Bloom filter of each block of offsets that it has read, so that
-//! the scans of other sessions skip the blocks that have nothing for them.
+//! Scans a log. A scan by key leaves a Bloom filter of each block of offsets that it has read, so
+//! that the scans of other sessions skip the blocks that have nothing for them.
 
 use crate::Source;
 use memchr::memmem::Finder;
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 pub const BLOCK_OFFSETS: i64 = 1024;
 const SUMMARY_BYTES: usize = 4096;
-/// 64 MiB, for 16 million records.
+/// The most summaries in the cache. They take 64 MiB, and cover 16 million records.
 const SUMMARIES_MAX: usize = 16_384;
 const REPLY_BYTES: usize = 256 << 10;
 /// The memory of a decoded record besides its content.
@@ -48,7 +48,7 @@ impl Summary {
     }
 }
 
-/// The FNV-1a hashes of the key up to each slash, and of the whole key.
+/// Returns the FNV-1a hashes of the key up to each slash, and of the whole key.
 fn path_hashes(key: &[u8]) -> impl Iterator<Item = u64> {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     key.split(|byte| *byte == b'/')
@@ -68,7 +68,8 @@ struct Cache {
 pub struct Summaries(Mutex<Cache>);
 
 impl Summaries {
-    /// `None` if the block has no summary.
+    /// Returns whether the block may have a key with one of the paths, or `None` if the block has
+    /// no summary.
     fn may_have(&self, block: Block, paths: &HashSet<u64>) -> Option<bool> {
         let cache = self.0.lock();
         let summary = cache.by_block.get(&block)?;
@@ -87,7 +88,8 @@ impl Summaries {
         }
     }
 
-    /// Keys are compared by their hashes. `None` if the log is unreadable at the scan's start.
+    /// Scans the log, and compares keys by their hashes. Returns `None` if the log is unreadable at
+    /// the start of the scan.
     pub fn scan(&self, log: LogId, source: &mut dyn Source, scan: &Scan) -> Option<QueueReply> {
         let (start, end) = source.bounds();
         let (start, end) = (start.max(scan.from), end.min(scan.until));

@@ -1,3 +1,5 @@
+//! Tests selective scans, the search for deduplication ids, and the locks of writers.
+
 use super::summaries::{BLOCK_OFFSETS, Summaries};
 use super::{TopicLogs, search};
 use crate::{Record, Source, Unreadable};
@@ -9,7 +11,7 @@ use uuid::Uuid;
 
 const END: i64 = 8 * BLOCK_OFFSETS;
 
-/// Every 500 records have the next device's key.
+/// A log in which the key changes to that of the next device every 500 records.
 struct Log {
     records: Vec<Record>,
     reads: usize,

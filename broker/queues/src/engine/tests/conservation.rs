@@ -1,5 +1,5 @@
-//! Every confirmed message is still in the queue, was acknowledged, was dead-lettered, or was discarded
-//! for a reason that the queue's settings or a client's request give.
+//! Every confirmed message is still in the queue, was acknowledged, was dead-lettered, or was
+//! discarded for a reason that the queue's settings or a client's request give.
 
 use super::*;
 use proptest::option;
@@ -17,7 +17,7 @@ enum Action {
     Settle(Choice, Disposition),
     /// Starts a batch of dead letters.
     Forward,
-    /// Ends one, with these outcomes in rotation.
+    /// Ends a batch of dead letters, with these outcomes in rotation.
     Report(Choice, Vec<ForwardOutcome>),
     Cancel(Choice),
     Purge,
