@@ -1,7 +1,9 @@
-//! What a client may see and do. ACLs apply to derived names, and an exchange is judged as a topic.
+//! Decides what a client may see and do. ACLs apply to derived names, and an exchange is authorized
+//! as a topic.
 //!
-//! What no ACL allows or denies may still be allowed by one of RabbitMQ's permissions, which apply to
-//! the declared names. A name that does not exist is authorized like one that does, so that a refusal reveals nothing.
+//! An operation that no ACL allows or denies may still be allowed by one of RabbitMQ's permissions,
+//! which apply to the declared names. A name that does not exist is authorized like one that does,
+//! so that a refusal reveals nothing.
 
 use super::Core;
 use super::route::route;
@@ -23,18 +25,18 @@ use tidelog_messaging::catalog::{
 use tidelog_messaging::routing::Origin;
 use tidelog_messaging::{Client, Error, Message, Result, User};
 
-/// Stands for the default exchange where the queues that it will reach are not known.
+/// The name that stands for the default exchange when the queues that it will reach are not known.
 const DEFAULT_EXCHANGE: &str = "amq.default";
 
-/// An entry of the catalog, which need not exist.
+/// The entry of the catalog that an operation is authorized for. It need not exist.
 pub(super) struct Subject<'a> {
     pub kind: Kind,
     pub name: &'a str,
     /// The name that ACLs apply to.
     pub resource: Cow<'a, str>,
-    /// The topic of a subscription, which needs Read instead of `resource`.
+    /// The topic of a subscription, on which a client needs Read instead of `resource`.
     pub subscribed: Option<&'a str>,
-    /// `None` for a plain topic, to which no permission applies.
+    /// The entry's namespace. It is `None` for a plain topic, to which no permission applies.
     pub namespace: Option<&'a str>,
     /// The name that permissions apply to.
     pub permission_name: &'a str,
@@ -86,8 +88,9 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// A queue that is reached through the default exchange. An ACL must allow writing to the queue,
-    /// but a permission must allow writing to that exchange, as in RabbitMQ.
+    /// Returns the subject for a queue that is reached through the default exchange. An ACL must
+    /// allow writing to the queue, but a permission must allow writing to that exchange, as in
+    /// RabbitMQ.
     pub fn routed_queue(catalog: &'a Catalog, namespace: &'a str, name: &'a str) -> Subject<'a> {
         Subject {
             permission_name: DEFAULT_EXCHANGE,
@@ -95,8 +98,8 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// The namespace and the name that a permission must match. `None` if the subject stands for a
-    /// topic that belongs to Kafka's applications or to another entry.
+    /// Returns the namespace and the name that a permission must match. Returns `None` if the
+    /// subject stands for a topic that belongs to Kafka's applications or to another entry.
     fn permission_entry(&self, image: &MetadataImage) -> Option<(&'a str, &'a str)> {
         let namespace = self.namespace?;
         let is_own = match image.catalog.queue_of_group(&self.resource) {
@@ -115,7 +118,8 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Whether this is an internal topic, or one of the default namespace that no queue has created.
+/// Returns whether this is an internal topic, or one of the default namespace that no queue has
+/// created.
 pub(super) fn is_kafka_topic(image: &MetadataImage, name: &str) -> bool {
     let (catalog, queue) = (&image.catalog, image.catalog.queue_of_group(name));
     is_internal(name)
@@ -124,7 +128,8 @@ pub(super) fn is_kafka_topic(image: &MetadataImage, name: &str) -> bool {
             && queue.is_none_or(|queue| queue.storage != Storage::Own))
 }
 
-/// The namespace and the name of the queue that a permission must cover to cover this derived name.
+/// Returns the namespace and the name of the queue whose permissions also apply to this derived
+/// name.
 fn owner_of(image: &MetadataImage, resource: &str) -> Option<(String, String)> {
     let queue = image.catalog.queue_of_group(resource)?;
     let (namespace, name) = Subject::of(queue).permission_entry(image)?;
@@ -157,11 +162,11 @@ pub(super) fn check_owner(client: &Client, queue: &Queue) -> Result<()> {
 }
 
 impl Core {
-    /// Metadata that has every change of the catalog that any broker has answered.
+    /// Returns metadata that includes every change of the catalog that any broker has confirmed.
     ///
     /// # Errors
-    /// `Unavailable` without a metadata leader, below `metadata.version` 7, and while a required
-    /// audit log cannot be written.
+    /// Returns `Unavailable` without a metadata leader, below `metadata.version` 7, and while a
+    /// required audit log cannot be written.
     pub async fn image(&self) -> Result<Arc<MetadataImage>> {
         let cluster = &self.broker.cluster;
         if let Some(reason) = self.broker.audit.rejection_reason() {
@@ -173,10 +178,11 @@ impl Core {
         Ok(image)
     }
 
-    /// The run of this broker, which is started on first use, and again if the cluster has ended it.
+    /// Returns this broker's session, which is started on first use, and again if the cluster has
+    /// ended it.
     ///
     /// # Errors
-    /// As for [`Core::image`].
+    /// Fails as [`Core::image`] does.
     pub async fn broker_session(&self) -> Result<BrokerSessionId> {
         self.image().await?;
         broker_sessions::current(&self.broker.cluster).await
@@ -225,7 +231,7 @@ impl Core {
         }
     }
 
-    /// The queue, if the client may consume from it.
+    /// Returns the queue, if the client may consume from it.
     pub async fn readable_queue(&self, client: &Client, name: &str) -> Result<Arc<Queue>> {
         let image = self.image().await?;
         let (catalog, namespace) = (&image.catalog, &*client.namespace);
@@ -236,8 +242,8 @@ impl Core {
         Ok(queue.clone())
     }
 
-    /// Checks that the client still has Read on the queue's topic and group, and on any exchange that
-    /// it has subscribed to.
+    /// Checks that the client still has Read on the queue's topic and group, and on any exchange
+    /// that it has subscribed to.
     pub(super) fn check_read(&self, client: &Client, queue: &Queue) -> Result<()> {
         if self.broker.access.is_enabled()
             && let Some(exchange) = queue.subscribed_exchange()
@@ -279,7 +285,8 @@ impl Core {
         }
     }
 
-    /// Authorizes looking at an entry. Whoever may create it may also declare it again.
+    /// Authorizes reading an entry's definition. A user who may create the entry may also declare
+    /// it again.
     pub(super) fn authorize_redeclaration(
         &self,
         client: &Client,
@@ -344,16 +351,17 @@ impl Core {
         self.is_allowed_on(user, operation, resource, None)
     }
 
-    /// Like [`Core::is_allowed`], for the topic of a subject.
+    /// Like [`Core::is_allowed`], but for the topic of a subject.
     pub(super) fn may(&self, user: &User, operation: Operation, subject: &Subject) -> bool {
         let topic = (ResourceType::Topic, &*subject.resource);
         self.is_allowed_on(user, operation, topic, Some(subject))
     }
 
-    /// Removes the targets that the queue's dead letters may not reach through the default exchange.
+    /// Removes the targets that the queue's dead letters may not reach through the default
+    /// exchange.
     ///
-    /// Without a dead-letter routing key, publishers choose the target. An ACL on `amq.default` allows
-    /// every queue, but a permission allows only those that its user could publish to.
+    /// Without a dead-letter routing key, publishers choose the target. An ACL on `amq.default`
+    /// allows every queue, but a permission allows only those that its user could publish to.
     pub(super) fn restrict_dead_letters(
         &self,
         catalog: &Catalog,
@@ -384,7 +392,8 @@ impl Core {
         }
     }
 
-    /// Whether the user may see the queue, exchange or topic with this derived name. Not audited.
+    /// Returns whether the user may see the queue, exchange or topic with this derived name. The
+    /// decision is not audited.
     pub(super) fn may_describe(&self, user: &User, resource: &str) -> bool {
         let image = self.broker.cluster.metadata.load();
         let namespace = image

@@ -1,4 +1,4 @@
-//! The brokers, users and ACLs, as a management interface sees them.
+//! Implements [`Administration`]: shows the brokers, users and ACLs to a management interface.
 
 use super::access::forbidden;
 use super::{Core, mqtt_sessions};
@@ -51,7 +51,7 @@ fn acls_of(grant: &Grant) -> Vec<AclBinding> {
     operations(grant.permission).iter().map(acl).collect()
 }
 
-/// See [`Administration::grants`].
+/// Converts ACLs into grants, as [`Administration::grants`] describes.
 fn grants_of(acls: &Acls) -> Vec<Grant> {
     let is_relevant = |acl: &&Arc<AclBinding>| {
         matches!(acl.resource, ResourceType::Topic | ResourceType::Group)

@@ -1,4 +1,4 @@
-//! The connections of adapters in the whole cluster, and their quotas.
+//! Lists and reaches the connections of adapters in the whole cluster, and charges their quotas.
 
 use super::{Core, traces};
 use bytes::Bytes;
@@ -52,7 +52,8 @@ impl Core {
         })
     }
 
-    /// The user's name, unless the operation on the cluster is allowed.
+    /// Returns the user's name, to which a request is then restricted, unless the user may perform
+    /// the operation on the cluster.
     fn restriction(&self, user: &User, operation: Operation) -> Option<String> {
         let caller = (&Principal::named(&user.name), user.address.ip());
         let decision =
@@ -76,7 +77,8 @@ impl Core {
         reply.ok_or_else(|| Error::Unavailable(format!("broker {to} does not respond")))
     }
 
-    /// Returns the response, if the connection exists.
+    /// Sends a request to a connection of any broker, and returns the response if the connection
+    /// exists.
     async fn request_connection(
         &self,
         id: ConnectionId,

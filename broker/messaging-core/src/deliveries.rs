@@ -6,16 +6,17 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_budget::Charge;
 use tidelog_messaging::{Delivery, DeliveryId, DeliveryMemory, record};
 
-/// Decoding more than this takes so long that the thread's other tasks move to another one.
+/// The most bytes that are decoded inline. Decoding more takes so long that the thread's other
+/// tasks move to another thread.
 const INLINE_BYTES_MAX: usize = 32 << 20;
 
-/// What the records take once they are decoded.
+/// Returns the memory that the records take once they are decoded.
 pub fn memory_bytes(records: &[DeliveredRecord]) -> usize {
     let of_record = |record: &DeliveredRecord| record::decoded_bytes(&record.fields);
     records.iter().map(of_record).sum()
 }
 
-/// `charge` should have the [`memory_bytes`] of the records.
+/// Decodes the records into deliveries. `charge` should cover the [`memory_bytes`] of the records.
 pub fn deliveries(partition: i32, records: Vec<DeliveredRecord>, charge: Charge) -> Vec<Delivery> {
     let is_large = charge.bytes() > INLINE_BYTES_MAX;
     let memory = DeliveryMemory(Some(Arc::new(charge)));

@@ -8,13 +8,14 @@ use std::time::Duration;
 use tidelog_messaging::Client;
 use tokio::time::sleep;
 
-/// Time for a consumer to get its deliveries charged before the next one is admitted. It is halved
-/// after each consumer that has caused no further throttle.
+/// The time for a consumer to get its deliveries charged before the next one is admitted. It is
+/// halved after each consumer that has caused no further throttle.
 const TURN: Duration = Duration::from_millis(200);
-/// A quota may be raised meanwhile.
+/// The longest sleep before the throttle is checked again, because a quota may be raised meanwhile.
 const RECHECK_MAX: Duration = Duration::from_secs(1);
 
-/// Has the length of the next turn.
+/// The lock for which one user's consumers wait. It holds the time that the next admitted consumer
+/// gets.
 type Line = tokio::sync::Mutex<Duration>;
 
 /// The consumers that wait, by user.
@@ -34,12 +35,13 @@ impl Lines {
 }
 
 impl Core {
-    /// How long the user's deliveries are throttled from now on.
+    /// Returns how long the user's deliveries are throttled from now on.
     pub(super) fn delivery_delay(&self, client: &Client) -> Duration {
         self.charge(&client.user.name, |usage| usage.record_fetch(0))
     }
 
-    /// Those that wait are admitted one at a time, because each may exceed the quota again.
+    /// Waits until the user's quota admits a new consumer. Waiting consumers are admitted one at a
+    /// time, because each may exceed the quota again.
     pub(super) async fn admit_delivery(&self, client: &Client) {
         if self.delivery_delay(client).is_zero() {
             return;

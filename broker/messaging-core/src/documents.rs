@@ -8,7 +8,8 @@ use tidelog_broker_metadata::metadata::version::FIRST_WITH_DOCUMENTS;
 use tidelog_messaging::{Document, Documents, Result};
 
 impl Core {
-    /// `None` below the `metadata.version` of documents.
+    /// Applies `read` to a document. Returns `None` below the `metadata.version` that documents
+    /// need.
     fn read_document<T: Default>(&self, name: &str, read: fn(&DocumentRecord) -> T) -> Option<T> {
         let image = self.broker.cluster.metadata.load();
         (image.metadata_version() >= FIRST_WITH_DOCUMENTS)

@@ -25,9 +25,10 @@ use tidelog_proto_link::KeyedRecord;
 use tidelog_replication::BrokerId;
 use tokio::sync::mpsc;
 
-/// The partitions, and the most replicas.
+/// The number of partitions of the store's topic, and its highest replication factor.
 const LAYOUT: (i32, usize) = (PARTITIONS as i32, 3);
-/// A new leader replays the active segment, which is not compacted.
+/// The settings of the store's topic. A new leader replays the active segment, which is not
+/// compacted.
 const SETTINGS: [(&str, &str); 2] = [
     ("segment.bytes", "33554432"),
     ("delete.retention.ms", "3600000"),
@@ -66,7 +67,7 @@ impl Core {
         })
     }
 
-    /// Writes the records of a standby's source. All must belong to one shard.
+    /// Writes the records of a standby's source. All records must belong to one shard.
     ///
     /// # Errors
     /// Fails if the shard is unavailable, or this cluster is not a standby.
@@ -126,7 +127,8 @@ fn owner(id: ConnectionId) -> Owner {
     }
 }
 
-/// `partition` is that of a view's update.
+/// Converts changes of fields into their wire form. `partition` is the partition of a view's
+/// update.
 fn fields(changes: Vec<FieldChange>, partition: u32) -> Vec<Field> {
     let field = |change: FieldChange| Field {
         name: change.name,

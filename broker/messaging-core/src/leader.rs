@@ -34,7 +34,8 @@ impl Core {
             .leader_of(topic.partitions.get(partition)?.group)
     }
 
-    /// `attempt` yields `None` if the call must be repeated.
+    /// Calls `attempt` with the partition's leader until it yields a result. It yields `None` if
+    /// the call must be repeated.
     pub(super) async fn call_leader<'a, T>(
         &self,
         (name, id): (&str, [u8; 16]),

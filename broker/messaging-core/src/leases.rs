@@ -1,7 +1,8 @@
 //! Implements [`Leases`]: receives from the leaders of a queue, and forwards tokens to them.
 //!
-//! Each receive has its own holder, and a leader answers a repeated call with what that holder has.
-//! A call with an unknown outcome can therefore be sent again, also to a new leader.
+//! Each receive has its own holder, and a leader answers a repeated call with the messages that
+//! this holder has. A call with an unknown outcome can therefore be sent again, also to a new
+//! leader.
 
 use super::Core;
 use super::consumer::disposition;
@@ -27,7 +28,8 @@ use tidelog_messaging::{
 use tokio::time::timeout;
 use uuid::Uuid;
 
-/// With its last message, a reply fits into one call between brokers.
+/// The most bytes of one receive. A reply of this size fits into one call between brokers, even
+/// with a last message that exceeds the limit.
 const RECEIVE_BYTES_MAX: u64 = 4 << 20;
 
 type LeaseResult = std::result::Result<(), LeaseError>;
@@ -36,14 +38,16 @@ pub(super) fn millis(time: Duration) -> u64 {
     time.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-/// One receive. When it ends, the partitions whose replies it has not taken get their messages back.
+/// One receive. When it ends, the partitions whose replies it has not taken get their messages
+/// back.
 struct Attempt<'a> {
     core: &'a Core,
     queue: Arc<Queue>,
     call: ReceiveCall,
     /// The partitions that may have leased messages for it.
     called: BTreeSet<i32>,
-    /// False while the client may repeat the attempt to get those messages.
+    /// Whether the messages are returned at the end. This is false while the client may repeat the
+    /// attempt to get those messages.
     returns_messages: bool,
 }
 
@@ -54,7 +58,7 @@ impl Drop for Attempt<'_> {
                 holder: self.call.holder.clone(),
                 returns_messages: self.returns_messages,
             });
-            // If the call is lost, the leases end in time.
+            // The reply is ignored, because the leases expire if the call is lost.
             let leader = self.core.leader_of(&self.queue, partition);
             let reply = self.core.send(leader, (&self.queue, partition), call);
             self.core.spawn(async move { drop(reply.await) });
@@ -63,7 +67,8 @@ impl Drop for Attempt<'_> {
 }
 
 impl Attempt<'_> {
-    /// Asks the partitions in turn, without waiting for messages. Those without a leader come last.
+    /// Calls the partitions one after the other, without waiting for messages. The partitions
+    /// without a leader come last.
     async fn ask_each(&mut self, all: &[i32], messages: u32) -> Result<Option<(i32, QueueReply)>> {
         let call = QueueCall::Receive(ReceiveCall {
             messages,
@@ -107,7 +112,7 @@ impl Attempt<'_> {
     }
 }
 
-/// The partitions, from a random one on.
+/// Returns the partitions in a rotation that starts at a random one.
 pub(super) fn rotated(partitions: Range<i32>, random: Uuid) -> Vec<i32> {
     let mut all: Vec<i32> = partitions.collect();
     let first = (random.as_u128() as u32 as usize).checked_rem(all.len());
@@ -194,7 +199,8 @@ impl Core {
         if found.is_none() && !options.wait.is_zero() {
             let waited = timeout(options.wait, attempt.wait_on_all(client, &partitions)).await;
             found = waited.ok().transpose()?;
-            // The other partitions must return theirs, since a repeated attempt reads only one.
+            // The other partitions must return their messages, since a repeated attempt reads only
+            // one.
             attempt.returns_messages |= found.is_some();
         }
         let (partition, mut reply) = found.unwrap_or_default();

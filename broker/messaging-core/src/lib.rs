@@ -1,5 +1,26 @@
-//! The messaging core at the broker that holds a client's connection. It implements the interface of
-//! `tidelog-messaging` for the adapters, and reaches queues at their leaders ([`tidelog_broker_queues`]).
+//! The messaging core, which serves the adapters at the broker that holds a client's connection.
+//!
+//! [`Core`] implements the interface of `tidelog-messaging`. It authorizes each operation, routes
+//! messages, and calls the leaders of queues ([`tidelog_broker_queues`]) and of topics.
+//!
+//! # Modules
+//!
+//! - `access` authorizes clients, and `definitions` reads and changes the catalog.
+//! - `publish`, `append` and [`transactions`] accept messages. `route` finds their queues, and
+//!   `publisher` gathers them into batches.
+//! - `consumer` delivers messages against credit, and `stream` reads streams by offset. `leases`,
+//!   `sessions`, `peek` and `seek` are the other operations on queues. `deliveries` and
+//!   `delivery_quota` charge the memory and the quota of deliveries.
+//! - `topics` implements plain topics and Redis streams, and `keyed` and `documents` store the
+//!   state of adapters.
+//! - `target` and `leader` send calls to leaders, where [`serve`] and [`serve_topic`] handle them.
+//! - [`republish`] publishes dead letters and delayed messages, while `forwarders` passes the
+//!   messages of a queue to a front end's forwarder.
+//! - `administration`, `connections`, `users` and `mqtt_sessions` serve management interfaces.
+//!   `subscribers` removes the bindings of users who have lost their permission, and `traces`
+//!   records spans.
+//!
+//! # Dependencies
 //!
 //! This crate may use `broker/services` and the parts of the broker below it, but not the Kafka
 //! protocol.
@@ -41,7 +62,7 @@ use tidelog_broker_services::broker::Broker;
 use tidelog_replication::tasks;
 use tokio::sync::watch;
 
-/// The messaging core of one broker. Cheap to clone.
+/// The messaging core of one broker. It is cheap to clone.
 #[derive(Clone)]
 pub struct Core {
     pub broker: Arc<Broker>,
@@ -66,7 +87,7 @@ impl Core {
         }
     }
 
-    /// Whether all leaders know the calls and the rules of `metadata.version` 8.
+    /// Returns whether all leaders know the calls and the rules of `metadata.version` 8.
     fn has_version_8(&self) -> bool {
         self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
     }

@@ -11,7 +11,7 @@ use tidelog_messaging::{
 
 const API: &str = "DeleteMqttSession";
 
-/// Returns whether the session existed.
+/// Deletes the session of an MQTT client, and returns whether it existed.
 pub async fn delete(core: &Core, client: &Client, client_id: &str) -> Result<bool> {
     core.authorize_on_cluster(
         client,
@@ -54,7 +54,8 @@ async fn fence_and_delete(core: &Core, client: &Client, client_id: &str) -> Resu
                 };
                 let is_deleted = core.write_entry(key, deletion).await?;
                 if let Some(holder) = claim.replaces {
-                    // A connection that is not reached ends with its next write.
+                    // The error is ignored, because a connection that is not reached ends with its
+                    // next write.
                     let reason = "an administrator has deleted the session";
                     let _ = core.close_connection(&client.user, holder, reason).await;
                 }

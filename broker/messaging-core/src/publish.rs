@@ -24,8 +24,9 @@ pub(super) fn check_size(message: &Message) -> Result<()> {
     }
 }
 
-/// The record of a message in one of its queues. `fields` is the message's encoding. The log of an
-/// exchange adds the due time to it, and an entity of Service Bus its default time to live.
+/// Returns the record of a message in one of its queues. `fields` is the message's encoding. The
+/// log of an exchange adds the due time to it, and an entity of Service Bus its default time to
+/// live.
 pub(super) fn stored_in<'a>(queue: &Queue, message: &Message, fields: &'a [u8]) -> Cow<'a, [u8]> {
     let (mut due_ms, mut ttl_ms) = (message.due_ms, message.ttl_ms);
     if matches!(queue.definition.kind, QueueKind::Forwarder { .. }) {
@@ -131,7 +132,7 @@ impl Queues for Core {
                 total.ready += counts.ready;
                 total.leased += counts.leased;
                 total.delayed += counts.delayed;
-                // Every consumer attaches to every partition.
+                // Every consumer attaches to every partition, so the consumers are not added up.
                 total.consumers = total.consumers.max(counts.consumers);
                 total.published += counts.published;
                 total.acknowledged += counts.acknowledged;

@@ -1,4 +1,5 @@
-//! Routes a message within a budget of steps. Little work is done at once, and more on a worker.
+//! Routes a message within a budget of steps. A small amount of work is done inline, and a larger
+//! amount on a worker.
 
 use std::sync::Arc;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
@@ -7,15 +8,16 @@ use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::routing::Origin;
 use tidelog_messaging::{Error, Message, Result};
 
-/// About a millisecond.
+/// The most steps that are taken inline, which is about a millisecond of work.
 const INLINE_STEPS_MAX: usize = 20_000;
-/// About a second. A million bindings of a headers exchange fit.
+/// The most steps for one message, which is about a second of work. A million bindings of a headers
+/// exchange fit.
 const STEPS_MAX: usize = 20_000_000;
 
-/// The queues that the message goes to from an exchange of a namespace.
+/// Returns the queues that the message goes to from an exchange of a namespace.
 ///
 /// # Errors
-/// `Invalid` if that takes too many steps.
+/// Returns `Invalid` if that takes too many steps.
 pub async fn route(
     catalog: &Catalog,
     from: (&str, (&str, Origin)),
@@ -25,10 +27,10 @@ pub async fn route(
     within_steps(account, |steps| catalog.route(from, routed, steps)).await
 }
 
-/// Calls `select` with a budget of steps. It returns `None` if they do not suffice.
+/// Calls `select` with a budget of steps. `select` returns `None` if they do not suffice.
 ///
 /// # Errors
-/// `Invalid` if the largest budget does not suffice.
+/// Returns `Invalid` if the largest budget does not suffice.
 pub async fn within_steps<T: Send>(
     account: &Account,
     select: impl Fn(usize) -> Option<T> + Send + Sync,

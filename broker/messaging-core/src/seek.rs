@@ -7,11 +7,12 @@ use tidelog_broker_queues::partitions_of;
 use tidelog_messaging::catalog::{Kind, Queue};
 use tidelog_messaging::{Client, Error, Result, SeekTarget};
 
-/// The partitions move one by one. After a failure, repeating the seek moves the others.
+/// Moves the partitions of a queue one by one. After a failure, repeating the seek moves the
+/// remaining ones.
 pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget) -> Result<()> {
     let queue = &*core.consumable_queue(client, name).await?;
     if queue.definition.is_temporary {
-        // Its partition may still have the messages of an earlier queue.
+        // The borrowed partition may still have the messages of an earlier queue.
         let reason = format!("queue '{name}' is temporary, and keeps no finished messages");
         return Err(Error::Invalid(reason));
     }
@@ -49,7 +50,8 @@ pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget)
     result
 }
 
-/// Fixes the position, so that a retried call cannot skip messages that were published meanwhile.
+/// Resolves the target to a fixed position, so that a retried call cannot skip messages that were
+/// published meanwhile.
 async fn resolve(
     core: &Core,
     (queue, partition): (&Queue, i32),
@@ -57,7 +59,8 @@ async fn resolve(
     other: Option<&Queue>,
 ) -> Result<SeekCall> {
     if let Some(other) = other {
-        // The reply follows the commit of the other queue's state.
+        // The reply to this request follows the commit of the other queue's state, which the seek
+        // copies.
         (core.request(other, partition, QueueCall::Count(true))).await?;
         let group = Some(other.resource.clone());
         return Ok(SeekCall {

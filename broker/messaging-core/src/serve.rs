@@ -30,14 +30,16 @@ use uuid::Uuid;
 
 const READ_WAIT: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 512 << 10;
-/// A read may have this much whatever the credit, so that a low prefetch does not need one for each
-/// message.
+/// The amount that a read may return whatever the credit, so that a low prefetch does not need one
+/// read for each message.
 const READ_AHEAD_MESSAGES: usize = 32;
 const READ_AHEAD_BYTES: usize = 16 << 10;
-/// More than a source reads at once, unless a single batch is larger or compressed.
+/// The size from which a batch counts as large. It is more than a source reads at once, unless a
+/// single batch is larger or compressed.
 const LARGE_BATCH_BYTES: usize = 64 << 10;
 
-/// The request takes effect, or is queued, before this function returns.
+/// Handles a request for a queue. The request takes effect, or is queued, before this function
+/// returns.
 pub fn handle(broker: &Arc<Broker>, request: QueueRequest) -> BoxFuture<'static, QueueReply> {
     let (cluster, key) = (&broker.cluster, (QueueId(request.queue), request.partition));
     let image = cluster.metadata.load();
@@ -126,7 +128,7 @@ pub(super) fn produce(
     produce_in_epoch(broker, topic, (partition, None), batch)
 }
 
-/// With `epoch`, the batch is written only in that leader epoch.
+/// Appends a batch to a plain topic. With `epoch`, the batch is written only in that leader epoch.
 pub(super) fn produce_in_epoch(
     broker: &Broker,
     topic: &Topic,
@@ -223,7 +225,7 @@ async fn serve_stream(broker: Arc<Broker>, replica: LocalReplica, call: QueueCal
     reply
 }
 
-/// The first offset at or after the time, also in remote storage.
+/// Returns the first offset at or after the time, also in remote storage.
 pub(super) fn offset_at<'a>(
     broker: &'a Broker,
     partition: &'a Arc<Partition>,

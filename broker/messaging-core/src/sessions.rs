@@ -45,7 +45,7 @@ impl Sessions for Core {
                 SESSION_KEY_BYTES_MAX,
             )?;
             let (queue, random) = (self.consumable_queue(client, queue).await?, Uuid::new_v4());
-            // The variant bits make it differ from 0.
+            // The variant bits of the UUID ensure that the id is not 0, which means no lock.
             let (_, id) = random.as_u64_pair();
             let call = call(SessionAction::Lock, id, key.clone(), duration);
             let partitions = match key {

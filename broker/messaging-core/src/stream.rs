@@ -19,7 +19,8 @@ use tidelog_messaging::{
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-/// A reader with a filter may skip most messages, so it reads this many even with a small prefetch.
+/// The number of messages that a reader with a filter reads even with a small prefetch, because it
+/// may skip most of them.
 const FILTERED_READ_MESSAGES: u64 = 1024;
 
 /// A partition, the forced recovery under which its offset was reached, and that offset.
@@ -137,7 +138,8 @@ async fn read(
     emit: &(impl Fn(ConsumerEvent) + Sync),
 ) -> Result<()> {
     let topic_id = Uuid::from_bytes(queue.topic_id);
-    // Returns the position that is left of `offset`, which was reached under the recovery `since`.
+    // This closure returns the position that remains of `offset`, which was reached under the
+    // recovery `since`.
     let surviving = |partition, since, offset| {
         let image = core.broker.cluster.metadata.load();
         image

@@ -20,7 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CONCURRENT_CHANGES_MAX: usize = 256;
 
 impl Core {
-    /// While this broker is the controller, it checks all such bindings after each change of the ACLs.
+    /// Checks all bindings of subscribers after each change of the ACLs, while this broker is the
+    /// controller.
     pub fn follow_subscribers(&self) {
         if self.broker.access.is_enabled() {
             self.spawn(run(self.clone()));

@@ -17,7 +17,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// removes a silent consumer.
 pub const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The pause after a number of consecutive failures.
+/// Returns the pause after a number of consecutive failures.
 pub fn backoff(failures: u32) -> Duration {
     Duration::from_millis((1 << failures.min(7)) - 1)
 }

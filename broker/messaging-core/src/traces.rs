@@ -55,7 +55,7 @@ pub fn record_deliveries(broker: &Broker, queue: &Queue, deliveries: &[Delivery]
     record_reads(broker, queue.topic_id, deliveries);
 }
 
-/// Like [`record_deliveries`], without a queue.
+/// Like [`record_deliveries`], but for messages that were read without a queue.
 pub fn record_reads(broker: &Broker, topic_id: [u8; 16], deliveries: &[Delivery]) {
     let Some(traces) = &broker.traces else { return };
     let image = broker.cluster.metadata.load();

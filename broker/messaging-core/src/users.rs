@@ -38,11 +38,11 @@ use uuid::Uuid;
 
 const API: &str = "ManageUsers";
 const TAGS_MAX: usize = 32;
-/// Bounds the size of one command.
+/// The most removals in one command, which bounds its size.
 const REMOVALS_PER_COMMAND_MAX: usize = 200;
 const HASHES: [ScramHash; 2] = [ScramHash::Sha256, ScramHash::Sha512];
 
-/// The ACLs on the cluster that the tags stand for.
+/// Returns the ACLs on the cluster that the tags stand for.
 fn acls_of_tags(user: &str, tags: &[String]) -> BTreeSet<AclBinding> {
     use Operation::{Alter, AlterConfigs, Create, Describe, DescribeConfigs};
     let operations = tags.iter().flat_map(|tag| match &**tag {
@@ -60,8 +60,8 @@ fn allows_user(acl: &AclBinding, user: &str) -> bool {
     !acl.denies && acl.principal.strip_prefix("User:") == Some(user)
 }
 
-/// Whether an ordinary ACL concerns the entries of this namespace, and nothing else. In the default
-/// namespace, it must cover a queue or an exchange, and no topic of Kafka's applications.
+/// Returns whether an ordinary ACL concerns the entries of this namespace, and nothing else. In the
+/// default namespace, it must cover a queue or an exchange, and no topic of Kafka's applications.
 fn lies_within(image: &MetadataImage, acl: &AclBinding, namespace: &str) -> bool {
     let (catalog, name) = (&image.catalog, acl.pattern.name());
     if !matches!(acl.resource, ResourceType::Topic | ResourceType::Group) || name == ANY {
@@ -92,8 +92,8 @@ fn lies_within(image: &MetadataImage, acl: &AclBinding, namespace: &str) -> bool
     }
 }
 
-/// The credentials that replace a user's present ones. Without a `password`, they remove the user. Takes
-/// milliseconds of CPU time.
+/// Returns the credentials that replace a user's present ones. Without a `password`, they remove
+/// the user. Deriving them takes milliseconds of CPU time.
 fn credentials(password: Option<&PasswordChange>) -> Vec<(ScramHash, Option<Credential>)> {
     match password {
         None => HASHES.map(|hash| (hash, None)).into(),
@@ -204,7 +204,8 @@ impl Core {
         ))
     }
 
-    /// Without a `password`, it removes the user's credentials, and with them the user.
+    /// Changes a user's password. Without a `password`, it removes the user's credentials, and with
+    /// them the user.
     async fn change_password(
         &self,
         client: &Client,
@@ -238,7 +239,7 @@ impl Core {
         result
     }
 
-    /// Without `tags`, it deletes the user.
+    /// Changes a user's password and tags. Without `tags`, it deletes the user.
     async fn change_user(
         &self,
         client: &Client,
@@ -254,7 +255,8 @@ impl Core {
         let task = tasks::spawn(async move {
             match tags {
                 Some(tags) => {
-                    // The holder of the old password must never get the new permissions.
+                    // The password changes first, because the holder of the old password must never
+                    // get the new permissions.
                     core.change_password(&client, &name, Some(&password))
                         .await?;
                     core.replace_tags(&client, &name, tags).await
@@ -374,7 +376,7 @@ fn records(
             } => {
                 let shown =
                     &mut record.permissions.entry(namespace).or_default()[permission as usize];
-                // Only ACLs that were created by hand can give a right several expressions.
+                // Only ACLs that were created by hand can give a permission several expressions.
                 if !shown.is_empty() && !expression.is_empty() {
                     shown.push('|');
                 }

@@ -1,7 +1,8 @@
 //! Decides whether a consumer may take messages now. While it may not, the leaders get no credit.
 //!
 //! A leader sends a message of any size for any credit, so memory cannot be reserved in advance.
-//! Messages that do not fit go back to the queue, and the consumer waits until there is room for them.
+//! Messages that do not fit go back to the queue, and the consumer waits until there is room for
+//! them.
 
 use crate::Core;
 use futures_util::FutureExt as _;
@@ -11,7 +12,8 @@ use tidelog_budget::{Account, Charge};
 use tidelog_messaging::Client;
 use tokio::time::sleep;
 
-/// Another consumer may have taken the messages that the room was for.
+/// How long memory stays reserved for returned messages. Another consumer may have taken those
+/// messages meanwhile.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(1);
 
 enum Event {
@@ -31,7 +33,7 @@ impl Intake {
         self.is_waiting
     }
 
-    /// Waits if the user's deliveries are throttled.
+    /// Starts a wait if the user's deliveries are throttled.
     pub fn check_quota(&mut self, core: &Core, client: &Client) {
         if !self.is_waiting && !core.delivery_delay(client).is_zero() {
             let (core, client) = (core.clone(), client.clone());
@@ -42,7 +44,8 @@ impl Intake {
         }
     }
 
-    /// Charges messages that have arrived. With `None`, the caller must return them.
+    /// Charges messages that have arrived. If the result is `None`, the caller must return them to
+    /// the queue.
     pub fn take(&mut self, account: &Account, bytes: usize) -> Option<Charge> {
         let mut charge = self.reserved.take().unwrap_or_else(|| account.charge());
         if charge.resize_if_free(bytes) {
@@ -52,7 +55,7 @@ impl Intake {
             self.wait(async move {
                 match charge.resize(bytes).await {
                     Ok(()) => Some(charge),
-                    // The connection is about to end.
+                    // The account is closed, so the connection is about to end.
                     Err(_) => pending().await,
                 }
             });
@@ -65,7 +68,7 @@ impl Intake {
         self.next_event = Some(admitted.map(Event::Admitted).boxed());
     }
 
-    /// Resolves when the wait or the reservation has ended. Cancel-safe.
+    /// Resolves when the wait or the reservation has ended. The future is cancel-safe.
     pub async fn changed(&mut self) {
         let event = match &mut self.next_event {
             Some(event) => event.await,

@@ -11,11 +11,12 @@ use tidelog_messaging::{DeliveryId, Error, Outcome, Result};
 use tidelog_replication::LeaderInfo;
 use tokio::time::Instant;
 
-/// With more calls in flight, settlements and credit are sent together.
+/// The most calls in flight. At this limit, settlements and credit are collected and sent together.
 const CALLS_MAX: usize = 3;
-/// Well below the time after which the leader removes a silent consumer.
+/// The interval between keep-alive calls, which is well below the time after which the leader
+/// removes a silent consumer.
 const KEEPALIVE: Duration = Duration::from_secs(7);
-/// After this time without a successful call, the leader may be about to remove the consumer.
+/// The time without a successful call after which the leader may be about to remove the consumer.
 const LAPSE: Duration = Duration::from_secs(28);
 
 /// Settlements, and the callers that wait for their commit.
@@ -25,7 +26,7 @@ struct Settling {
     responders: Vec<Responder<()>>,
 }
 
-/// What the consumer wants of a link.
+/// The state that the consumer requests from a link.
 pub struct Demand {
     pub is_subscribed: bool,
     /// The credit that the leader should have.
@@ -45,18 +46,19 @@ pub struct Link {
     /// Whether the leader may have the consumer as a subscriber, or may still push to it.
     pub is_subscribed: bool,
     pub is_closed: bool,
-    /// Whether the leader has leased messages that only a new session returns.
+    /// Whether the leader has leased messages that the consumer has refused, and that only a new
+    /// session returns to the queue.
     pub has_refused: bool,
     pushes: u64,
     /// The number of the session's last push, once the leader has cancelled the subscription.
     last_push: Option<u64>,
-    /// The same for the last push before a drain.
+    /// The number of the last push before a drain, once the leader has drained the credit.
     drained_at: Option<u64>,
     /// The credit that the leader has, or has used for pushes that are in flight.
     granted: Allowance,
-    /// The delivery counts of what the client holds, by offset.
+    /// The delivery counts of the messages that the client holds, by offset.
     held: BTreeMap<i64, u16>,
-    /// What the client holds, but the leader may have returned to the queue.
+    /// The messages that the client holds, but that the leader may have returned to the queue.
     lost: BTreeMap<i64, u16>,
     /// When the last successful call was sent, or when the link last needed none.
     confirmed_at: Instant,
@@ -99,12 +101,13 @@ impl Link {
         self.held.insert(id.offset, id.count);
     }
 
-    /// Whether the delivery can no longer be settled. Reports each such delivery once.
+    /// Returns whether the delivery can no longer be settled. Each such delivery is reported once.
     pub fn take_lost(&mut self, id: DeliveryId) -> bool {
         self.lost.get(&id.offset) == Some(&id.count) && self.lost.remove(&id.offset).is_some()
     }
 
-    /// Whether a new session must not vouch for the leases of the earlier ones.
+    /// Returns whether the link was silent for so long that a new session must not claim the leases
+    /// of the earlier ones.
     pub fn has_lapsed(&self, now: Instant) -> bool {
         let has_leases = !(self.held.is_empty() && self.unsent.settlements.is_empty());
         !self.is_attached && has_leases && now - self.confirmed_at >= LAPSE
@@ -114,12 +117,12 @@ impl Link {
     pub fn lose_leases(&mut self, error: Error, now: Instant) {
         self.abandon(&Err(error), now);
         self.lost.extend(&self.held);
-        // The next session would otherwise return them as if the client had never got them.
+        // The next session would otherwise return them as if the client had never received them.
         self.return_held(|_| true);
         self.confirmed_at = now;
     }
 
-    /// Ignores a delivery that is not held.
+    /// Queues the settlement of a delivery. A delivery that is not held is ignored.
     pub fn settle(&mut self, id: DeliveryId, outcome: Outcome) {
         if self.held.get(&id.offset) != Some(&id.count) {
             return;
@@ -158,7 +161,7 @@ impl Link {
         }
     }
 
-    /// Returns false if a push is missing.
+    /// Counts a push, and returns false if an earlier push is missing.
     pub fn count_push(&mut self, sequence: u64) -> bool {
         self.pushes += 1;
         self.is_subscribed &= self.last_push != Some(self.pushes);
@@ -169,7 +172,7 @@ impl Link {
         self.granted.spend(bytes);
     }
 
-    /// Whether the leader has revoked the credit, and all earlier pushes have arrived.
+    /// Returns whether the leader has revoked the credit, and all earlier pushes have arrived.
     pub fn is_drained(&self) -> bool {
         self.drained_at.is_some_and(|last| self.pushes >= last)
     }
@@ -182,7 +185,7 @@ impl Link {
         self.calls.values().any(|(other, ..)| *other == action)
     }
 
-    /// When the link needs attention without any event.
+    /// Returns the time at which the link needs attention even without an event.
     pub fn next_due(&self) -> Instant {
         match self.is_attached || self.failures == 0 {
             true => self.last_sent + KEEPALIVE,
@@ -190,7 +193,7 @@ impl Link {
         }
     }
 
-    /// The call to send now, if any, with its number. The caller completes its attachment.
+    /// Returns the call to send now, if any, with its number. The caller completes its attachment.
     pub fn next_call(&mut self, demand: &Demand, now: Instant) -> Option<(u64, ConsumerCall)> {
         let is_backing_off = !self.is_attached && self.failures > 0 && now < self.next_due();
         if self.is_closed || is_backing_off || self.is_sending(ConsumerAction::Close) {
@@ -253,8 +256,8 @@ impl Link {
         self.session += 1;
         (self.is_attached, self.has_refused) = (true, false);
         self.is_subscribed |= demand.is_subscribed;
-        // The leader returns what the client does not hold. Repeating these could return a later
-        // delivery, which has the same count.
+        // The leader returns the messages that the client does not hold. Repeating these
+        // settlements could return a later delivery, which has the same count.
         self.unsent
             .settlements
             .retain(|settlement| settlement.disposition() != Disposition::Unsent);
@@ -265,7 +268,8 @@ impl Link {
         }
     }
 
-    /// The reply to the closing call may overtake those to earlier settlements.
+    /// Returns whether the link has ended. The reply to the closing call may overtake those to
+    /// earlier settlements.
     pub fn has_ended(&self) -> bool {
         self.is_closed && self.calls.is_empty()
     }
@@ -274,7 +278,8 @@ impl Link {
         self.calls.contains_key(&number)
     }
 
-    /// Completes a call, and returns its action. `pushes` is from the reply.
+    /// Completes a call, and returns its action. `pushes` is the number of pushes that the reply
+    /// reports.
     pub fn succeeded(&mut self, number: u64, pushes: u64) -> ConsumerAction {
         let Some((action, settling, sent_at)) = self.calls.remove(&number) else {
             return ConsumerAction::None;
@@ -312,7 +317,8 @@ impl Link {
         self.failing_since.get_or_insert(now);
     }
 
-    /// Stops waiting for the leader. What the client holds is kept only if the queue still exists.
+    /// Stops waiting for the leader. The deliveries that the client holds are kept only if the
+    /// queue still exists.
     pub fn abandon(&mut self, result: &Result<()>, now: Instant) {
         self.detach(now);
         for responder in self.unsent.responders.drain(..) {

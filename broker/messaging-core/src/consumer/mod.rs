@@ -1,7 +1,7 @@
 //! A consumer at the broker that holds its connection.
 //!
-//! One task ([`task`]) keeps a [`link`] to the leader of each partition. It remembers what the client
-//! holds and which settlements are unconfirmed, so that it can attach to a new leader.
+//! One task ([`task`]) keeps a [`link`] to the leader of each partition. It remembers what the
+//! client holds and which settlements are unconfirmed, so that it can attach to a new leader.
 
 mod intake;
 mod link;
@@ -24,10 +24,10 @@ use tidelog_messaging::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-/// With the adapter's part.
+/// The memory of an idle consumer, including the adapter's part.
 const CONSUMER_BYTES: usize = 8 << 10;
 const LINK_BYTES: usize = 1 << 10;
-/// A selector is compiled to this many times its text.
+/// The factor by which a compiled selector is larger than its text.
 const SELECTOR_GROWTH: usize = 32;
 
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
@@ -38,15 +38,15 @@ enum Request {
     Grant(Credit),
     Drain(Responder<()>),
     Get(Responder<Option<(Delivery, u64)>>),
-    /// The deliveries are of one partition.
+    /// Settles deliveries, which all belong to one partition.
     Settle(Vec<(DeliveryId, Outcome)>, Responder<()>),
     Cancel,
-    /// The sender is dropped when the consumer has closed.
-    /// With the deliveries that have reached the client, unless all may have.
+    /// Closes the consumer. The set has the deliveries that have reached the client, and is `None`
+    /// if all may have. The sender is dropped when the consumer has closed.
     Close(Option<BTreeSet<DeliveryId>>, oneshot::Sender<()>),
 }
 
-/// What is left of a credit. The last message may overdraw the bytes.
+/// The remainder of a credit. The last message may overdraw the bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Allowance {
     messages: i64,
@@ -64,7 +64,7 @@ impl Allowance {
         self.bytes -= bytes as i64;
     }
 
-    /// What is left, if anything.
+    /// Returns the remaining credit, if there is any.
     pub fn left(self) -> Option<Credit> {
         self.is_left().then_some(Credit {
             messages: self.messages as u64,
@@ -87,14 +87,14 @@ pub fn disposition(outcome: Outcome) -> Disposition {
     }
 }
 
-/// Charges what a consumer of `partitions` takes while it is idle.
+/// Charges the memory that a consumer of `partitions` takes while it is idle.
 pub fn reserve(client: &Client, options: &ConsumerOptions, partitions: usize) -> Result<Charge> {
     let selector_bytes = options.selector.as_ref().map_or(0, |s| s.text().len());
     let bytes = CONSUMER_BYTES + partitions * LINK_BYTES + selector_bytes * SELECTOR_GROWTH;
     Ok(client.account.reserve(bytes)?)
 }
 
-/// Resolves when the leaders of all partitions have accepted the consumer.
+/// Starts a consumer. Resolves when the leaders of all partitions have accepted the consumer.
 pub async fn start(
     core: &Core,
     client: &Client,

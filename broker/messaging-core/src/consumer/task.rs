@@ -52,7 +52,7 @@ pub struct Task {
     events: ConsumerEvents,
     started: Option<Responder<()>>,
     links: Vec<Link>,
-    /// With the index of the link, and the number of the call.
+    /// The calls in flight. Each yields the index of its link, its number and the reply.
     replies: FuturesUnordered<BoxFuture<'static, (usize, u64, QueueReply)>>,
     credit: Allowance,
     intake: Intake,
@@ -60,7 +60,7 @@ pub struct Task {
     /// The event that follows the last delivery.
     ending: Option<EndReason>,
     gets: VecDeque<Responder<Option<(Delivery, u64)>>>,
-    /// The link that serves the first of `gets`, and how many others had no message for it.
+    /// The link that serves the first of `gets`, and how many other links had no message for it.
     get_link: usize,
     empty_links: usize,
     drains: Vec<Responder<()>>,
@@ -127,7 +127,7 @@ impl Task {
                 .filter(|link| !link.is_closed)
                 .map(Link::next_due)
                 .min();
-            // A link that is overdue waits for a reply.
+            // A link that is overdue is waiting for a reply, so it is checked again after a pause.
             let due = due
                 .filter(|due| *due > Instant::now())
                 .unwrap_or_else(|| Instant::now() + RECHECK);
@@ -325,7 +325,8 @@ impl Task {
         }
     }
 
-    /// Notices a revoked permission, new partitions, and leaders that have changed unnoticed.
+    /// Checks for a revoked permission, for new partitions, and for leaders that have changed
+    /// without a notice.
     fn check(&mut self) {
         if !self.is_closing {
             self.follow_growth();
@@ -374,7 +375,7 @@ impl Task {
                     self.identity.queue.definition.name.clone(),
                 ));
             }
-            // A passive queue is invalid to consume, and will stay so for longer than a retry waits.
+            // A passive queue cannot be consumed, and stays passive for longer than a retry waits.
             QueueStatus::Gone | QueueStatus::Invalid => self.lose_leases(at, &reply.reason),
             _ => self.detach(at, &reply.reason),
         }
@@ -403,8 +404,9 @@ impl Task {
         }
     }
 
-    /// `None` if there is no memory for the records. The link's next session then returns them, and all
-    /// that follow them, so the messages keep their order.
+    /// Turns pushed records into deliveries. Returns `None` if there is no memory for them. The
+    /// link's next session then returns these records and all later ones to the queue, so that the
+    /// messages keep their order.
     fn accept(&mut self, at: usize, records: Vec<DeliveredRecord>) -> Option<Vec<Delivery>> {
         if records.is_empty() {
             return Some(Vec::new());

@@ -19,8 +19,9 @@ use tidelog_messaging::{
 use tidelog_replication::tasks;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Waits until the queue's dead letters have reached the targets that accept them. A partition without
-/// a leader does not prevent the deletion, because that may be the only way to repair the queue.
+/// Waits until the queue's dead letters have reached the targets that accept them. A partition
+/// without a leader does not prevent the deletion, because that may be the only way to repair the
+/// queue.
 async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
     if queue.settings.dead_letter_exchange.is_none() || !core.has_version_8() {
         return Ok(());
@@ -45,8 +46,8 @@ async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
     try_join_all(partitions.map(flush)).await.map(drop)
 }
 
-/// The counts that decide a conditional deletion. The leader of a queue with one partition also
-/// deletes it if they allow that, before it accepts another message or consumer.
+/// Returns the counts that decide a conditional deletion. The leader of a queue with one partition
+/// also deletes it if they allow that, before it accepts another message or consumer.
 async fn count_for_deletion(
     core: &Core,
     queue: &Arc<Queue>,
@@ -133,7 +134,8 @@ pub async fn delete_owned(core: &Core, owner: ConnectionId) {
     let (cluster, mut stop) = (core.broker.cluster.clone(), core.stop.clone());
     let delete = async move {
         drop(lock.write().await);
-        // Also if this broker knows of none: the outcome of a declaration may have been unknown.
+        // The deletion is proposed even if this broker knows of no such queue, because the outcome
+        // of a declaration may have been unknown.
         let delete = CatalogChange::DeleteOwnedQueues(OwnerRecord::of(owner));
         while let Err(Error::Unavailable(_)) = change(&cluster, delete.clone(), None).await {
             sleep(RETRY_BACKOFF).await;
@@ -142,7 +144,7 @@ pub async fn delete_owned(core: &Core, owner: ConnectionId) {
     let task = tasks::spawn(async move {
         tokio::select! {
             () = delete => {}
-            // The end of the broker's run deletes the queues.
+            // The end of the broker session deletes the queues.
             _ = stop.wait_for(|stopped| *stopped) => {}
         }
     });

@@ -1,4 +1,4 @@
-//! Exchanges and bindings.
+//! Declares and deletes exchanges and bindings.
 
 use super::{contended, limits, rules};
 use crate::Core;
@@ -118,12 +118,12 @@ pub async fn delete(core: &Core, client: &Client, name: &str, if_unused: bool) -
     result.map(drop)
 }
 
-/// Whether a binding is to exist.
+/// Says whether a binding should exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
     No,
     Always,
-    /// While the client may read the source.
+    /// The binding exists while the client may read the source.
     WhileAllowed,
 }
 

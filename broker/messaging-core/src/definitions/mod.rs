@@ -33,7 +33,7 @@ use tidelog_messaging::{
 };
 use tokio::sync::RwLock;
 
-/// What a broker keeps between requests.
+/// The state that a broker keeps between requests about definitions.
 #[derive(Default)]
 pub(super) struct State {
     pub freshness: Arc<Freshness>,
@@ -50,8 +50,8 @@ fn contended(name: &str) -> Error {
 }
 
 impl Core {
-    /// Ends a request that `image` satisfies already. The request that made the change may still
-    /// be waiting for the other brokers.
+    /// Completes a request that `image` satisfies already. The request that made the change may
+    /// still be waiting for the other brokers.
     async fn confirm_unchanged(&self, image: &MetadataImage) {
         wait_for_live_brokers(&self.broker.cluster, image.applied_index).await;
     }
@@ -63,7 +63,7 @@ impl Core {
         })
     }
 
-    /// Also waits for the throttle time.
+    /// Charges created partitions to the user's quota, and waits for the throttle time.
     async fn charge_partitions(&self, client: &Client, partitions: usize) {
         let throttle = self.partitions_throttle(client, partitions);
         if !throttle.is_zero() {

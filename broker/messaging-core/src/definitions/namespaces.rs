@@ -1,4 +1,4 @@
-//! Namespaces and policies. Changing them needs a right on the cluster.
+//! Declares and deletes namespaces and policies. Changing them needs a permission on the cluster.
 
 use super::limits;
 use crate::Core;
@@ -15,7 +15,8 @@ use tidelog_messaging::record::encode_table;
 use tidelog_messaging::{Client, Error, Result, Table};
 use tidelog_values::clock::now_ms;
 
-/// Without `attributes`, an existing namespace keeps its own.
+/// Declares the client's namespace. Without `attributes`, an existing namespace keeps the
+/// attributes that it has.
 pub async fn declare(core: &Core, client: &Client, attributes: Option<Table>) -> Result<bool> {
     let (image, name) = (core.image().await?, &*client.namespace);
     let (entry, exists) = ((Kind::Namespace, name), image.catalog.has_namespace(name));
@@ -61,7 +62,7 @@ pub async fn delete(core: &Core, client: &Client) -> Result<()> {
         return Ok(());
     }
     if name != DEFAULT_NAMESPACE {
-        // A later namespace of this name must not inherit them.
+        // A later namespace of this name must not inherit the permissions.
         core.remove_permissions_in(client).await?;
     }
     let delete = CatalogChange::DeleteNamespace(name.to_owned());
@@ -70,7 +71,8 @@ pub async fn delete(core: &Core, client: &Client) -> Result<()> {
     result.map(drop)
 }
 
-/// An operator policy restricts the users who may set the other policies, so it needs another right.
+/// Returns the operation that a change of a policy needs. An operator policy restricts the users
+/// who may set the other policies, so it needs a different permission.
 fn operation_for(is_operator: bool) -> Operation {
     if is_operator {
         Operation::Alter

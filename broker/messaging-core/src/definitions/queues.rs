@@ -95,7 +95,7 @@ async fn find_or_create(
     }
 }
 
-/// Keeps a queue that is about to end by itself, because the client will now rely on it.
+/// Keeps a queue that is about to be deleted automatically, because the client will now rely on it.
 async fn note_redeclaration(core: &Core, image: &MetadataImage, queue: &Queue) -> Result<()> {
     let definition = &queue.definition;
     if definition.auto_delete && definition.owner.is_none() && core.has_version_8() {
@@ -233,7 +233,8 @@ async fn create(
     result
 }
 
-/// The broker will move dead letters in the client's place, so the client must be allowed to.
+/// Authorizes the client for the queue's dead-letter target, because the broker will move dead
+/// letters there on the client's behalf.
 fn authorize_dead_letters(
     core: &Core,
     client: &Client,
@@ -259,7 +260,7 @@ pub async fn describe(core: &Core, client: &Client, name: &str) -> Result<Arc<Qu
     core.authorize_redeclaration(client, "DescribeQueue", &subject)?;
     let queue = image.catalog.queue(&client.namespace, name);
     let queue = queue.ok_or_else(|| not_found(Kind::Queue, name))?;
-    // Monitoring has no connection, and sees the queues of all.
+    // Monitoring has no connection, and sees the exclusive queues of all connections.
     if client.connection.is_some() {
         check_owner(client, queue)?;
     }
@@ -288,8 +289,8 @@ pub async fn alter(
     Err(contended(name))
 }
 
-/// A forwarder has the permissions of the user who last set its handler or parameters, or who resumed it
-/// after its owner was removed.
+/// Sets the owner of the queue's forwarding. A forwarder has the permissions of the user who last
+/// set its handler or parameters, or who resumed it after its owner was removed.
 fn set_owner(
     client: &Client,
     access: &Access,

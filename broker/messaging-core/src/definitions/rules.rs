@@ -1,7 +1,7 @@
 //! Lets a change of a Service Bus topic's rules wait for the messages that the topic has accepted.
 //!
-//! Such a topic is a queue whose forwarder applies the rules, which are the bindings of the exchange of
-//! the same name. A message must meet the rules that were in force when it was sent.
+//! Such a topic is a queue whose forwarder applies the rules, which are the bindings of the
+//! exchange of the same name. A message must meet the rules that were in force when it was sent.
 
 use crate::Core;
 use crate::target::{UNREACHABLE_TIMEOUT, unavailable};
@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep};
 
 const PEEKED_MAX: u32 = 64;
 
-/// Returns at once unless the binding is a rule of a topic.
+/// Waits until the topic has forwarded the messages that it has accepted. Returns at once unless
+/// the binding is a rule of a topic.
 pub async fn await_earlier_messages(
     core: &Core,
     image: &MetadataImage,

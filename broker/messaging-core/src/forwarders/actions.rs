@@ -25,7 +25,7 @@ pub async fn publish(core: &Core, client: &Client, message: Message) -> Result<P
     if rules.is_empty() {
         return core.publish(client, message, &[]).await;
     }
-    // This also authorizes the client for the exchange, and so for the copies.
+    // This publish also authorizes the client for the exchange, and so for the copies.
     let publication = core.publish(client, message.clone(), &[]).await?;
     let (mut commits, mut throttle) = (vec![publication.committed], publication.throttle);
     for (id, rule) in rules {

@@ -1,4 +1,4 @@
-//! Gets a forwarder's verdict on one message, and carries it out.
+//! Gets a forwarder's forward result for one message, and carries it out.
 
 use crate::Core;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const REASON_BYTES_MAX: usize = 1024;
 
-/// What a partition's task forwards with.
+/// The forwarder and the settings with which a partition's task forwards messages.
 pub struct Assignment {
     pub queue: Arc<Queue>,
     pub forwarding: Forwarding,
@@ -28,7 +28,8 @@ fn shortened(reason: &str) -> Option<String> {
 }
 
 impl Assignment {
-    /// Returns what settles the delivery, and the reason if it has failed.
+    /// Forwards one message. Returns the changes that settle its delivery, and the reason if it has
+    /// failed.
     pub async fn forward(
         &self,
         core: &Core,

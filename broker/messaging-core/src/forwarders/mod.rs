@@ -1,5 +1,5 @@
-//! Implements [`Forwarders`]: runs one [`task`] for each partition that this broker leads of each
-//! queue with forwarding.
+//! Implements [`Forwarders`]: runs one [`task`] for each partition that this broker leads and that
+//! belongs to a queue with forwarding.
 
 mod actions;
 mod forward_result;
@@ -22,7 +22,7 @@ use tidelog_messaging::{
 };
 use tokio::time::sleep;
 
-/// How often the broker looks for the partitions that it has come to lead.
+/// How often the broker looks for the partitions that it has begun to lead.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub(super) struct Registry {
 }
 
 impl Core {
-    /// The settings for the audit log, with the target of any forwarder.
+    /// Returns the settings for the audit log, with the target of any forwarder.
     pub(super) fn audited(&self, settings: &QueueSettings, attributes: &Table) -> String {
         let target = settings.forwarding.as_ref().and_then(|forwarding| {
             let handler = self
@@ -86,7 +86,7 @@ impl Forwarders for Core {
     }
 }
 
-/// One for each partition.
+/// Returns the status of the forwarder in each partition of the queue.
 async fn statuses(core: &Core, queue: &Queue) -> Result<Vec<ForwarderStatus>> {
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
     let mut all = Vec::new();

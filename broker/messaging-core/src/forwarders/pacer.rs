@@ -3,7 +3,7 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How much of an idle time a forwarder may make up for.
+/// The longest idle time that a forwarder may make up for with a burst.
 const BURST: Duration = Duration::from_millis(100);
 
 pub struct Pacer {
@@ -12,7 +12,7 @@ pub struct Pacer {
 }
 
 impl Pacer {
-    /// How many messages may be taken now, if they are `interval` apart.
+    /// Returns how many messages may be taken now, if they are `interval` apart.
     pub fn allowance(&mut self, interval: Duration, now: Instant) -> usize {
         self.next = self.next.max(now.checked_sub(BURST).unwrap_or(now));
         let Some(overdue) = now.checked_duration_since(self.next) else {

@@ -1,7 +1,7 @@
 //! Consumes one partition of a queue at its leader, and passes the messages to the forwarder.
 //!
-//! Each round settles the finished messages and leases new ones, in one change of the engine. The task
-//! outlives changes of the queue's settings, so pausing or cancelling repeats no message.
+//! Each round settles the finished messages and leases new ones, in one change of the engine. The
+//! task outlives changes of the queue's settings, so pausing or cancelling repeats no message.
 
 use super::forward_result::Assignment;
 use super::pacer::Pacer;
@@ -30,14 +30,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 const PARALLELISM_MAX: u32 = 1024;
-/// The last message may exceed it.
+/// The most bytes in flight for one partition. The last message may exceed the limit.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// The pause after a change that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often a task that cannot take the ready messages checks again.
 const BLOCKED_PAUSE: Duration = Duration::from_millis(500);
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
-/// Stands for a listener in the audit log.
+/// The name that stands for a listener in the audit log.
 const LISTENER: &str = "FORWARDER";
 
 type Finished = (LeaseToken, (Vec<LeaseChange>, Option<String>));
@@ -54,7 +54,7 @@ pub struct Task {
     status: ForwarderStatus,
     pacer: Pacer,
     ready: Arc<Notify>,
-    /// Charged to the forwarding's owner.
+    /// The account of the forwarding's owner, which pays for the deliveries.
     account: Account,
     /// The version of the queue whose secrets are known to be encrypted.
     sealed: Weak<Queue>,
@@ -123,7 +123,8 @@ impl Task {
             Some((settings, attributes))
                 if (&settings, &attributes) != (&definition.settings, &definition.attributes) =>
             {
-                // The next round sees whether it has taken effect.
+                // The result is ignored, because the next round sees whether the change has taken
+                // effect.
                 let _ = change(
                     cluster,
                     CatalogChange::update(queue, &settings, &attributes),
@@ -135,7 +136,8 @@ impl Task {
         }
     }
 
-    /// The queue and its number of partitions, while this broker leads the task's partition.
+    /// Returns the queue and its number of partitions, while this broker leads the task's
+    /// partition.
     fn led_queue(&self) -> Option<(Arc<Queue>, u32)> {
         let cluster = &self.core.broker.cluster;
         let image = cluster.metadata.load();
@@ -144,7 +146,7 @@ impl Task {
         Some((queue.clone(), partitions_of(&image, queue).len() as u32))
     }
 
-    /// Returns when a message is ready or finished, when the queue has changed, or at `due`.
+    /// Waits until a message is ready or finished, the queue has changed, or `due` is reached.
     async fn wait(&mut self, queue: &Arc<Queue>, due: Instant) {
         while Instant::now() < due
             && self
@@ -172,7 +174,8 @@ impl Task {
         (self.status.failed_ms, self.status.failure) = (now_ms(), reason);
     }
 
-    /// `None` if the forwarding is paused or cancelled. The error says why it cannot run.
+    /// Returns the assignment for the queue, or `None` if the forwarding is paused or cancelled.
+    /// The error says why the forwarding cannot run.
     fn assignment(&self, queue: &Arc<Queue>) -> Result<Option<Arc<Assignment>>, String> {
         let Some(forwarding) = queue
             .settings
@@ -212,7 +215,7 @@ impl Task {
         })))
     }
 
-    /// Returns when the next round is due.
+    /// Runs one round, and returns the time at which the next one is due.
     async fn round(&mut self, queue: &Arc<Queue>, partitions: u32) -> Instant {
         let after = |pause| Instant::now() + pause;
         let assignment = match self.assignment(queue) {
@@ -274,7 +277,7 @@ impl Task {
             }
         }
         if !round.has_ready {
-            // Dropping the earlier waiter takes it out of the engine's line.
+            // Dropping the earlier waiter removes it from the waiters for ready messages.
             self.ready = Arc::default();
             self.core
                 .broker
@@ -288,8 +291,9 @@ impl Task {
         }
     }
 
-    /// Whether the entry has every change that was answered before now. With an older one, the forwarder
-    /// could judge a message by a filter that was replaced before the message was published.
+    /// Returns whether the queue's entry has every change that was confirmed before now. With an
+    /// older entry, the forwarder could apply a filter that was replaced before the message was
+    /// published.
     async fn is_current(&mut self, queue: &Arc<Queue>) -> bool {
         let image = self.core.image().await;
         image.is_ok_and(|image| {
@@ -300,7 +304,8 @@ impl Task {
         })
     }
 
-    /// Settles the finished messages, and leases up to `messages`. `None` if the outcome is unknown.
+    /// Settles the finished messages, and leases up to `messages`. Returns `None` if the outcome is
+    /// unknown.
     async fn exchange(
         &mut self,
         (messages, keeps_order): (usize, bool),
@@ -313,7 +318,7 @@ impl Task {
         let bytes = IN_FLIGHT_BYTES_MAX.saturating_sub(self.held.values().sum());
         let change = move |engine: &mut Engine| {
             for change in &changes {
-                // A lease that has ended is delivered again.
+                // The error is ignored, because a message whose lease has ended is delivered again.
                 let _ = engine.change_lease(change, true);
             }
             if let Some(known) = known {

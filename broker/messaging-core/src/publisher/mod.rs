@@ -27,23 +27,23 @@ use tidelog_values::clock::now_ms;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 
-/// A larger message gets its own batch.
+/// The size limit of a batch. A larger message gets its own batch.
 const BATCH_BYTES: usize = 64 << 10;
-/// Publishes wait while this many bytes are unconfirmed, for one partition. The budget limits those
-/// of each user.
+/// The most unconfirmed bytes for one partition, at which publishes wait. The memory budget also
+/// limits the unconfirmed bytes of each user.
 const PARTITION_BYTES: usize = 2 << 20;
 
-/// Where a message is in the log. Only the leader of a plain topic reports the time.
+/// The position of a message in the log. Only the leader of a plain topic reports the time.
 #[derive(Clone, Copy, Default)]
 struct Stored {
     offset: i64,
     append_time_ms: i64,
 }
 
-/// What has become of the messages of a batch.
+/// The outcome for the messages of a batch.
 #[derive(Clone)]
 enum Offsets {
-    /// They are all in the log, from this offset on.
+    /// All messages are in the log, from this offset on.
     From(Stored),
     Each(Arc<[Result<Stored>]>),
 }
@@ -68,7 +68,7 @@ fn stored_at(outcome: &BatchOutcome, index: usize) -> Result<Stored> {
 #[derive(Default)]
 pub struct Publishers {
     all: Mutex<HashMap<(SinkId, i32), Arc<Publisher>>>,
-    /// Chooses the partition of a message without a key.
+    /// The counter that chooses the partition of a message without a key.
     rotation: AtomicUsize,
     /// The broker's producer id, and its last epoch.
     producer: tokio::sync::Mutex<Option<(i64, i16)>>,
@@ -80,7 +80,7 @@ struct Permits {
     of_accounts: Vec<Copied>,
 }
 
-/// The same for the messages of one publish.
+/// The memory of the messages of one publish, in their partition and in the publisher's account.
 type Reserved = (OwnedSemaphorePermit, Copied);
 
 impl Permits {
@@ -96,7 +96,7 @@ impl Permits {
 
 struct Publisher {
     batches: Mutex<VecDeque<(BatchBuilder, Completion)>>,
-    /// Notified when `batches` gets its first batch, or a full one.
+    /// Wakes the sender when `batches` gets its first batch, or a full one.
     filled: Notify,
     budget: Arc<Semaphore>,
 }
@@ -105,19 +105,19 @@ struct Publisher {
 struct Completion {
     sender: oneshot::Sender<BatchOutcome>,
     outcome: Shared<oneshot::Receiver<BatchOutcome>>,
-    /// `None` for a part of a batch that was split.
+    /// The memory of the batch. It is `None` for a part of a batch that was split.
     permits: Option<Permits>,
     created: Instant,
     /// Whether every message has a deduplication id.
     has_ids: bool,
-    /// The batch is one client's, and is neither extended nor split.
+    /// Whether the batch belongs to one client, and must be neither extended nor split.
     is_atomic: bool,
-    /// Whether every publisher wants an error instead of a wait for disk space. Clients that time out
-    /// and repeat their requests would otherwise pile up connections and copies.
+    /// Whether every publisher wants an error instead of a wait for disk space. Clients that time
+    /// out and repeat their requests would otherwise pile up connections and copies.
     fails_without_space: bool,
 }
 
-/// What new messages mean for their [`Completion`].
+/// The properties of new messages that affect the [`Completion`] of their batch.
 #[derive(Default)]
 struct Packing {
     has_ids: bool,
@@ -130,7 +130,8 @@ fn stopped(_: oneshot::error::RecvError) -> Error {
 }
 
 impl Core {
-    /// Adds a message, which `fields` encodes, to a batch. The result resolves when it is committed.
+    /// Adds a message, which `fields` encodes, to a batch. The result resolves when it is
+    /// committed.
     pub(super) async fn enqueue(
         &self,
         queue: &Arc<Queue>,
@@ -153,7 +154,7 @@ impl Core {
         outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index).map(drop))
     }
 
-    /// Like [`Core::enqueue`], for a plain topic. The result is the offset.
+    /// Like [`Core::enqueue`], but for a plain topic. The result is the offset.
     pub(super) async fn enqueue_to_topic(
         &self,
         (topic, partition): (&Topic, usize),
@@ -166,7 +167,7 @@ impl Core {
         Box::pin(outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index)))
     }
 
-    /// Like [`Core::enqueue_to_topic`], for several messages.
+    /// Like [`Core::enqueue_to_topic`], but for several messages.
     pub(super) async fn enqueue_to_stream(
         &self,
         stream: &Stream,
@@ -261,7 +262,7 @@ impl Core {
     pub(super) fn choose_partition(&self, queue: &Queue, message: &Message) -> i32 {
         let partitions = partitions_of(&self.broker.cluster.metadata.load(), queue);
         let count = partitions.len();
-        // Duplicates must meet in one partition.
+        // Duplicates must go to the same partition, because each partition detects them on its own.
         let key = message
             .key
             .as_deref()
@@ -273,7 +274,8 @@ impl Core {
         }
     }
 
-    /// The publisher's task keeps running while the caller has the result.
+    /// Returns the publisher for a partition. Its task keeps running while the caller holds the
+    /// result.
     fn publisher(&self, sink: Sink, partition: i32) -> Arc<Publisher> {
         let mut all = self.publishers.all.lock();
         let publisher = all.entry((sink.id(), partition)).or_insert_with(|| {
@@ -295,7 +297,8 @@ impl Core {
 }
 
 impl Publisher {
-    /// The partition's part comes first, so that one without a quorum takes little of the user's.
+    /// Reserves memory for a publish. The partition's part is reserved first, so that a partition
+    /// without a quorum takes little of the user's memory.
     async fn reserve(&self, account: &Account, bytes: usize) -> Reserved {
         let permits = bytes.min(PARTITION_BYTES) as u32;
         let permit = self.budget.clone().acquire_many_owned(permits).await;
@@ -303,7 +306,8 @@ impl Publisher {
         (permit, account.copy(bytes).await)
     }
 
-    /// Returns the outcome of the messages' batch, and the index of the first one there.
+    /// Adds messages to a batch. Returns the outcome of that batch, and the index of the first
+    /// message in it.
     fn add(
         &self,
         messages: &[&[u8]],

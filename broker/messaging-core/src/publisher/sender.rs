@@ -1,8 +1,8 @@
 //! Sends one partition's batches to its leader, as an idempotent producer.
 //!
 //! After a failure it sends all unconfirmed batches again, so a change of the leader neither
-//! duplicates nor reorders them. A queue that judges single messages gets batches without a producer
-//! id, one at a time, and those are repeated only if that is known to be safe.
+//! duplicates nor reorders them. A queue that admits messages one by one gets batches without a
+//! producer id, one at a time, and those are repeated only if that is known to be safe.
 
 use super::sink::Sink;
 use super::split::split;
@@ -57,11 +57,12 @@ struct Sender {
     partition: i32,
     producer: Option<Producer>,
     unconfirmed: VecDeque<Batch>,
-    /// For the first batches of `unconfirmed`.
+    /// The pending replies for the first batches of `unconfirmed`.
     replies: FuturesOrdered<BoxFuture<'static, QueueReply>>,
     leader: Option<LeaderInfo>,
     failures: u32,
-    /// A batch does not time out while it waits for disk space.
+    /// The time at which the leader last reported a full disk. A batch does not time out while it
+    /// waits for disk space.
     disk_full_at: Option<Instant>,
 }
 
@@ -105,7 +106,7 @@ pub async fn run(core: Core, publisher: Arc<Publisher>, sink: Sink, partition: i
 }
 
 impl Sender {
-    /// Removes the publisher, unless it has a batch or somebody is about to add one.
+    /// Removes the publisher, unless it has a batch or a caller is about to add one.
     fn retire(&self) -> bool {
         let mut all = self.core.publishers.all.lock();
         let is_unused =
@@ -264,7 +265,7 @@ impl Sender {
             .queue()
             .is_some_and(|queue| self.core.is_deleted(queue))
         {
-            // The messages share the fate of those that the queue had.
+            // The queue has been deleted, so these messages count as deleted with it.
             self.complete(
                 self.unconfirmed.len(),
                 &Ok(Offsets::From(Stored::default())),
@@ -273,7 +274,8 @@ impl Sender {
             self.reject_first(reply.reason);
             self.end_epoch();
         } else if is_unsafe || self.is_final(status) {
-            // Any of these may be in the log, so none can be sent again under another epoch.
+            // Any of these batches may be in the log, so none can be sent again under another
+            // epoch.
             self.complete(
                 self.unconfirmed.len(),
                 &Err(self.sink.unavailable(&reply.reason)),
@@ -288,7 +290,8 @@ impl Sender {
         }
     }
 
-    /// Fails the first batch if it has one message or is atomic, and otherwise replaces it by its halves.
+    /// Fails the first batch if it has one message or is atomic, and otherwise replaces it by its
+    /// halves.
     fn reject_first(&mut self, reason: String) {
         let has_several = |batch: &mut Batch| {
             !batch.completion.is_atomic
@@ -321,7 +324,8 @@ impl Sender {
         }
     }
 
-    /// None of the unconfirmed batches may be in the log.
+    /// Ends the producer's epoch. The caller must know that none of the unconfirmed batches is in
+    /// the log.
     fn end_epoch(&mut self) {
         self.producer = None;
         for batch in &mut self.unconfirmed {
@@ -330,7 +334,7 @@ impl Sender {
     }
 }
 
-/// A new epoch of the broker's producer id. It fences the batches of all earlier ones.
+/// Starts a new epoch of the broker's producer id, which fences the batches of all earlier epochs.
 async fn next_epoch(core: &Core) -> Result<Producer, String> {
     let mut last = core.publishers.producer.lock().await;
     let (id, epoch) = match *last {

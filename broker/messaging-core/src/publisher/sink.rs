@@ -1,4 +1,4 @@
-//! Where a publisher's batches go: to a queue, or to a plain topic.
+//! The destination of a publisher's batches, which is a queue or a plain topic.
 
 use crate::target::unavailable;
 use crate::{Core, serve_topic};

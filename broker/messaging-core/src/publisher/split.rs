@@ -8,7 +8,7 @@ use tidelog_broker_queues::cut;
 use tidelog_storage::batch::BatchBuilder;
 use tokio::sync::oneshot;
 
-/// Returns the halves, and the task that completes the whole batch after them.
+/// Splits a batch. Returns the halves, and the task that completes the whole batch after them.
 pub fn split(
     batch: &Bytes,
     whole: Completion,

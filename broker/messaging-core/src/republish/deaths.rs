@@ -1,4 +1,4 @@
-//! The history of a dead letter, and the limits on how far it travels.
+//! Records the history of a dead letter, and limits how far it travels.
 
 use std::sync::Arc;
 use tidelog_messaging::catalog::{DeadLetterTopic, Queue};
@@ -8,12 +8,14 @@ use tidelog_values::date_time::rfc3339;
 
 /// The property with a message's further routing keys.
 const MORE_KEYS: &str = "CC";
-/// The extension with the product of the numbers of targets, over a message's automatic deaths.
+/// The extension that holds the product of the numbers of targets, over all the times that a
+/// message was dead-lettered automatically.
 const COPIES: &str = "copies";
-/// Beyond either limit, a dead letter goes only to the targets that would not pass it on.
+/// The limits on the travel of a dead letter. Beyond either limit, it goes only to the targets that
+/// would not pass it on.
 const COPIES_MAX: usize = 1000;
 const AUTOMATIC_DEATHS_MAX: usize = 100;
-/// As in Service Bus.
+/// The most times that queues may pass a message on, as in Service Bus.
 const HOPS_MAX: u64 = 4;
 
 pub fn add_properties(message: &mut Message, topic: &DeadLetterTopic, appended_ms: i64) {
@@ -29,8 +31,9 @@ pub fn add_properties(message: &mut Message, topic: &DeadLetterTopic, appended_m
     );
 }
 
-/// Queues that dead-letter to each other would otherwise multiply a message factorially. Its first
-/// fan-out is never limited, and a client's rejection starts the count again.
+/// Limits the copies of a dead letter, because queues that dead-letter to each other would
+/// otherwise multiply a message factorially. The first fan-out is never limited, and a client's
+/// rejection starts the count again.
 pub fn limit_copies(message: &mut Message, targets: &mut Vec<Arc<Queue>>) {
     let deaths = message.deaths.iter();
     let automatic = deaths
@@ -50,7 +53,7 @@ pub fn limit_copies(message: &mut Message, targets: &mut Vec<Arc<Queue>>) {
     }
 }
 
-/// The routing key, and those of the property `CC`. A Kafka record is routed by its key.
+/// Returns the routing key, and those of the property `CC`. A Kafka record is routed by its key.
 pub fn routing_keys(message: &Message) -> Vec<&str> {
     let key = message
         .key
@@ -106,7 +109,8 @@ pub fn add_death(message: &mut Message, queue: &Queue, reason: DeadReason, now_m
     }
 }
 
-/// Whether the message has died in `target` before, and no client has rejected it since.
+/// Returns whether the message was dead-lettered by `target` before, and no client has rejected it
+/// since.
 pub fn is_cycle(deaths: &[Death], target: &str) -> bool {
     let mut automatic = deaths
         .iter()
@@ -114,7 +118,7 @@ pub fn is_cycle(deaths: &[Death], target: &str) -> bool {
     automatic.any(|death| death.queue == target)
 }
 
-/// Whether queues have passed the message on so often that it must be parked.
+/// Returns whether queues have passed the message on so often that it must be parked.
 pub fn has_too_many_hops(deaths: &[Death]) -> bool {
     let counts = deaths.iter().map(|death| death.count);
     counts.fold(0, u64::saturating_add) > HOPS_MAX

@@ -1,7 +1,7 @@
 //! Publishes dead letters, and the due messages of logged exchanges.
 //!
-//! A job is one attempt for one batch. The source queue finishes a message only after every target has
-//! committed it, so a failure may duplicate a message but never loses it.
+//! A job is one attempt for one batch. The source queue finishes a message only after every target
+//! has committed it, so a failure may duplicate a message but never loses it.
 
 mod deaths;
 mod routes;
@@ -31,7 +31,7 @@ pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<ForwardJob>) {
     tidelog_broker_queues::until_stopped(stop, all).await;
 }
 
-/// A message's copy for one target, with its commit. `None` if the target is blocked.
+/// A message's copy for one target, with its commit. The commit is `None` if the target is blocked.
 type Sent = (Arc<Queue>, Option<BoxFuture<'static, Result<()>>>);
 
 async fn run_job(core: Core, mut job: ForwardJob) {
@@ -95,7 +95,8 @@ async fn attempt(core: &Core, source: &Queue, batch: ForwardBatch) -> ForwardRep
     report
 }
 
-/// `failure` gets the first error, unless a later one says that a target is unavailable.
+/// Waits for the copies of one message, and returns its outcome. `failure` gets the first error,
+/// unless a later one says that a target is unavailable.
 async fn outcome_of(
     source: &Queue,
     (copies, body_bytes): (Vec<Sent>, u64),
@@ -111,10 +112,11 @@ async fn outcome_of(
         };
         match committed.await {
             Ok(()) => {}
-            // The target has dead-lettered the message in turn.
+            // The target has dead-lettered the message itself, so the copy is complete.
             Err(Error::Overflow(_))
                 if target.settings.overflow == Some(Overflow::RefuseAndDeadLetter) => {}
-            // As in RabbitMQ's plugin, no publisher is left to refuse a delayed message to.
+            // As in RabbitMQ's plugin, the message is dropped, because no publisher is left that
+            // could be told of the refusal.
             Err(Error::Overflow(_))
                 if matches!(source.definition.kind, QueueKind::Forwarder { .. }) =>
             {

@@ -16,7 +16,8 @@ use tidelog_values::clock::now_ms;
 /// The targets, of which there is at least one, or else the message's outcome.
 pub type Targets = Result<Vec<Arc<Queue>>, ForwardOutcome>;
 
-/// Returns the message as its targets get it. `pending` has those of an earlier attempt.
+/// Returns the message as its targets get it, and those targets. `pending` has the targets that an
+/// earlier attempt has not reached.
 pub async fn address(
     (core, catalog): (&Core, &Catalog),
     source: &Queue,
@@ -40,8 +41,8 @@ pub async fn address(
     if targets.is_empty() {
         targets = route_from((core, catalog), source, forwarded.reason, &message).await;
         core.restrict_dead_letters(catalog, source, &mut targets);
-        // The pending targets have been deleted. A newer queue may be a replacement, but may also have
-        // the message already, unless the route names only one.
+        // The pending targets have been deleted. A newer queue may be a replacement, but may also
+        // have the message already, unless the route names only one.
         if let Some(deleted) = ids.max().filter(|_| !targets.is_empty()) {
             let may_repeat = message.exchange.as_deref() == Some("") || waits_for_route(source);
             targets.retain(|target| may_repeat && target.id > *deleted);
@@ -85,8 +86,9 @@ fn is_given_up(reason: Option<DeadReason>) -> bool {
     matches!(reason, Some(DeadReason::Rejected | DeadReason::Exhausted))
 }
 
-/// RabbitMQ drops a dead letter without a route, unless it is asked not to. The other protocols name a
-/// queue or a topic, and keep the message while that does not exist.
+/// Returns whether a dead letter without a route waits for one. RabbitMQ drops a dead letter
+/// without a route, unless it is asked not to. The other protocols name a queue or a topic, and
+/// keep the message while that does not exist.
 fn waits_for_route(source: &Queue) -> bool {
     let declared = &source.definition.settings;
     source.settings.retains_dead_letters

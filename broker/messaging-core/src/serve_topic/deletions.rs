@@ -7,11 +7,12 @@ use tidelog_broker_queues::{LogSource, Source as _};
 use tidelog_messaging::EntryId;
 use tidelog_storage::log::{DeletedRange, DeletedRecords, Deletion, LastDeleted, ShareChange};
 
-/// The most ranges of deleted entries between the remaining ones. Each checkpoint has all of them.
+/// The most ranges of deleted entries between the remaining ones. The number is limited because
+/// each checkpoint stores all ranges.
 const RANGES_MAX: usize = 100_000;
 /// The log start follows the deleted entries in steps of this size, because each step is a commit.
 const TRIM_STEP: i64 = 100;
-/// The ids that are looked up without moving the thread's other tasks to another one.
+/// The most ids that are looked up without moving the thread's other tasks to another thread.
 const INLINE_IDS_MAX: usize = 64;
 
 impl Log {
@@ -49,7 +50,7 @@ impl Log {
         })
     }
 
-    /// The deletion of the ids that name records. `None` if the log is unreadable.
+    /// Returns the deletion of the ids that name records. Returns `None` if the log is unreadable.
     fn deletion_of(&self, mut ids: Vec<EntryId>, source: &mut LogSource) -> Option<Deletion> {
         let ((log_start, end), has_append_time) = (source.bounds(), self.has_append_time());
         ids.retain(|id| (log_start..end).contains(&id.offset()));
@@ -94,8 +95,9 @@ impl Log {
     }
 }
 
-/// A deletion that extends existing ranges, or begins at the log start, always has room, so that a
-/// stream at the limit can still be emptied.
+/// Returns whether the set of deleted records has room for a deletion. A deletion that extends
+/// existing ranges, or begins at the log start, always has room, so that a stream at the limit can
+/// still be emptied.
 fn has_room(deleted: &DeletedRecords, deletion: &Deletion) -> bool {
     let is_separate = |range: &&DeletedRange| {
         let next = deleted.range_from(range.start - 1);

@@ -9,7 +9,7 @@ use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
 use tidelog_broker_queues::Source as _;
 use tidelog_messaging::{EntryId, Trim};
 
-/// The writer whose turns the trims of a partition take.
+/// The name of the writer whose lock makes the trims of a partition run one at a time.
 const TRIMMER: &str = "\0trim";
 
 impl Log {
@@ -59,7 +59,8 @@ impl Log {
                 (false, 0) => offset,
                 (false, _) | (true, i64::MAX) => end,
                 (true, 0) => start,
-                // A reader that continues from an entry misses nothing, even if times have decreased.
+                // A reader that continues from an entry misses nothing, even if times have
+                // decreased.
                 _ if has_time(offset - 1) || has_time(offset) => offset,
                 _ => {
                     let first = offset_at(&self.broker, &replica.partition, time_ms)
@@ -76,7 +77,8 @@ impl Log {
         Some(reply)
     }
 
-    /// The rules are those of Kafka's DeleteRecords.
+    /// Returns the reason why the topic cannot be trimmed, if there is one. The rules are those of
+    /// Kafka's DeleteRecords.
     pub(super) fn trim_refusal(&self) -> Option<String> {
         let cluster = &self.broker.cluster;
         if let Some(mirror) = cluster.metadata.load().following_mirror(&self.topic.name) {

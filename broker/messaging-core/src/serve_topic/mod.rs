@@ -69,7 +69,8 @@ pub fn handle(broker: &Arc<Broker>, request: TopicRequest) -> BoxFuture<'static,
     };
     let reply = match call {
         TopicCall::Append(batch) => return log.append(batch, None),
-        // The task keeps the writer's turn until the outcome is known, even if the call is cancelled.
+        // The task keeps the writer's lock until the outcome is known, even if the call is
+        // cancelled.
         TopicCall::AppendOnce(call) => tasks::spawn(log.append_once(call))
             .map(|done| done.ok()?)
             .boxed(),
@@ -83,7 +84,8 @@ pub fn handle(broker: &Arc<Broker>, request: TopicRequest) -> BoxFuture<'static,
     reply.map(move |reply| reply.unwrap_or_else(retry)).boxed()
 }
 
-/// The operations return `None` if the caller must try again.
+/// The partition that a request is served from. Its operations return `None` if the caller must try
+/// again.
 struct Log {
     broker: Arc<Broker>,
     topic: Arc<Topic>,
@@ -136,9 +138,11 @@ impl Log {
         blocking(|| logs.summaries.scan(log, &mut source, &scan))
     }
 
-    /// A ready leader has applied the entries of all earlier leaders, and the writer's earlier turns
-    /// have ended. The log therefore has every earlier attempt that will ever succeed, for as long as
-    /// the leader epoch lasts.
+    /// Appends the records that the log does not have yet.
+    ///
+    /// A ready leader has applied the entries of all earlier leaders, and the writer's earlier
+    /// operations have ended. The log therefore has every earlier attempt that will ever succeed,
+    /// for as long as the leader epoch lasts.
     async fn append_once(self, call: AppendOnce) -> Option<QueueReply> {
         let _turn = self
             .broker
@@ -181,8 +185,8 @@ impl Log {
         })
     }
 
-    /// Returns when the replica has applied all that was proposed before, or its leader epoch has ended.
-    /// A proposal that has timed out may still be committed.
+    /// Waits until the replica has applied all that was proposed before, or its leader epoch has
+    /// ended. A proposal that has timed out may still be committed.
     async fn await_proposals(&self, replica: &LocalReplica) {
         let is_leader = || self.replica().is_some_and(|now| now.epoch == replica.epoch);
         while is_leader() && replica.partition.propose_log_start(0).await.is_err() {

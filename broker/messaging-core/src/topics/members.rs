@@ -1,24 +1,26 @@
 //! The members of a shared subscription, as an attribute of its queue.
 //!
-//! A queue without the attribute has members that are unknown: it was created before `metadata.version`
-//! 8, or has had too many. An empty list means that the subscription has ended, and that its queue must
-//! be deleted. No member can join between that decision and the deletion.
+//! A queue without the attribute has members that are unknown: it was created before
+//! `metadata.version` 8, or has had too many. An empty list means that the subscription has ended,
+//! and that its queue must be deleted. No member can join between that decision and the deletion.
 
 use bytes::{Buf as _, BufMut as _};
 use tidelog_messaging::catalog::{BrokerSessionId, ConnectionId};
 use tidelog_messaging::{SharingMember, Table, Value};
 
 const ATTRIBUTE: &str = "shared.members";
-/// Each change of the members writes all of them to the metadata log.
+/// The most members of a subscription. Each change of the members writes all of them to the
+/// metadata log.
 const MEMBERS_MAX: usize = 256;
-/// The session, the run and the number of the connection. No run has the id 0.
+/// The size of an encoded member: its session, its broker session and the number of its connection.
+/// No broker session has the id 0.
 const MEMBER_BYTES: usize = 24;
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Members(Vec<SharingMember>);
 
 impl Members {
-    /// `None` if the members are unknown.
+    /// Reads the members from a queue's attributes. Returns `None` if the members are unknown.
     pub fn of(attributes: &Table) -> Option<Members> {
         let (_, Value::Binary(bytes)) = attributes.iter().find(|(name, _)| name == ATTRIBUTE)?
         else {

@@ -27,7 +27,7 @@ use uuid::Uuid;
 
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
-/// For a topic that the broker creates. A message of 16 MiB fits with its headers.
+/// The settings of a topic that the broker creates. A message of 16 MiB fits with its headers.
 const SETTINGS: [(&str, &str); 2] = [
     ("max.message.bytes", "18874368"),
     ("message.timestamp.type", "LogAppendTime"),

@@ -22,7 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
 const API: &str = "JoinSubscription";
-/// The attribute of a new queue that has yet to be moved to this time. Any member completes that.
+/// The attribute with the time to which a new queue has yet to be moved. Any member can complete
+/// that move.
 const SINCE: &str = "shared.since";
 /// How long a deletion waits for the number of messages. It succeeds without them.
 const COUNT_WAIT: Duration = Duration::from_secs(3);
@@ -33,7 +34,8 @@ fn contended(name: &str) -> Error {
     ))
 }
 
-/// Lets the members at this broker change a subscription one at a time, so that few changes are stale.
+/// Lets the members at this broker change a subscription one at a time, so that few changes are
+/// stale.
 async fn take_turn(core: &Core, name: &str, deadline: Instant) -> Result<OwnedMutexGuard<()>> {
     let turn = core
         .broker
@@ -113,7 +115,7 @@ pub async fn join(
     Err(contended(name))
 }
 
-/// The settings and attributes of a queue that the member has joined.
+/// Returns the settings and attributes of a queue that the member has joined.
 fn joined(
     image: &MetadataImage,
     definition: &QueueDefinition,

@@ -258,7 +258,8 @@ impl Streams for Core {
             changes.mark_unchanged();
             while !is_replaced() {
                 if changes.changed().await.is_err() {
-                    // The broker is stopping, and closes the connection.
+                    // The broker is stopping and will close the connection, so the future never
+                    // resolves.
                     std::future::pending::<()>().await;
                 }
             }

@@ -1,4 +1,5 @@
-//! Starts and commits a broker's own transactions at their coordinator, which may be another broker.
+//! Starts and commits a broker's own transactions at their coordinator, which may be another
+//! broker.
 
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const MARKERS_WAIT: Duration = Duration::from_secs(5);
 
 type Outcome = Result<Identity, ResponseError>;
 
-/// Returns a new epoch of the transactional id, which aborts the transaction of an earlier one.
+/// Starts a new epoch of the transactional id, which aborts the transaction of an earlier epoch.
 pub async fn init(broker: &Broker, id: &str, timeout_ms: i32, deadline: Instant) -> Outcome {
     let call = TransactionCall {
         id: id.to_owned(),
@@ -27,7 +28,7 @@ pub async fn init(broker: &Broker, id: &str, timeout_ms: i32, deadline: Instant)
     request(broker, call, deadline).await
 }
 
-/// Returns the identity for the next transaction.
+/// Commits the transaction, and returns the identity for the next one.
 pub async fn commit(broker: &Broker, id: &str, owner: Identity, deadline: Instant) -> Outcome {
     let call = TransactionCall {
         id: id.to_owned(),

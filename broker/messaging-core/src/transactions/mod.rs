@@ -1,5 +1,6 @@
-//! Implements [`Transactions`]. Messages that fit into one batch of one partition need nothing else.
-//! For all others, the broker is the producer of a Kafka transaction ([`producer`]).
+//! Implements [`Transactions`]. Messages that fit into one batch of one partition are atomic
+//! without a transaction. For all others, the broker is the producer of a Kafka transaction
+//! ([`producer`]).
 
 pub mod coordinator;
 mod producer;
@@ -25,11 +26,11 @@ use tidelog_messaging::{
 };
 use uuid::Uuid;
 
-/// The most that a batch adds to its records, and that a record adds to its fields.
+/// The most bytes that a batch adds to its records, and that a record adds to its fields.
 const BATCH_OVERHEAD_BYTES: usize = 64;
 const RECORD_OVERHEAD_BYTES: usize = 24;
 
-/// What a transaction writes to one partition.
+/// The records that a transaction writes to one partition.
 struct Part {
     sink: Sink,
     partition: i32,
@@ -44,8 +45,8 @@ impl Part {
             .sum()
     }
 
-    /// Divides the records into batches of up to `bytes_max`, unless the topic allows less. A larger
-    /// record has a batch of its own.
+    /// Divides the records into batches of up to `bytes_max`, unless the topic allows less. A
+    /// larger record has a batch of its own.
     fn batches(&self, core: &Core, bytes_max: usize) -> Vec<&[Bytes]> {
         let cluster = &core.broker.cluster;
         let image = cluster.metadata.load();
@@ -64,7 +65,8 @@ impl Part {
         batches
     }
 
-    /// Whether the partition accepts or refuses the records together, without a transaction.
+    /// Returns whether the partition accepts or refuses the records together, without a
+    /// transaction.
     fn is_atomic(&self, core: &Core) -> bool {
         self.records.len() == 1
             || (!self.sink.queue().is_some_and(needs_admission)
@@ -73,7 +75,7 @@ impl Part {
 }
 
 impl Core {
-    /// Those of the queues that have not ended.
+    /// Returns the queues with these ids that are neither deleted nor retired.
     async fn surviving(&self, ids: &[QueueId]) -> Result<Vec<Arc<Queue>>> {
         let image = self.image().await?;
         let queues = ids.iter().filter_map(|id| image.catalog.queue_by_id(*id));

@@ -22,7 +22,8 @@ use tidelog_values::clock::now_ms;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-/// An open transaction holds up the consumers of its queues, so it is aborted soon.
+/// The shortest timeout of a transaction. It is short because an open transaction holds up the
+/// consumers of its queues.
 const TIMEOUT_MIN_MS: usize = 10_000;
 /// A transaction gets another second for each part of this size.
 const BYTES_PER_SECOND: usize = 4 << 20;
@@ -42,11 +43,13 @@ pub struct Producers {
 #[derive(Default)]
 struct Producer {
     id: String,
-    /// With the timeout that the coordinator knows. `None` if a transaction may be open.
+    /// The producer's identity, with the timeout that the coordinator knows. It is `None` if a
+    /// transaction may be open.
     identity: Option<(Identity, i32)>,
 }
 
-/// Returns the producer to the idle ones, also if its transaction is cancelled.
+/// A producer in use. Dropping it returns the producer to the idle ones, also if its transaction is
+/// cancelled.
 struct Borrowed<'a>(&'a Core, Producer);
 
 impl Drop for Borrowed<'_> {
@@ -107,7 +110,8 @@ pub(super) async fn commit(core: &Core, parts: &[Part], account: &Account) -> Re
     Ok(())
 }
 
-/// Adds all partitions, so that each gets a marker whatever happens to its batches.
+/// Adds all partitions to the transaction, so that each gets a marker whatever happens to its
+/// batches.
 async fn begin(
     core: &Core,
     producer: &mut Producer,
@@ -181,7 +185,8 @@ fn batch_of(
     batch.freeze()
 }
 
-/// The partition recognizes a repeated batch by its sequence.
+/// Appends one batch of a transaction. Retries are safe, because the partition recognizes a
+/// repeated batch by its sequence.
 async fn append(core: &Core, part: &Part, batch: Bytes, deadline: Instant) -> Result<()> {
     let (sink, mut failures) = (&part.sink, 0);
     loop {
@@ -198,7 +203,7 @@ async fn append(core: &Core, part: &Part, batch: Bytes, deadline: Instant) -> Re
         match reply.status() {
             QueueStatus::Ok if reply.offsets.is_empty() => return Ok(()),
             QueueStatus::Ok => return Err(Error::Overflow(sink.name().to_owned())),
-            // The messages share the fate of those that the queue had.
+            // The queue has been deleted, so these messages count as deleted with it.
             _ if sink.queue().is_some_and(|queue| core.is_deleted(queue)) => return Ok(()),
             QueueStatus::Invalid => return Err(Error::Invalid(reply.reason)),
             QueueStatus::OutOfSequence => return Err(sink.unavailable(&reply.reason)),
