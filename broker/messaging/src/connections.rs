@@ -19,7 +19,7 @@ pub struct Accepted {
     pub session: Arc<dyn Session>,
 }
 
-/// What a client presents to authenticate.
+/// The credentials that a client presents to authenticate.
 #[derive(Clone, Copy)]
 pub enum Credentials<'a> {
     /// A password, an OAuth token in its place, or the id and secret of an access key. A listener
@@ -38,19 +38,20 @@ pub enum Credentials<'a> {
 /// The broker's side of one connection. HTTP handlers find it in the request's extensions, as
 /// `Arc<dyn Session>`.
 pub trait Session: Send + Sync + 'static {
-    /// The listener's name.
+    /// Returns the listener's name.
     fn listener(&self) -> &str;
     fn peer(&self) -> SocketAddr;
-    /// A successful login moves it to the user.
+    /// Returns the account that pays for the connection's memory. A successful authentication moves
+    /// it to the user.
     fn account(&self) -> &Account;
     fn is_encrypted(&self) -> bool;
-    /// Whether the listener checks passwords, signatures and tokens.
+    /// Returns whether the listener checks passwords, signatures and tokens.
     fn has_sasl(&self) -> bool;
-    /// Whether [`Credentials::Certificate`] can succeed.
+    /// Returns whether [`Credentials::Certificate`] can succeed.
     fn has_certificate(&self) -> bool;
 
-    /// Authenticates the client, and records the attempt in the audit log. A failure is delayed, and
-    /// does not tell an unknown user from a wrong password. A later success renews the session.
+    /// Authenticates the client, and records the attempt in the audit log. A failure is delayed,
+    /// and does not tell an unknown user from a wrong password. A later success renews the session.
     fn authenticate<'a>(&'a self, credentials: Credentials<'a>) -> BoxFuture<'a, Option<User>>;
 
     /// Resolves with the reason when the connection must end: the broker shuts down, the
@@ -59,7 +60,7 @@ pub trait Session: Send + Sync + 'static {
 }
 
 impl dyn Session {
-    /// [`Session::authenticate`] with [`Credentials::Password`].
+    /// Calls [`Session::authenticate`] with [`Credentials::Password`].
     pub fn authenticate_as<'a>(
         &'a self,
         name: &'a str,
@@ -78,7 +79,7 @@ impl dyn Session {
 /// An adapter's side of a registered connection. No method may block.
 pub trait Connection: Send + Sync + 'static {
     fn describe(&self) -> ConnectionInfo;
-    /// Closes the connection, because an operator asked for it or the broker's run has ended.
+    /// Closes the connection, because an operator asked for it or the broker session has ended.
     fn close(&self, reason: &str);
     /// Responds to [`Connections::call`]. The adapter defines both formats.
     fn respond(&self, request: Bytes) -> Bytes;
@@ -93,22 +94,22 @@ pub struct Registration {
 /// The state of a connection.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConnectionInfo {
-    /// As clients know it, such as `AMQP 0-9-1`.
+    /// The name of the protocol as clients know it, such as `AMQP 0-9-1`.
     pub protocol: String,
     pub user: User,
     pub namespace: String,
     pub listener: String,
     pub is_encrypted: bool,
     pub mechanism: String,
-    /// In milliseconds since the Unix epoch.
+    /// The time at which the client connected, in milliseconds since the Unix epoch.
     pub connected_ms: i64,
-    /// What the client reported about itself.
+    /// The properties that the client has reported about itself.
     pub client_properties: Table,
     /// The negotiated limits. A heartbeat of 0 is off.
     pub heartbeat_seconds: u32,
     pub frame_bytes_max: u32,
     pub channels_max: u32,
-    /// Whether the broker has stopped accepting its publishes.
+    /// Whether the broker has stopped accepting the connection's publishes.
     pub is_blocked: bool,
     pub received_bytes: u64,
     pub sent_bytes: u64,
@@ -116,7 +117,8 @@ pub struct ConnectionInfo {
 }
 
 impl ConnectionInfo {
-    /// A connection to the default namespace that begins now, and has negotiated no limits.
+    /// Describes a connection to the default namespace that begins now, and has negotiated no
+    /// limits.
     pub fn new(
         session: &dyn Session,
         user: User,
@@ -142,7 +144,7 @@ impl ConnectionInfo {
         }
     }
 
-    /// The client for the operations of this connection.
+    /// Returns the client for the operations of this connection.
     pub fn client(&self, id: ConnectionId, session: &dyn Session) -> Client {
         Client {
             user: self.user.clone(),
@@ -159,7 +161,7 @@ pub struct ChannelInfo {
     pub number: u32,
     pub has_confirms: bool,
     pub is_transactional: bool,
-    /// The limits for each new consumer, and for the whole channel. 0 is unlimited.
+    /// The prefetch limits for each new consumer, and for the whole channel. 0 is unlimited.
     pub prefetch: u32,
     pub global_prefetch: u32,
     pub unacknowledged: u64,
@@ -177,7 +179,7 @@ pub struct ConsumerInfo {
     pub arguments: Table,
 }
 
-/// A connection, and where it is.
+/// A connection, and the broker that holds it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ListedConnection {
     pub id: ConnectionId,
@@ -186,13 +188,14 @@ pub struct ListedConnection {
 }
 
 pub trait Connections: Send + Sync + 'static {
-    /// Registers an authenticated connection. The broker closes it if its own run ends.
+    /// Registers an authenticated connection. The broker closes it if the broker session ends.
     ///
-    /// Fails with `Unavailable` while the broker has no run, or the metadata version is too low.
+    /// Fails with `Unavailable` while the broker has no broker session, or the metadata version is
+    /// too low.
     fn register(&self, connection: Arc<dyn Connection>) -> BoxFuture<'_, Result<Registration>>;
 
-    /// The connections of all reachable brokers, by id: the user's own, or all of them with Describe
-    /// on the cluster.
+    /// Returns the connections of all reachable brokers, by id: the user's own, or all of them with
+    /// Describe on the cluster.
     fn connections<'a>(&'a self, user: &'a User) -> BoxFuture<'a, Vec<ListedConnection>>;
 
     /// Closes a connection of any broker: the user's own, or any with Alter on the cluster. Returns
@@ -204,18 +207,18 @@ pub trait Connections: Send + Sync + 'static {
         reason: &'a str,
     ) -> BoxFuture<'a, Result<bool>>;
 
-    /// Passes a request to a connection of any broker, at most once. `None` if the connection has
-    /// ended. The adapter authorizes the request.
+    /// Passes a request to a connection of any broker, at most once. Returns `None` if the
+    /// connection has ended. The adapter authorizes the request.
     fn call(&self, id: ConnectionId, request: Bytes) -> BoxFuture<'_, Result<Option<Bytes>>>;
 
     /// Reports deliveries that go to the client, for its quota, the metrics and the traces. Returns
-    /// how long the quota asks the adapter to deliver no more.
+    /// how long the quota asks the adapter to pause deliveries.
     fn record_deliveries(&self, client: &Client, queue: &Queue, all: &[Delivery]) -> Duration;
 
-    /// Waits while the user's deliveries exceed its quota, so that a new connection does not escape the
-    /// delay. The core does so itself for the consumers of queues and streams.
+    /// Waits while the user's deliveries exceed its quota, so that a new connection does not escape
+    /// the delay. The core does so itself for the consumers of queues and streams.
     fn await_delivery_quota<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, ()>;
 
-    /// Whether this broker's disk is too full to accept publishes.
+    /// Returns whether this broker's disk is too full to accept publishes.
     fn disk_full(&self) -> watch::Receiver<bool>;
 }

@@ -11,16 +11,17 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_budget::Account;
 
-/// Who requests an operation, and in which namespace.
+/// The user who requests an operation, and the namespace that it applies to.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub user: User,
     pub namespace: String,
     /// The listener's name, for the audit log.
     pub listener: String,
-    /// The client's connection, if it can own queues. Other owners' queues fail with `Locked`.
+    /// The client's connection, if it can own queues. Operations on the queues of other owners fail
+    /// with `Locked`.
     pub connection: Option<ConnectionId>,
-    /// Pays for the memory of the client's publishes, consumers and deliveries.
+    /// The account that pays for the memory of the client's publishes, consumers and deliveries.
     pub account: Account,
 }
 
@@ -50,9 +51,9 @@ pub trait Definitions: Send + Sync + 'static {
         client: &'a Client,
         attributes: Table,
     ) -> BoxFuture<'a, Result<bool>>;
-    /// Empty for a namespace that does not exist.
+    /// Returns the attributes of a namespace. They are empty for a namespace that does not exist.
     fn namespace_attributes(&self, name: &str) -> Table;
-    /// Deletes `client.namespace` with all that is in it.
+    /// Deletes `client.namespace` with everything in it.
     fn delete_namespace<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<()>>;
 
     /// Creates the queue unless one of its name exists.
@@ -61,44 +62,48 @@ pub trait Definitions: Send + Sync + 'static {
         client: &'a Client,
         definition: QueueDefinition,
     ) -> BoxFuture<'a, Result<Declared<Queue>>>;
-    /// Like [`Definitions::declare_queue`], for a subscription to a topic of `topic_namespace`. The
-    /// subscription is deleted with either namespace.
+    /// Like [`Definitions::declare_queue`], but for a subscription to a topic of `topic_namespace`.
+    /// The subscription is deleted with either namespace.
     fn declare_subscription<'a>(
         &'a self,
         client: &'a Client,
         definition: QueueDefinition,
         topic_namespace: &'a str,
     ) -> BoxFuture<'a, Result<Declared<Queue>>>;
-    /// The topic's subscriptions in all namespaces that the user may describe, sorted by id.
+    /// Returns the topic's subscriptions in all namespaces that the user may describe, sorted by
+    /// id.
     fn subscriptions(&self, user: &User, topic: &str) -> Vec<Arc<Queue>>;
     fn queue<'a>(&'a self, client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<Arc<Queue>>>;
-    /// Like [`Definitions::queue`], with the permissions of a consumer instead of Describe.
+    /// Like [`Definitions::queue`], but needs the permissions of a consumer instead of Describe.
     fn consumed_queue<'a>(
         &'a self,
         client: &'a Client,
         name: &'a str,
     ) -> BoxFuture<'a, Result<Arc<Queue>>>;
-    /// The queue's entry with the changes since, or the same one if it has been deleted.
+    /// Returns the current version of the queue's entry, or the given one if the queue has been
+    /// deleted.
     fn refreshed(&self, queue: &Arc<Queue>) -> Arc<Queue>;
     /// Looks an entry up for the adapter's own use, without authorization, in metadata that may be
-    /// stale. A call such as [`Definitions::queue`] before it waits for fresh metadata.
+    /// stale. To wait for fresh metadata, make a call such as [`Definitions::queue`] first.
     fn find_queue(&self, namespace: &str, name: &str) -> Option<Arc<Queue>>;
-    /// Whether the user may change the queue with this derived name. Not audited.
+    /// Returns whether the user may change the queue with this derived name. The check is not
+    /// audited.
     fn may_alter(&self, user: &User, resource: &str) -> bool;
-    /// The topic that a new queue of this name would adopt. Call [`Definitions::queue`] first, which
-    /// authorizes the user and waits for fresh metadata.
+    /// Returns the topic that a new queue of this name would adopt. Call [`Definitions::queue`]
+    /// first, which authorizes the user and waits for fresh metadata.
     fn plain_topic(&self, client: &Client, name: &str) -> Option<Topic>;
-    /// The names of all such topics that the user may describe.
+    /// Returns the names of all topics that a new queue could adopt, and that the user may
+    /// describe.
     fn plain_topics(&self, client: &Client) -> Vec<String>;
-    /// Replaces the declared settings.
+    /// Replaces the declared settings of a queue.
     fn alter_queue<'a>(
         &'a self,
         client: &'a Client,
         name: &'a str,
         settings: QueueSettings,
     ) -> BoxFuture<'a, Result<()>>;
-    /// Replaces the declared settings and the attributes. Returns false, and changes nothing, if they
-    /// are no longer those of `current`. Of a stream, only the attributes and a declared
+    /// Replaces the declared settings and the attributes. Returns false, and changes nothing, if
+    /// they are no longer those of `current`. For a stream, only the attributes and a declared
     /// `retention_ms` can change.
     fn update_queue<'a>(
         &'a self,
@@ -123,7 +128,8 @@ pub trait Definitions: Send + Sync + 'static {
         client: &'a Client,
         exchange: Exchange,
     ) -> BoxFuture<'a, Result<Declared<Exchange>>>;
-    /// Every namespace has the default exchange, whose name is empty, and the `amq.` exchanges.
+    /// Looks up an exchange. Every namespace has the default exchange, whose name is empty, and the
+    /// `amq.` exchanges.
     fn exchange<'a>(
         &'a self,
         client: &'a Client,
@@ -137,8 +143,8 @@ pub trait Definitions: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<()>>;
 
     fn bind<'a>(&'a self, client: &'a Client, binding: Binding) -> BoxFuture<'a, Result<()>>;
-    /// Like [`Definitions::bind`], for a binding that the client has not asked for and never sees. It
-    /// ends when the user is removed or loses Read on the source.
+    /// Like [`Definitions::bind`], but for a binding that the client has not asked for and never
+    /// sees. The binding is removed when the user is removed or loses Read on the source.
     fn bind_subscriber<'a>(
         &'a self,
         client: &'a Client,
@@ -153,15 +159,16 @@ pub trait Definitions: Send + Sync + 'static {
         name: &'a str,
         is_operator: bool,
     ) -> BoxFuture<'a, Result<()>>;
-    /// The name of the operator policy that applies to the queue.
+    /// Returns the name of the operator policy that applies to the queue.
     fn operator_policy_of(&self, queue: &Queue) -> Option<String>;
 
-    /// The entries of `client.namespace` that the user may describe, sorted by name.
+    /// Returns the entries of `client.namespace` that the user may describe, sorted by name.
     fn queues(&self, client: &Client) -> Vec<Arc<Queue>>;
-    /// Like [`Definitions::queues`], but only those whose names match, which is much cheaper.
+    /// Like [`Definitions::queues`], but returns only the queues whose names match, which is much
+    /// cheaper.
     fn queues_named(&self, client: &Client, matches: &dyn Fn(&str) -> bool) -> Vec<Arc<Queue>>;
     fn exchanges(&self, client: &Client) -> Vec<Arc<Exchange>>;
     fn bindings(&self, client: &Client) -> Vec<Binding>;
-    /// The operator policies follow the others.
+    /// Returns the policies of `client.namespace`. The operator policies follow the others.
     fn policies(&self, client: &Client) -> Vec<Policy>;
 }

@@ -2,34 +2,36 @@
 
 use std::ops::AddAssign;
 
-/// Why a message has left a queue without being acknowledged or dead-lettered. The numbers are stored.
+/// The reason why a message has left a queue without being acknowledged or dead-lettered. The
+/// numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiscardReason {
-    /// A consumer rejected it, and the queue has no dead-letter target.
+    /// A consumer rejected the message, and the queue has no dead-letter target.
     Rejected = 0,
     DeliveryLimit = 1,
     Expired = 2,
     LengthLimit = 3,
     Purged = 4,
-    /// A client cancelled it before it was due.
+    /// A client cancelled the message before it was due.
     Cancelled = 5,
-    /// A seek moved the queue past it.
+    /// A seek moved the queue past the message.
     Skipped = 6,
-    /// The queue already had a message with its deduplication id.
+    /// The queue already had a message with the same deduplication id.
     Duplicate = 7,
-    /// It was a dead letter, or was due in a delayed exchange, and had no route.
+    /// The message was a dead letter, or was due in a delayed exchange, and had no route.
     Unroutable = 8,
-    /// It was a dead letter whose route leads back to a queue in which it has died before.
+    /// The message was a dead letter whose route leads back to a queue that has dead-lettered it
+    /// before.
     Cycle = 9,
-    /// It was due in a delayed exchange, and its queue was at the length limit.
+    /// The message was due in a delayed exchange, and its queue was at the length limit.
     TargetFull = 10,
-    /// The topic's retention or compaction deleted its record.
+    /// The topic's retention or compaction deleted the message's record.
     Retention = 11,
     QueueDeleted = 12,
 }
 
 impl DiscardReason {
-    /// In the order of their numbers.
+    /// All reasons, in the order of their numbers.
     pub const ALL: [DiscardReason; 13] = [
         DiscardReason::Rejected,
         DiscardReason::DeliveryLimit,
@@ -46,7 +48,7 @@ impl DiscardReason {
         DiscardReason::QueueDeleted,
     ];
 
-    /// The name in metrics and in the output of commands.
+    /// Returns the name in metrics and in the output of commands.
     pub fn name(self) -> &'static str {
         match self {
             DiscardReason::Rejected => "rejected",
@@ -94,7 +96,7 @@ impl Discards {
         self.0.iter().sum()
     }
 
-    /// The reasons that have occurred, with their counts.
+    /// Returns the reasons that have occurred, with their counts.
     pub fn iter(&self) -> impl Iterator<Item = (DiscardReason, u64)> + use<> {
         let all = DiscardReason::ALL.into_iter().zip(self.0);
         all.filter(|(_, count)| *count > 0)

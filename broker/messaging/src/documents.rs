@@ -1,8 +1,8 @@
 //! Documents: small values that adapters keep in the cluster's metadata.
 //!
-//! Unlike an entry of the [keyed store](crate::KeyedStore), a document is read without a call, and all
-//! live brokers have a change before it is answered. Documents need `metadata.version` 8, suit only
-//! state that changes rarely, and are not part of a backup.
+//! Unlike an entry of the [keyed store](crate::KeyedStore), a document is read without a call, and
+//! all live brokers have a change before it is confirmed. Documents need `metadata.version` 8, suit
+//! only state that changes rarely, and are not part of a backup.
 
 use crate::Result;
 use bytes::Bytes;
@@ -16,17 +16,18 @@ pub struct Document {
 }
 
 pub trait Documents: Send + Sync + 'static {
-    /// This broker's copy. `None` below `metadata.version` 8.
+    /// Returns this broker's copy of a document, or `None` below `metadata.version` 8.
     fn document(&self, name: &str) -> Option<Document>;
 
-    /// The version that [`Documents::document`] would return.
+    /// Returns the version that [`Documents::document`] would return.
     fn document_version(&self, name: &str) -> Option<u64>;
 
-    /// Returns `false`, and changes nothing, unless `next.version` follows the stored one.
+    /// Stores the next version of a document. Returns `false`, and changes nothing, unless
+    /// `next.version` follows the stored version.
     fn replace_document<'a>(&'a self, name: &'a str, next: Document)
     -> BoxFuture<'a, Result<bool>>;
 
-    /// Resolves when this broker has every change of a document that any broker has answered.
+    /// Resolves when this broker has every change of a document that any broker has confirmed.
     fn await_metadata(&self) -> BoxFuture<'_, Result<()>>;
 
     /// Resolves when the other live brokers have the metadata that this broker has now.

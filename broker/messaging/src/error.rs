@@ -1,4 +1,4 @@
-//! Why an operation failed. An adapter turns it into its protocol's code and text.
+//! The error of a messaging operation. An adapter turns it into its protocol's code and text.
 
 use crate::catalog::Kind;
 use tidelog_budget::BudgetError;
@@ -7,10 +7,11 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Never reported for a queue that only lacks a leader, nor from metadata that may be stale.
+    /// The entry does not exist. This is never reported for a queue that only lacks a leader, nor
+    /// from metadata that may be stale.
     #[error("{kind} '{name}' does not exist")]
     NotFound { kind: Kind, name: String },
-    /// `access` is `read`, `write` or `configure`.
+    /// The user lacks a permission. `access` is `read`, `write` or `configure`.
     #[error("{access} access to {kind} '{name}' is refused")]
     Forbidden {
         access: &'static str,

@@ -2,7 +2,8 @@
 
 /// The sections of AMQP 1.0. The string properties of such a message are never numbers.
 pub const AMQP10: &str = "amqp10";
-/// `NON_PERSISTENT` if the publisher did not ask for durability. The message is durable all the same.
+/// Holds `NON_PERSISTENT` if the publisher did not ask for durability. The message is durable all
+/// the same.
 pub const DELIVERY_MODE: &str = "delivery-mode";
 /// The client id of the publisher to a JMS topic.
 pub const ORIGIN: &str = "origin";

@@ -1,8 +1,8 @@
 //! Forwarders: queues whose consumer is the broker.
 //!
 //! The leader of each partition of a queue with [`Forwarding`](crate::catalog::Forwarding) passes
-//! the messages to a front end's [`Forwarder`]. It settles a message only after the verdict has been
-//! carried out, so a failure may repeat a message but never loses it.
+//! the messages to a front end's [`Forwarder`]. It settles a message only after the forward result
+//! has been carried out, so a failure may repeat a message but never loses it.
 
 use crate::catalog::{Forwarding, Queue, QueueSettings};
 use crate::{Client, Delivery, Message, Publication, Result, Table, Vault};
@@ -10,7 +10,8 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A call of [`Forwarder::forward`] that takes longer is cancelled, and its delivery has failed.
+/// The time limit for forwarding one message. A call of [`Forwarder::forward`] that takes longer is
+/// cancelled, and its delivery has failed.
 pub const FORWARD_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The outcome of forwarding a message.
@@ -18,7 +19,7 @@ pub const FORWARD_TIMEOUT: Duration = Duration::from_secs(90);
 pub enum ForwardResult {
     /// The message is finished.
     Done,
-    /// The broker appends `message` to a queue or stream of the same namespace, in the name of the
+    /// The broker appends `message` to a queue or stream of the same namespace, on behalf of the
     /// forwarding's owner. It retries while the target is unavailable or full. If the target is
     /// missing, forbidden or rejects the message, [`Forwarder::copy_failed`] decides.
     Copy {
@@ -36,30 +37,34 @@ pub enum ForwardResult {
 
 /// Sends or renders the messages of the queues that name it as their handler.
 pub trait Forwarder: Send + Sync + 'static {
-    /// `queue` is the current entry of the catalog, and has forwarding.
+    /// Forwards one message. `queue` is the current entry of the catalog, and has forwarding.
     fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult>;
 
-    /// Whether messages that are passed to [`Forwarder::forward`] one after the other arrive in that
-    /// order. Only then does an ordered queue pass several messages of a key at once.
+    /// Returns whether messages that are passed to [`Forwarder::forward`] one after the other
+    /// arrive in that order. Only then does an ordered queue pass several messages of a key at
+    /// once.
     fn keeps_order(&self) -> bool {
         false
     }
 
-    /// Where the messages of a queue with these `attributes` go, without secrets, for the audit log.
+    /// Describes, for the audit log and without secrets, where the messages of a queue with these
+    /// `attributes` go.
     fn target(&self, forwarding: &Forwarding, attributes: &Table) -> Option<String>;
 
-    /// The queue's declared settings and attributes with all secrets encrypted, if the front end keeps
-    /// any. The broker stores them for a queue that is older than the cluster's key.
+    /// Returns the queue's declared settings and attributes with all secrets encrypted, if the
+    /// front end keeps any. The broker stores them for a queue that is older than the cluster's
+    /// key.
     fn sealed(&self, _queue: &Queue) -> Option<(QueueSettings, Table)> {
         None
     }
 
-    /// Whether this broker can decrypt the queue's secrets. The queue's messages wait while it cannot.
+    /// Returns whether this broker can decrypt the queue's secrets. The queue's messages wait while
+    /// it cannot.
     fn is_readable(&self, _queue: &Queue) -> bool {
         true
     }
 
-    /// The verdict after a [`ForwardResult::Copy`] that no retry would complete.
+    /// Returns the forward result after a [`ForwardResult::Copy`] that no retry would complete.
     fn copy_failed(&self, error: &crate::Error) -> ForwardResult {
         let reason = error.to_string();
         ForwardResult::Pause { reason }
@@ -68,13 +73,14 @@ pub trait Forwarder: Send + Sync + 'static {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForwardingFailure {
-    /// In milliseconds since the Unix epoch.
+    /// The time of the failure, in milliseconds since the Unix epoch.
     pub time_ms: i64,
     pub reason: String,
 }
 
 pub trait Forwarders: Send + Sync + 'static {
-    /// Every broker must register the handler: messages wait while their leader lacks it.
+    /// Registers the forwarder for a handler's name. Every broker must register it, because
+    /// messages wait while their leader lacks the handler.
     fn register_forwarder(&self, handler: &'static str, forwarder: Arc<dyn Forwarder>);
 
     fn vault(&self) -> Arc<dyn Vault>;
@@ -87,8 +93,8 @@ pub trait Forwarders: Send + Sync + 'static {
         message: Message,
     ) -> BoxFuture<'a, Result<Publication>>;
 
-    /// The latest failure under the current leaders, of a queue from
-    /// [`Definitions`](crate::Definitions), which has authorized the user.
+    /// Returns the queue's latest forwarding failure under the current leaders. The queue must come
+    /// from [`Definitions`](crate::Definitions), which has authorized the user.
     fn last_failure<'a>(
         &'a self,
         queue: &'a Arc<Queue>,

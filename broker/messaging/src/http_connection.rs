@@ -1,4 +1,5 @@
-//! Lists an HTTP connection among the broker's, from its first authenticated request on.
+//! Lists an HTTP connection among the broker's connections, from its first authenticated request
+//! on.
 
 use crate::{ConnectionInfo, Messaging, Registration, Session, User};
 use bytes::Bytes;
@@ -98,7 +99,7 @@ impl crate::Connection for Status {
         self.close.notify_one();
     }
 
-    /// The adapter makes no calls between connections.
+    /// Responds with nothing, because the adapter makes no calls between connections.
     fn respond(&self, _request: Bytes) -> Bytes {
         Bytes::new()
     }

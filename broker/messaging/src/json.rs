@@ -1,12 +1,12 @@
 //! Bounds a JSON request before it is parsed, because a value takes far more memory than its text.
 
-/// What a parsed value takes, and what an array and an object add. An object with one member has a
-/// whole node of a tree.
+/// The memory of a parsed value, and the memory that an array and an object add. An object with one
+/// member has a whole node of a tree.
 const VALUE_BYTES: usize = 80;
 const ARRAY_BYTES: usize = 128;
 const OBJECT_BYTES: usize = 640;
 
-/// About the most memory that `json` takes as a tree of values, besides the text itself.
+/// Estimates the most memory that `json` takes as a tree of values, besides the text itself.
 pub fn tree_bytes(json: &[u8]) -> usize {
     let of_mark = |mark| match mark {
         b'{' => VALUE_BYTES + OBJECT_BYTES,
@@ -16,12 +16,13 @@ pub fn tree_bytes(json: &[u8]) -> usize {
     json.len() + marks(json).map(of_mark).sum::<usize>()
 }
 
-/// About the number of values.
+/// Estimates the number of values in `json`.
 pub fn count_values(json: &[u8]) -> usize {
     marks(json).count()
 }
 
-/// The commas and opening brackets outside strings. An empty object is its closing bracket.
+/// Returns the commas and opening brackets outside strings. An empty object yields its closing
+/// bracket.
 fn marks(json: &[u8]) -> impl Iterator<Item = u8> {
     let (mut is_in_string, mut bytes) = (false, json.iter());
     std::iter::from_fn(move || {

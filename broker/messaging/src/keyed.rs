@@ -1,8 +1,8 @@
 //! The keyed store: small, replicated state of adapters, such as sessions and retained messages.
 //!
-//! An *entry* is a sorted map of fields. Either one owner at a time writes it, or it is a *view*, which
-//! any broker derives from the records of a topic. Each change is atomic, and resolves after its commit.
-//! The adapter authorizes its clients.
+//! An *entry* is a sorted map of fields. Either one owner at a time writes it, or it is a *view*,
+//! which any broker derives from the records of a topic. Each change is atomic, and resolves after
+//! its commit. The adapter authorizes its clients.
 
 use crate::Result;
 use crate::catalog::ConnectionId;
@@ -17,7 +17,7 @@ pub const MQTT_SESSIONS: &str = "mqtt-sessions";
 
 #[derive(Debug, Clone, Copy)]
 pub struct EntryKey<'a> {
-    /// Has no slash.
+    /// The name of the table, which has no slash.
     pub table: &'static str,
     pub name: &'a str,
 }
@@ -25,16 +25,16 @@ pub struct EntryKey<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldChange {
     pub name: String,
-    /// `None` removes the field.
+    /// The new value. `None` removes the field.
     pub value: Option<Bytes>,
-    /// When the store removes the field, in milliseconds since the Unix epoch.
+    /// The time at which the store removes the field, in milliseconds since the Unix epoch.
     pub expires_ms: Option<i64>,
-    /// For the field of a view, from `metadata.version` 8 on.
+    /// The precedence of a view's field, from `metadata.version` 8 on.
     pub precedence: Option<Precedence>,
 }
 
-/// Orders the values that different partitions give to a field, since a view follows each partition on
-/// its own. A change has no effect if the field has a greater precedence from another partition.
+/// Orders the values that different partitions give to a field, since a view follows each partition
+/// on its own. A change has no effect if the field has a greater precedence from another partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Precedence {
     pub rank: u64,
@@ -49,7 +49,8 @@ pub struct Claim<'a> {
     pub owner: ConnectionId,
     /// The owner that the claim may fence.
     pub replaces: Option<ConnectionId>,
-    /// An entry belongs to the user who created it. `None` claims any user's, and creates none.
+    /// The user who claims the entry. An entry belongs to the user who created it. `None` claims
+    /// the entry of any user, and creates none.
     pub user: Option<&'a str>,
 }
 
@@ -57,13 +58,13 @@ pub struct Claim<'a> {
 pub enum Claimed {
     Granted(Vec<(String, Bytes)>),
     HeldBy(ConnectionId),
-    /// See [`Claim::user`].
+    /// The claim was refused: see [`Claim::user`].
     Refused,
     /// The entry does not exist, and the user's other entries take all that the user may store.
     Full,
 }
 
-/// The state of an entry after a write.
+/// The ownership of an entry after a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnershipChange {
     Keep,
@@ -75,7 +76,8 @@ pub enum OwnershipChange {
 #[derive(Debug, Clone)]
 pub struct OwnedWrite {
     pub owner: ConnectionId,
-    /// Increases with each write of the owner, from 1, so that a late repetition has no effect.
+    /// A number that increases with each write of the owner, from 1, so that a late repetition has
+    /// no effect.
     pub sequence: u64,
     pub changes: Vec<FieldChange>,
     pub ownership: OwnershipChange,
@@ -91,7 +93,7 @@ pub struct ViewUpdate {
 
 #[derive(Debug, Clone, Default)]
 pub struct ViewPage {
-    /// Where the view ends in each partition. The default is 0.
+    /// The offset at which the view ends in each partition. The default is 0.
     pub ends: BTreeMap<u32, i64>,
     /// The approximate memory of the whole view.
     pub bytes: u64,
@@ -100,37 +102,41 @@ pub struct ViewPage {
 }
 
 pub trait KeyedStore: Send + Sync + 'static {
-    /// An owner for work without a client. To [`Connections::call`](crate::Connections::call), it has ended.
+    /// Creates an owner for work that has no client.
+    /// [`Connections::call`](crate::Connections::call) treats it as a connection that has ended.
     fn new_owner(&self) -> BoxFuture<'_, Result<ConnectionId>>;
 
-    /// An existing entry stays or soon becomes due, until the new owner writes to it.
+    /// Claims an entry for a new owner. An existing entry stays due, or soon becomes due, until the
+    /// new owner writes to it.
     fn claim_entry<'a>(
         &'a self,
         key: EntryKey<'a>,
         claim: Claim<'a>,
     ) -> BoxFuture<'a, Result<Claimed>>;
 
-    /// Returns `false` if the writer is no longer the owner.
+    /// Writes to an entry as its owner. Returns `false` if the writer is no longer the owner.
     fn write_entry<'a>(
         &'a self,
         key: EntryKey<'a>,
         write: OwnedWrite,
     ) -> BoxFuture<'a, Result<bool>>;
 
-    /// Whether the user of an entry may store no more. Writes are accepted regardless, because an owner
-    /// must be able to save its progress.
+    /// Returns whether the user of an entry may store no more. Writes are accepted regardless,
+    /// because an owner must be able to save its progress.
     fn is_full<'a>(&'a self, key: EntryKey<'a>) -> BoxFuture<'a, Result<bool>>;
 
-    /// The names of the entries that this broker coordinates, and that are due or whose owner's run
-    /// seems to have ended. A name repeats every few seconds for as long as that holds. Every broker
-    /// must listen, with one receiver for each table.
+    /// Returns a channel with the names of the entries that this broker coordinates, and that are
+    /// due or whose owner's broker session seems to have ended. A name repeats every few seconds
+    /// for as long as that holds. Every broker must listen, with one receiver for each table.
     fn due_entries(&self, table: &'static str) -> mpsc::Receiver<String>;
 
-    /// The entries that this broker has deleted without their owners: for an administrator, or because
-    /// their user was removed. Each table has one receiver, which the size of the store bounds.
+    /// Returns a channel with the entries that this broker has deleted without their owners: for an
+    /// administrator, or because their user was removed. Each table has one receiver, whose backlog
+    /// is bounded by the size of the store.
     fn deleted_entries(&self, table: &'static str) -> mpsc::UnboundedReceiver<DeletedEntry>;
 
-    /// Returns a page without fields. A view of another topic is emptied first.
+    /// Applies an update to a view, and returns a page without fields. A view of another topic is
+    /// emptied first.
     fn update_view<'a>(
         &'a self,
         key: EntryKey<'a>,
@@ -138,7 +144,7 @@ pub trait KeyedStore: Send + Sync + 'static {
         update: ViewUpdate,
     ) -> BoxFuture<'a, Result<ViewPage>>;
 
-    /// The first fields from the name `from` on, and before `until`.
+    /// Reads the first fields of a view from the name `from` on, and before `until`.
     fn read_view<'a>(
         &'a self,
         key: EntryKey<'a>,

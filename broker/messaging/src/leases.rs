@@ -63,14 +63,14 @@ impl FromStr for LeaseToken {
 #[derive(Debug, Clone)]
 pub struct ReceiveOptions {
     pub messages: u32,
-    /// The last message may exceed it.
+    /// The most bytes to receive. The last message may exceed the limit.
     pub bytes: u64,
-    /// When a lease ends, its delivery has failed.
+    /// The duration of the leases. A delivery whose lease expires has failed.
     pub lease: Duration,
     /// How long to wait if no message is ready.
     pub wait: Duration,
-    /// A receive that repeats the id gets the messages that the earlier one still holds, with the
-    /// same tokens and a renewed lease.
+    /// Identifies the attempt. A receive that repeats the id gets the messages that the earlier one
+    /// still holds, with the same tokens and a renewed lease.
     pub attempt_id: Option<String>,
     pub window: Option<Window>,
 }
@@ -78,9 +78,10 @@ pub struct ReceiveOptions {
 /// Limits what a series of receives holds at a time. A lease counts until it ends in any way.
 #[derive(Debug, Clone, Copy)]
 pub struct Window {
-    /// A random number, which is the same in all these receives.
+    /// A random number, which is the same in all receives of the series.
     pub id: u64,
-    /// Each partition gets an equal part, and at least one message. The bytes are those of bodies.
+    /// The limit of the window. Each partition gets an equal part, and at least one message. The
+    /// bytes are those of the bodies.
     pub limit: Credit,
 }
 
@@ -94,7 +95,8 @@ pub struct Received {
 #[derive(Debug, Clone, PartialEq)]
 pub enum LeaseChange {
     Settle(Outcome),
-    /// Like [`Outcome::Fail`], but the message waits for this time instead of the queue's.
+    /// Like [`Outcome::Fail`], but the message waits for this time instead of the queue's retry
+    /// delay.
     RetryAfter(Duration),
     /// The lease ends this long from now.
     Extend(Duration),
@@ -105,10 +107,11 @@ pub enum LeaseChange {
     Annotate(Table),
 }
 
-/// Which unfinished messages [`Leases::peek`] returns.
+/// Selects the unfinished messages that [`Leases::peek`] returns.
 #[derive(Debug, Clone)]
 pub struct PeekOptions {
-    /// The messages follow in the order of partitions and offsets.
+    /// The position at which the peek starts. The messages follow in the order of partitions and
+    /// offsets.
     pub from: Position,
     pub messages: u32,
     pub key: Option<Bytes>,
@@ -122,7 +125,7 @@ pub enum MessageState {
     Deferred,
 }
 
-/// What a token is worth after its lease has ended.
+/// Says whether a token is still valid after its lease has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Strictness {
     Strict,
@@ -132,7 +135,7 @@ pub enum Strictness {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeaseError {
-    /// The lease has ended, or is of another queue.
+    /// The lease has ended, or belongs to another queue.
     Stale,
     Failed(Error),
 }
@@ -157,7 +160,8 @@ pub trait Leases: Send + Sync + 'static {
         lease: (Duration, Option<&'a SessionLock>),
     ) -> BoxFuture<'a, Result<Received>>;
 
-    /// Reads messages without leasing them: up to 1,000 and about 4 MiB, and none only at the end.
+    /// Reads messages without leasing them. It returns up to 1,000 messages and about 4 MiB, and an
+    /// empty result only at the end of the queue.
     fn peek<'a>(
         &'a self,
         client: &'a Client,
@@ -165,7 +169,8 @@ pub trait Leases: Send + Sync + 'static {
         options: PeekOptions,
     ) -> BoxFuture<'a, Result<Vec<(Delivery, MessageState)>>>;
 
-    /// Removes those of the named messages that are not due yet. Needs the permission to publish.
+    /// Removes those of the named messages that are not due yet. The client needs the permission to
+    /// publish.
     fn cancel_delayed<'a>(
         &'a self,
         client: &'a Client,
@@ -173,8 +178,9 @@ pub trait Leases: Send + Sync + 'static {
         positions: &'a [Position],
     ) -> BoxFuture<'a, Result<()>>;
 
-    /// Resolves with one result for each change, once they are committed. Accepting a finished
-    /// message succeeds, unless the token is strict and another delivery has recently accepted it.
+    /// Changes leases, and resolves with one result for each change, once they are committed.
+    /// Accepting a finished message succeeds, unless the token is strict and another delivery has
+    /// recently accepted it.
     fn change_leases<'a>(
         &'a self,
         client: &'a Client,

@@ -1,11 +1,38 @@
-//! What the messaging protocols share: messages, the catalog of queues and exchanges, routing, and
-//! the interface through which an adapter reaches the broker.
+//! The model that the messaging protocols share, and the interface through which an adapter reaches
+//! the broker.
 //!
-//! The broker implements [`Messaging`]. An adapter owns framing, names, error texts, prefetch and
-//! transaction buffers. Every operation takes the user, and the broker authorizes it.
+//! The broker implements [`Messaging`], in `broker/messaging-core`. An adapter owns framing, names,
+//! error texts, prefetch and transaction buffers. Every operation takes the user, and the broker
+//! authorizes it.
 //!
-//! This crate opens no socket or file. It may depend on `proto`, `broker/api` and the [`budget`], so
-//! that adapters build in parallel with the broker.
+//! # The model
+//!
+//! - A [`Message`] is independent of the protocol that published it, and [`record`] stores it as a
+//!   Kafka record. [`extension`] names the protocols' own fields that filters read.
+//! - [`catalog`] has the namespaces, queues, exchanges, bindings and policies.
+//! - [`routing`] finds the queues that a message goes to, and [`filter`] evaluates SQL selectors.
+//! - [`persistent`] is the sorted map in which the catalog and its routers are kept.
+//!
+//! # The interface
+//!
+//! The interface has one trait for each subject, and [`Messaging`] combines most of them. Each
+//! trait has a module of its own, whose items are exported here.
+//!
+//! - [`Connections`] registers connections, and [`Definitions`] reads and changes the catalog.
+//! - [`Queues`] publishes and consumes. [`Leases`], [`Sessions`], [`Transactions`] and
+//!   [`Forwarders`] are the other ways to use a queue.
+//! - [`Topics`] and [`Streams`] read and write topics without a queue.
+//! - [`KeyedStore`] and [`Documents`] store the state of adapters, and [`Vault`] encrypts their
+//!   secrets.
+//! - [`Administration`] and [`Users`] serve management interfaces.
+//!
+//! Adapters also share [`socket`], which buffers a client's socket within its memory budget,
+//! [`status`], which shows a connection to operators, and [`json`], which bounds JSON requests.
+//!
+//! # Dependencies
+//!
+//! This crate opens no socket or file. It may depend on `proto`, `broker/api` and the [`budget`],
+//! so that adapters build in parallel with the broker.
 
 mod administration;
 pub mod catalog;

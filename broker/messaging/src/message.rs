@@ -20,35 +20,36 @@ pub struct Message {
     pub correlation_id: Option<String>,
     pub reply_to: Option<String>,
     pub subject: Option<String>,
-    /// The exchange that the message was published to. Empty for the default exchange, and `None`
-    /// for a record that no adapter wrote.
+    /// The exchange that the message was published to. It is empty for the default exchange, and
+    /// `None` for a record that no adapter wrote.
     pub exchange: Option<String>,
     pub routing_key: Option<String>,
     pub priority: Option<u8>,
     /// The time from the append to the expiry.
     pub ttl_ms: Option<u64>,
-    /// The earliest delivery, in milliseconds since the Unix epoch.
+    /// The time of the earliest delivery, in milliseconds since the Unix epoch.
     pub due_ms: Option<i64>,
     /// The publisher's timestamp, in milliseconds since the Unix epoch.
     pub sent_ms: Option<i64>,
     /// The authenticated publisher. A Kafka producer can forge it.
     pub user: Option<String>,
     pub dedup_id: Option<String>,
-    /// When and why the broker dead-lettered the message, newest first.
+    /// The history of the times that the broker has dead-lettered the message, newest first.
     pub deaths: Vec<Death>,
-    /// What only one protocol knows, by the protocol's name, in that protocol's encoding.
+    /// The fields that only one protocol knows, by the protocol's name, in that protocol's
+    /// encoding.
     pub extensions: Vec<(String, Bytes)>,
 }
 
 impl Message {
-    /// The last extension of this name.
+    /// Returns the last extension of this name.
     pub fn extension(&self, name: &str) -> Option<&Bytes> {
         let found = self.extensions.iter().rfind(|(other, _)| other == name);
         found.map(|(_, bytes)| bytes)
     }
 }
 
-/// The times that one queue dead-lettered a message for one reason.
+/// The record of the times that one queue has dead-lettered a message for one reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Death {
     pub queue: String,

@@ -1,6 +1,6 @@
-//! The reasons by which MQTT counts what it does not deliver.
+//! The reasons by which the MQTT adapter counts the messages that it does not deliver.
 
-/// Why a message was not delivered to a session, or was not retained.
+/// The reason why a message was not delivered to a session, or was not retained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MqttDiscard {
     Expired,
@@ -55,7 +55,8 @@ impl MqttDiscard {
     }
 }
 
-/// Why offsets were passed without being read. Each may have held a message that mattered.
+/// The reason why offsets were skipped without being read. Each may have held a message that
+/// mattered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MqttSkip {
     /// The records were deleted before a session had read them.

@@ -1,5 +1,7 @@
-//! Named leases have no deadline. They belong to a holder's name until they are acknowledged or
-//! transferred, and outlive connections, leaders and their own records.
+//! Named leases, which are the pending entries of Redis consumer groups.
+//!
+//! A named lease has no deadline. It belongs to a holder's name until it is acknowledged or
+//! transferred, and outlives connections, leaders and its own record.
 //!
 //! Times are in milliseconds since the Unix epoch, by the leader's clock. Brokers exchange these
 //! types, and store [`Cursor`].
@@ -12,7 +14,7 @@ use prost::{Message, Oneof};
 pub const NAMED_LEASES: &str = "named-leases";
 pub const HOLDER_NAME_BYTES_MAX: usize = 255;
 
-/// Where the deliveries of new records continue.
+/// The position at which the deliveries of new records continue.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Cursor {
     #[prost(int64, tag = "1")]
@@ -25,7 +27,8 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Makes a subscription start here. As a part of the declaration, it precedes every delivery.
+    /// Returns the attribute that makes a subscription start at this cursor. As a part of the
+    /// declaration, it takes effect before every delivery.
     pub fn to_attribute(self) -> (String, Value) {
         (
             NAMED_LEASES.to_owned(),
@@ -51,21 +54,22 @@ pub enum NamedCall {
     Redeliver(LeaseRange),
     #[prost(message, tag = "3")]
     Transfer(Transfer),
-    /// The reply counts the leases that have ended.
+    /// Ends the leases with these ids. The reply counts the leases that have ended.
     #[prost(message, tag = "4")]
     Acknowledge(EntryIds),
     #[prost(message, tag = "5")]
     List(LeaseRange),
-    /// The reply has the holders, the number of leases, and the first and the last one.
+    /// Describes the subscription. The reply has the holders, the number of leases, and the first
+    /// and the last lease.
     #[prost(message, tag = "6")]
     Describe(()),
-    /// The reply's count is 1 if the holder is new.
+    /// Adds a holder. The reply's count is 1 if the holder is new.
     #[prost(bytes = "bytes", tag = "7")]
     AddHolder(Bytes),
-    /// The reply counts the leases that have ended with the holder.
+    /// Removes a holder. The reply counts the leases that have ended with the holder.
     #[prost(bytes = "bytes", tag = "8")]
     RemoveHolder(Bytes),
-    /// Keeps the leases.
+    /// Moves the cursor, and keeps the leases.
     #[prost(message, tag = "9")]
     Move(Cursor),
 }
@@ -76,7 +80,7 @@ pub struct NamedDelivery {
     pub holder: Bytes,
     #[prost(uint64, tag = "2")]
     pub count: u64,
-    /// The records are finished instead of leased.
+    /// Whether the records are finished instead of leased.
     #[prost(bool, tag = "3")]
     pub is_settled: bool,
 }
@@ -87,7 +91,7 @@ pub struct EntryIds {
     pub ids: Vec<EntryId>,
 }
 
-/// The first `count` leases that meet all conditions.
+/// Selects the first `count` leases that meet all conditions.
 #[derive(Clone, PartialEq, Message)]
 pub struct LeaseRange {
     #[prost(message, required, tag = "1")]
@@ -111,18 +115,19 @@ pub struct Transfer {
     pub idle_min_ms: i64,
     #[prost(message, repeated, tag = "3")]
     pub ids: Vec<EntryId>,
-    /// Instead of `ids`, examines up to ten times `count` leases from here on.
+    /// If this is set, the transfer examines up to ten times `count` leases from this id on,
+    /// instead of `ids`.
     #[prost(message, optional, tag = "4")]
     pub from: Option<EntryId>,
     #[prost(uint64, tag = "5")]
     pub count: u64,
-    /// Returns no records, and counts no delivery.
+    /// Whether the transfer returns no records, and counts no delivery.
     #[prost(bool, tag = "6")]
     pub omits_records: bool,
-    /// Also leases records that have no lease.
+    /// Whether the transfer also leases records that have no lease.
     #[prost(bool, tag = "7")]
     pub is_forced: bool,
-    /// Replaces the time of the delivery, which is otherwise `idle_ms` ago.
+    /// The time to record for the delivery, which is otherwise `idle_ms` ago.
     #[prost(int64, optional, tag = "8")]
     pub delivered_ms: Option<i64>,
     #[prost(int64, tag = "9")]
@@ -153,7 +158,7 @@ pub struct NamedHolder {
     pub name: Bytes,
     #[prost(int64, tag = "2")]
     pub leases: i64,
-    /// When the holder last asked for records, and last got a lease.
+    /// The times at which the holder last asked for records, and last got a lease.
     #[prost(int64, tag = "3")]
     pub seen_ms: i64,
     #[prost(int64, optional, tag = "4")]
@@ -162,18 +167,18 @@ pub struct NamedHolder {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct NamedReply {
-    /// At most 10,000, and about 4 MiB.
+    /// The pending entries of the reply, which are at most 10,000 and take about 4 MiB.
     #[prost(message, repeated, tag = "1")]
     pub leases: Vec<PendingEntry>,
     #[prost(int64, tag = "2")]
     pub count: i64,
-    /// Where an unfinished list or transfer continues.
+    /// The id at which an unfinished list or transfer continues.
     #[prost(message, optional, tag = "3")]
     pub next: Option<EntryId>,
     /// The leases that a transfer has ended.
     #[prost(message, repeated, tag = "4")]
     pub gone: Vec<EntryId>,
-    /// Sorted by name.
+    /// The holders, sorted by name.
     #[prost(message, repeated, tag = "5")]
     pub holders: Vec<NamedHolder>,
     #[prost(message, required, tag = "6")]

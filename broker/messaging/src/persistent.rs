@@ -7,7 +7,7 @@ use std::fmt;
 use std::slice;
 use std::sync::Arc;
 
-/// A node is split when it exceeds this length. Nodes are never merged, only dropped when empty.
+/// The length beyond which a node is split. Nodes are never merged, only dropped when empty.
 const NODE_LEN_MAX: usize = 32;
 
 pub struct PersistentMap<K, V> {
@@ -15,10 +15,11 @@ pub struct PersistentMap<K, V> {
     len: usize,
 }
 
-/// A subtree, with a key that separates it from the one before. That of a first child is not used.
+/// A subtree, with a key that separates it from the one before. The key of a first child is not
+/// used.
 type Child<K, V> = (K, Arc<Node<K, V>>);
 
-/// Never empty.
+/// A node of the tree, which is never empty.
 #[derive(Clone)]
 enum Node<K, V> {
     Leaf(Vec<(K, V)>),
@@ -170,8 +171,8 @@ impl<K: Ord, V> PersistentMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// The entries of the leaves that are not shared with `other`, in key order. They include all
-    /// that differ. The time depends on the changes between the two versions.
+    /// Returns the entries of the leaves that are not shared with `other`, in key order. They
+    /// include all that differ. The time depends on the changes between the two versions.
     pub fn unshared(&self, other: &PersistentMap<K, V>) -> Vec<&(K, V)> {
         let mut found = Vec::new();
         let mut pending: Vec<_> = self.root.iter().collect();
@@ -200,7 +201,7 @@ impl<K: Ord, V> PersistentMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
-    /// Returns the previous value.
+    /// Inserts a value, and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let Some(root) = &mut self.root else {
             self.root = Some(Arc::new(Node::Leaf(vec![(key, value)])));
@@ -217,7 +218,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         previous
     }
 
-    /// Copies the path to the value, unless no clone shares it.
+    /// Returns a mutable reference to the value. The path to it is copied if a clone shares it.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -237,7 +238,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         }
     }
 
-    /// The value of `key`, which is inserted with the default value if it is absent.
+    /// Returns the value of `key`, which is inserted with the default value if it is absent.
     pub fn get_or_default(&mut self, key: K) -> &mut V
     where
         V: Default,
@@ -248,7 +249,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         self.get_mut(&key).expect("the key is present")
     }
 
-    /// Returns the removed value.
+    /// Removes a value, and returns it.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,

@@ -21,7 +21,7 @@ pub struct Publication {
     pub committed: BoxFuture<'static, Result<()>>,
 }
 
-/// Where a message is stored, which is also its sequence number.
+/// The position at which a message is stored, which is also its sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     pub partition: i32,
@@ -31,7 +31,7 @@ pub struct Position {
 /// The outcome of [`Queues::append`].
 #[derive(Debug)]
 pub struct Sent {
-    /// One for each message. A duplicate has the position of its original.
+    /// The position of each message. A duplicate has the position of its original.
     pub positions: Vec<Result<Position>>,
     /// How long the client's quota asks the adapter to delay the next request.
     pub throttle: Duration,
@@ -49,7 +49,7 @@ pub struct DeliveryId {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Delivery {
     pub id: DeliveryId,
-    /// The earlier deliveries that count towards the delivery limit.
+    /// The number of earlier deliveries that count towards the delivery limit.
     pub failures: u16,
     /// The append time, in milliseconds since the Unix epoch.
     pub appended_ms: i64,
@@ -67,7 +67,7 @@ pub struct Delivery {
 pub struct DeliveryMemory(pub Option<Arc<Charge>>);
 
 impl DeliveryMemory {
-    /// The account that pays for the deliveries, and for the work on them.
+    /// Returns the account that pays for the deliveries, and for the work on them.
     pub fn account(&self) -> Account {
         let charge = self.0.as_ref();
         charge.map_or_else(Account::default, |charge| charge.account().clone())
@@ -80,7 +80,7 @@ impl PartialEq for DeliveryMemory {
     }
 }
 
-/// How a delivery ends.
+/// The outcome with which a consumer settles a delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Accept,
@@ -94,7 +94,8 @@ pub enum Outcome {
     Unsent,
 }
 
-/// How much more a consumer accepts. A message may overdraw the bytes, if any are left.
+/// The number of messages and bytes that a consumer still accepts. A message may overdraw the
+/// bytes, if any are left.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Credit {
     pub messages: u64,
@@ -109,15 +110,18 @@ pub struct ConsumerOptions {
     pub tag: String,
     pub priority: i32,
     pub is_exclusive: bool,
-    /// The consumer only calls [`Consumer::get`], and does not count as one.
+    /// Whether the consumer only calls [`Consumer::get`], and therefore is not counted among the
+    /// queue's consumers.
     pub is_pull: bool,
     pub credit: Credit,
-    /// The consumer gets only the messages that match. The others stay in the queue.
+    /// The consumer's selector. The consumer gets only the messages that match, and the others stay
+    /// in the queue.
     pub selector: Option<Filter>,
-    /// The reader of a stream skips the messages that do not match. A queue ignores it.
+    /// The filter with which the reader of a stream skips the messages that do not match. A queue
+    /// ignores it.
     pub stream_filter: Option<Arc<crate::StreamFilter>>,
-    /// Among the consumers with this option, the messages with one key go to one consumer for as long
-    /// as it lasts, like the message groups of JMS.
+    /// Whether the consumer owns message groups, as in JMS. Among the consumers with this option,
+    /// the messages with one key go to one consumer for as long as it lasts.
     pub owns_groups: bool,
 }
 
@@ -133,7 +137,8 @@ pub enum EndReason {
     /// The adapter called [`Consumer::cancel`].
     Cancelled,
     QueueDeleted,
-    /// A delivery was not settled within the queue's consumer timeout. All have been returned.
+    /// A delivery was not settled within the queue's consumer timeout. All of the consumer's
+    /// deliveries have been returned.
     TimedOut,
     /// The user's permission was revoked, or the leader is unreachable.
     Failed(Error),
@@ -142,22 +147,25 @@ pub enum EndReason {
 /// Receives the events of consumers, each with the consumer's token. Credit bounds its length.
 pub type ConsumerEvents = mpsc::UnboundedSender<(u64, ConsumerEvent)>;
 
-/// A consumer of a queue. It survives changes of the leader. Calls take effect in the order in which
-/// they are made, also if their futures are dropped. Dropping the consumer closes it.
+/// A consumer of a queue. It survives changes of the leader. Calls take effect in the order in
+/// which they are made, also if their futures are dropped. Dropping the consumer closes it.
 pub trait Consumer: Send + Sync {
     /// Adds to the consumer's credit. Each delivery uses one message and its bytes.
     fn grant(&self, credit: Credit);
 
     /// Resolves when the ready messages have been delivered as far as the credit reaches, and
-    /// revokes the rest of the credit, including any that is granted meanwhile. Streams refuse it.
+    /// revokes the rest of the credit, including any that is granted meanwhile. The reader of a
+    /// stream refuses the call.
     fn drain(&self) -> BoxFuture<'static, Result<()>> {
         Box::pin(async { Err(Error::Invalid("a stream cannot be drained".to_owned())) })
     }
 
-    /// Takes one message without waiting or using credit, and counts the ready messages that remain.
+    /// Takes one message without waiting or using credit, and counts the ready messages that
+    /// remain.
     fn get(&self) -> BoxFuture<'static, Result<Option<(Delivery, u64)>>>;
 
-    /// Resolves when the outcomes are committed. A delivery that is no longer held is ignored.
+    /// Settles deliveries, and resolves when the outcomes are committed. A delivery that is no
+    /// longer held is ignored.
     fn settle(&self, outcomes: Vec<(DeliveryId, Outcome)>) -> BoxFuture<'static, Result<()>>;
 
     /// Stops deliveries. [`EndReason::Cancelled`] follows the last one, and any auto-deletion.
@@ -166,8 +174,8 @@ pub trait Consumer: Send + Sync {
     /// Fails the deliveries that are still held, and resolves when that is committed.
     fn close(&self) -> BoxFuture<'static, ()>;
 
-    /// Like [`Consumer::close`], but only these deliveries have reached the client. The others do not
-    /// count.
+    /// Like [`Consumer::close`], but only these deliveries have reached the client. The others do
+    /// not count as delivered.
     fn close_after(&self, _sent: BTreeSet<DeliveryId>) -> BoxFuture<'static, ()> {
         self.close()
     }
@@ -178,12 +186,12 @@ pub trait Consumer: Send + Sync {
 pub struct QueueCounts {
     pub ready: u64,
     pub leased: u64,
-    /// Not yet due, or waiting to be retried.
+    /// The number of messages that are not due yet, or that wait for a retry.
     pub delayed: u64,
-    /// The dead letters that have not reached all their targets.
+    /// The number of dead letters that have not reached all their targets.
     pub waiting_dead_letters: u64,
     pub consumers: u64,
-    /// Totals since the queue was created.
+    /// This field and the following ones are totals since the queue was created.
     pub published: u64,
     pub acknowledged: u64,
     pub redelivered: u64,
@@ -191,19 +199,20 @@ pub struct QueueCounts {
     pub discarded: Discards,
 }
 
-/// Where the reading of a stream starts.
+/// The position at which the reading of a stream starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamStart {
     First,
-    /// The last batch.
+    /// The start of the last batch.
     Last,
     Next,
     Offset(i64),
-    /// Milliseconds since the Unix epoch.
+    /// A time, in milliseconds since the Unix epoch.
     Time(i64),
 }
 
-/// Where a seek moves a queue. Messages that were deleted from the log stay finished.
+/// The position to which a seek moves a queue. Messages that were deleted from the log stay
+/// finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SeekTarget {
     Oldest,
@@ -215,8 +224,8 @@ pub enum SeekTarget {
     TimeInSubscription(i64),
     /// Like `Time`, but the messages that are finished stay so.
     TimeAmongUnfinished(i64),
-    /// The unfinished messages of another queue on the same topic. A snapshot is a subscription that
-    /// has been moved in this way, and that nobody consumes.
+    /// The unfinished messages of another queue on the same topic. A snapshot is a subscription
+    /// that has been moved in this way, and that has no consumers.
     Queue {
         namespace: String,
         name: String,
@@ -224,9 +233,10 @@ pub enum SeekTarget {
 }
 
 pub trait Queues: Send + Sync + 'static {
-    /// Routes the message by its `exchange` and `routing_key`, and by `more_keys`, and queues a copy
-    /// for each target. Publishes that are awaited one after the other keep their order in every
-    /// queue. The future waits only while the broker has too many bytes in flight, or stale metadata.
+    /// Routes the message by its `exchange` and `routing_key`, and by `more_keys`, and queues a
+    /// copy for each target. Publishes that are awaited one after the other keep their order in
+    /// every queue. The future waits only while the broker has too many bytes in flight, or while
+    /// its metadata is stale.
     fn publish<'a>(
         &'a self,
         client: &'a Client,
@@ -235,7 +245,7 @@ pub trait Queues: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Publication>>;
 
     /// Appends the messages to one partition of a queue or stream, all or none, and waits for the
-    /// commit. Only a length limit and duplicate detection judge them one by one. Without
+    /// commit. Only a length limit and duplicate detection admit or refuse them one by one. Without
     /// `partition`, the first message's key chooses it. Together they may have
     /// [`MESSAGE_BYTES_MAX`](crate::MESSAGE_BYTES_MAX), and 1 MiB for their properties.
     fn append<'a>(
@@ -265,20 +275,20 @@ pub trait Queues: Send + Sync + 'static {
         events: ConsumerEvents,
     ) -> BoxFuture<'a, Result<Box<dyn Consumer>>>;
 
-    /// The counts of a queue from [`Definitions`](crate::Definitions), which has authorized the user.
-    /// With `is_use`, the call postpones the queue's idle expiry.
+    /// Returns the counts of a queue. The queue must come from [`Definitions`](crate::Definitions),
+    /// which has authorized the user. With `is_use`, the call postpones the queue's idle expiry.
     fn count<'a>(
         &'a self,
         queue: &'a Arc<Queue>,
         is_use: bool,
     ) -> BoxFuture<'a, Result<QueueCounts>>;
 
-    /// Removes the messages that are not leased, and the dead letters that a target has not accepted.
-    /// Returns their number.
+    /// Removes the messages that are not leased, and the dead letters that a target has not
+    /// accepted. Returns their number.
     fn purge<'a>(&'a self, client: &'a Client, queue: &'a str) -> BoxFuture<'a, Result<u64>>;
 
-    /// Finishes the messages before the target, and delivers all others as new ones. All leases end,
-    /// and consumers stay attached.
+    /// Finishes the messages before the target, and delivers all others as new ones. All leases
+    /// end, and consumers stay attached.
     fn seek<'a>(
         &'a self,
         client: &'a Client,

@@ -29,10 +29,11 @@ pub enum SessionChange {
     Unlock,
 }
 
-/// The operations on a lock that has ended fail with [`Error::Locked`](crate::Error::Locked).
+/// Locks sessions, and receives their messages. The operations on a lock that has ended fail with
+/// [`Error::Locked`](crate::Error::Locked).
 pub trait Sessions: Send + Sync + 'static {
-    /// Locks `key`, or else the key of the next message, without waiting. `None` if another client
-    /// holds the key or one of its messages, or if there is no such message.
+    /// Locks `key`, or else the key of the next message, without waiting. Returns `None` if another
+    /// client holds the key or one of its messages, or if there is no such message.
     fn lock_session<'a>(
         &'a self,
         client: &'a Client,
@@ -41,7 +42,7 @@ pub trait Sessions: Send + Sync + 'static {
         duration: Duration,
     ) -> BoxFuture<'a, Result<Option<SessionLock>>>;
 
-    /// Resolves with the session's state, once the change is committed.
+    /// Changes a session, and resolves with its state once the change is committed.
     fn change_session<'a>(
         &'a self,
         client: &'a Client,
@@ -50,7 +51,7 @@ pub trait Sessions: Send + Sync + 'static {
         change: SessionChange,
     ) -> BoxFuture<'a, Result<Bytes>>;
 
-    /// Like [`Leases::receive`](crate::Leases::receive), for the messages of the session.
+    /// Like [`Leases::receive`](crate::Leases::receive), but for the messages of the session.
     fn receive_in_session<'a>(
         &'a self,
         client: &'a Client,
@@ -59,7 +60,8 @@ pub trait Sessions: Send + Sync + 'static {
         options: ReceiveOptions,
     ) -> BoxFuture<'a, Result<Received>>;
 
-    /// The sorted keys that have a state, a lock or a ready message, up to 10,000 per partition.
+    /// Returns the sorted keys that have a state, a lock or a ready message, up to 10,000 per
+    /// partition.
     fn sessions<'a>(
         &'a self,
         client: &'a Client,

@@ -1,4 +1,4 @@
-//! What operators and other connections see of a connection, and how they reach it.
+//! Shows a connection to operators and to other connections, and lets them reach it.
 
 use crate::socket::Output;
 use crate::{
@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use tidelog_budget::Account;
 use tokio::sync::{Notify, watch};
 
-/// What a handshake has established.
+/// The values that a handshake has established.
 #[derive(Debug, Clone, Default)]
 pub struct Negotiated {
     pub protocol: String,
@@ -28,7 +28,8 @@ pub struct Status {
     pub output: Output,
     pub received_bytes: AtomicU64,
     pub consumers: Mutex<BTreeMap<u64, ConsumerInfo>>,
-    /// Notified when a call has removed one of `consumers`. The request is its key, in big-endian.
+    /// Wakes the connection when a call has removed one of `consumers`. The request of such a call
+    /// is the consumer's key, in big-endian.
     pub displaced: Notify,
     opened: OnceLock<ConnectionInfo>,
     close_reason: watch::Sender<Option<String>>,
@@ -46,7 +47,7 @@ impl Status {
         })
     }
 
-    /// Lists the connection as one of `user`.
+    /// Registers the connection for `user`.
     pub async fn register(
         self: &Arc<Self>,
         core: &Arc<dyn Messaging>,

@@ -4,7 +4,8 @@ use crate::{Error, Message, Result, Value, extension};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// The header of AMQP 0-9-1 and STOMP, and the message annotation of AMQP 1.0.
+/// The name of the filter value, which is a header in AMQP 0-9-1 and STOMP, and a message
+/// annotation in AMQP 1.0.
 const FILTER_VALUE: &str = "x-stream-filter-value";
 const VALUES_MAX: usize = 1024;
 const VALUE_BYTES_MAX: usize = 255;
@@ -17,10 +18,10 @@ pub struct StreamFilter {
 }
 
 impl StreamFilter {
-    /// `values` is a string or a list of strings.
+    /// Creates a filter from `values`, which is a string or a list of strings.
     ///
     /// # Errors
-    /// `Invalid` for any other type, and beyond 1,024 strings of 255 bytes.
+    /// Returns `Invalid` for any other type, and beyond 1,024 strings of 255 bytes.
     pub fn new(values: &Value, matches_unfiltered: bool) -> Result<StreamFilter> {
         let listed = match values {
             Value::List(listed) => listed,
@@ -66,8 +67,9 @@ impl StreamFilter {
     }
 }
 
-/// The strings that follow the annotation's name in the encoded sections of an AMQP 1.0 message. Only
-/// that protocol's adapter can decode the sections, and a map stores each value after its key.
+/// Returns the strings that follow the annotation's name in the encoded sections of an AMQP 1.0
+/// message. Only that protocol's adapter can decode the sections, and a map stores each value after
+/// its key.
 fn annotated(sections: &Bytes) -> impl Iterator<Item = &[u8]> {
     const STR8: u8 = 0xa1;
     const STR32: u8 = 0xb1;

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Names a record, or a place between records.
+/// Names a record, or a position between records.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct EntryId {
     /// The append time, or 0 in a topic that keeps the timestamps of its producers.
@@ -46,7 +46,7 @@ impl EntryId {
         i64::try_from(self.number).unwrap_or(i64::MAX) - 1
     }
 
-    /// The id that is `by` places later, if there is one.
+    /// Returns the id that is `by` positions later, if there is one.
     pub fn step(self, by: i8) -> Option<EntryId> {
         let whole = u128::from(self.time_ms) << 64 | u128::from(self.number);
         let whole = whole.checked_add_signed(by.into())?;
@@ -62,7 +62,8 @@ pub struct Stream {
     pub topic: Topic,
     pub partition: usize,
     pub has_append_time: bool,
-    /// `None` for a topic that the catalog does not know by this name.
+    /// The stream's entry in the catalog. It is `None` for a topic that the catalog does not know
+    /// by this name.
     pub entry: Option<Arc<Queue>>,
 }
 
@@ -81,7 +82,7 @@ pub enum StreamAccess {
     Describe,
     Read,
     Write,
-    /// To trim or delete.
+    /// The access that trimming and deleting need.
     Delete,
 }
 
@@ -93,7 +94,7 @@ pub struct AppendedEntries {
     pub committed: BoxFuture<'static, Vec<Result<EntryId>>>,
 }
 
-/// Advances the log start offset.
+/// A request to advance the log start offset.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Trim {
     #[prost(int64, tag = "1")]
@@ -104,23 +105,23 @@ pub struct Trim {
     /// The most offsets to remove. 0 is unlimited.
     #[prost(int64, tag = "3")]
     pub limit: i64,
-    /// The number of entries that must stay from `before` on, for a trim by length. The leader trims
-    /// less if some of those have been deleted.
+    /// The number of entries that must stay from `before` on, for a trim by length. The leader
+    /// trims less if some of those have been deleted.
     #[prost(int64, tag = "4")]
     pub kept: i64,
 }
 
-/// What [`Streams::delete_entries`] has removed from a stream.
+/// The entries that [`Streams::delete_entries`] has removed from a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeletedEntries {
-    /// The deleted entries from the requested offset on.
+    /// The number of deleted entries from the requested offset on.
     pub count: i64,
     /// The highest entry that was ever deleted.
     pub last: Option<EntryId>,
 }
 
 impl Trim {
-    /// The new start of a log with these offsets.
+    /// Returns the new start of a log with these offsets.
     pub fn start_of(&self, log: Range<i64>) -> i64 {
         let before = match self.limit {
             0 => self.before,
@@ -133,8 +134,8 @@ impl Trim {
 }
 
 pub trait Streams: Send + Sync + 'static {
-    /// Finds the topic of the catalog's entry `name`, or else the topic `name`. One with several
-    /// partitions must be addressed as `NAME#PARTITION`.
+    /// Finds the topic of the catalog's entry `name`, or else the topic `name`. A topic with
+    /// several partitions must be addressed as `NAME#PARTITION`.
     fn open_stream<'a>(
         &'a self,
         client: &'a Client,
@@ -142,7 +143,8 @@ pub trait Streams: Send + Sync + 'static {
         access: StreamAccess,
     ) -> BoxFuture<'a, Result<Option<Stream>>>;
 
-    /// The entries of `client.namespace` that have this attribute, whatever the user may see.
+    /// Returns the entries of `client.namespace` that have this attribute, whatever the user may
+    /// see.
     fn entries_with(&self, client: &Client, attribute: &str) -> Vec<Arc<Queue>>;
 
     /// Deletes the stream's entry, and its subscriptions that have named leases.
@@ -162,19 +164,20 @@ pub trait Streams: Send + Sync + 'static {
         is_atomic: bool,
     ) -> BoxFuture<'a, AppendedEntries>;
 
-    /// The offsets from the first record at or after `ids.start` to the first at or after `ids.end`.
-    /// The end of the log stands for a record that does not exist.
+    /// Returns the offsets from the first record at or after `ids.start` to the first at or after
+    /// `ids.end`. The end of the log stands for a record that does not exist.
     fn locate<'a>(
         &'a self,
         stream: &'a Stream,
         ids: Range<EntryId>,
     ) -> BoxFuture<'a, Result<Range<i64>>>;
 
-    /// Returns the number of entries that were removed. Concurrent trims share one change.
+    /// Trims a stream, and returns the number of entries that were removed. Concurrent trims share
+    /// one change.
     fn trim<'a>(&'a self, stream: &'a Stream, trim: Trim) -> BoxFuture<'a, Result<i64>>;
 
-    /// Hides entries from scans and named leases, and returns how many existed. The log start follows
-    /// the deleted entries at the stream's beginning. Needs `metadata.version` 8.
+    /// Hides entries from scans and named leases, and returns how many existed. The log start
+    /// follows the deleted entries at the stream's beginning. Needs `metadata.version` 8.
     fn delete_entries<'a>(
         &'a self,
         stream: &'a Stream,
@@ -197,8 +200,9 @@ pub trait Streams: Send + Sync + 'static {
         subscription: Option<&'a str>,
     ) -> BoxFuture<'a, ()>;
 
-    /// Resolves after the commit. Fails with `NotFound` unless the subscription is on the stream's
-    /// topic and has the attribute [`NAMED_LEASES`](crate::NAMED_LEASES). Needs Read on its group.
+    /// Makes a call about a subscription's pending entries, and resolves after the commit. Fails
+    /// with `NotFound` unless the subscription is on the stream's topic and has the attribute
+    /// [`NAMED_LEASES`](crate::NAMED_LEASES). The client needs Read on its group.
     fn call_named<'a>(
         &'a self,
         client: &'a Client,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A request waits for a shorter throttle, and is rejected during a longer one.
+/// The longest throttle that a request waits for. During a longer one, the request is rejected.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The time for which the user's requests are still rejected.
@@ -19,7 +19,7 @@ pub struct Throttles {
     pub receive: Throttle,
 }
 
-/// When the throttle of each user ends.
+/// The time at which the throttle of each user ends.
 #[derive(Default)]
 pub struct Throttle(Mutex<HashMap<String, Instant>>);
 

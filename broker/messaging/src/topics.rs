@@ -1,7 +1,7 @@
 //! Plain topics, for protocols whose consumers are cursors and need no queue.
 //!
-//! [`Topics::open_topic`] authorizes the user, and the other operations take its result. They follow
-//! changes of the leader, and fail with `NotFound` once the topic is deleted.
+//! [`Topics::open_topic`] authorizes the user, and the other operations take its result. They
+//! follow changes of the leader, and fail with `NotFound` once the topic is deleted.
 
 use crate::catalog::{ConnectionId, Queue};
 use crate::{Client, Delivery, Filter, Message, MqttDiscard, MqttSkip, Result, Table, User};
@@ -16,10 +16,11 @@ use tidelog_budget::{Account, Charge};
 pub struct Topic {
     pub name: String,
     pub id: [u8; 16],
-    /// At the time of the look-up.
+    /// The number of partitions at the time of the look-up.
     pub partitions: usize,
-    /// The latest forced recovery that may have lost records of the topic, at the time of the look-up.
-    /// A reader keeps it with its offsets, and calls [`Topics::surviving_offset`] when it has risen.
+    /// The latest forced recovery that may have lost records of the topic, at the time of the
+    /// look-up. A reader keeps it with its offsets, and calls [`Topics::surviving_offset`] when it
+    /// has risen.
     pub recovery: u64,
 }
 
@@ -39,19 +40,20 @@ pub struct Produced {
 
 /// Messages that must be appended once, although several brokers may try.
 pub struct UniqueMessages<'a> {
-    /// The same in all attempts. The attempts of one writer run one at a time.
+    /// The name of the writer, which is the same in all attempts. The attempts of one writer run
+    /// one at a time.
     pub writer: &'a str,
     /// An offset that the partition had reached before the first attempt for any of the messages.
     pub since: i64,
-    /// Each has a `dedup_id` of its own.
+    /// The messages, each of which has a `dedup_id` of its own.
     pub messages: &'a [Message],
 }
 
-/// Which records the leader returns from a scan.
+/// Selects the records that the leader returns from a scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Selection {
     All,
-    /// The key is one of these, or begins with one and a slash.
+    /// The key is one of these paths, or begins with one of them and a slash.
     KeyPaths(Vec<String>),
     /// The encoded record contains these bytes.
     Containing(Bytes),
@@ -61,14 +63,16 @@ pub enum Selection {
 pub struct LogRecord {
     pub offset: i64,
     pub timestamp_ms: i64,
-    /// For [`crate::record::decode`]. It may share the memory of the whole scan.
+    /// The encoded message, for [`crate::record::decode`]. It may share the memory of the whole
+    /// scan.
     pub fields: Bytes,
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct Scanned {
     pub records: Vec<LogRecord>,
-    /// The offsets that were examined. They start later than requested if retention has deleted some.
+    /// The offsets that were examined. They start later than requested if retention has deleted
+    /// some.
     pub offsets: Range<i64>,
 }
 
@@ -83,10 +87,11 @@ impl Scanned {
 pub struct SharedSubscription {
     pub name: String,
     pub filter: Option<Filter>,
-    /// The subscription lasts at least this long without consumers.
+    /// The least time for which the subscription lasts without consumers.
     pub idle_expiry_ms: u64,
     pub member: SharingMember,
-    /// `None` joins the subscription only if it exists.
+    /// The start of the subscription if it has to be created. `None` joins the subscription only if
+    /// it exists.
     pub creation: Option<SharingStart>,
 }
 
@@ -95,21 +100,23 @@ pub struct SharedSubscription {
 pub struct SharingMember {
     /// Identifies the session. A member replaces an earlier one of the same session.
     pub session: u64,
-    /// Set if the session ends with this connection, and therefore with its broker's run.
+    /// The connection with which the session ends, if there is one. Such a session also ends with
+    /// that connection's broker session.
     pub connection: Option<ConnectionId>,
 }
 
-/// How a new [`SharedSubscription`] begins. Both fields need `metadata.version` 8.
+/// The start of a new [`SharedSubscription`]. Both fields need `metadata.version` 8.
 #[derive(Debug, Clone, Default)]
 pub struct SharingStart {
-    /// The time of the first record, in milliseconds since the Unix epoch. `None` is the end of the log.
+    /// The time of the first record, in milliseconds since the Unix epoch. `None` is the end of the
+    /// log.
     pub since_ms: Option<i64>,
     pub attributes: Table,
 }
 
 pub trait Topics: Send + Sync + 'static {
-    /// Authorizes the access. With `is_configured`, the broker's settings name the topic, and the
-    /// broker creates it if necessary. Internal topics are refused.
+    /// Looks a topic up, and authorizes the access. With `is_configured`, the broker's settings
+    /// name the topic, and the broker creates it if necessary. Internal topics are refused.
     fn open_topic<'a>(
         &'a self,
         client: &'a Client,
@@ -121,20 +128,22 @@ pub trait Topics: Send + Sync + 'static {
     /// Looks a topic up for the adapter's own tasks, in metadata that may be stale.
     fn find_topic(&self, name: &str) -> Option<Topic>;
 
-    /// Where a reader continues that had reached `offset` while [`Topic::recovery`] was `since`. New
-    /// records have the offsets of the lost ones, and the reader would otherwise skip them.
+    /// Returns the offset at which a reader continues if it had reached `offset` while
+    /// [`Topic::recovery`] was `since`. New records have the offsets of the lost ones, and the
+    /// reader would otherwise skip them.
     fn surviving_offset(&self, of: (&Topic, usize), since: u64, offset: i64) -> i64;
 
-    /// For how long the topic keeps a record. `None` if it does not exist, or deletes none by its age.
+    /// Returns how long the topic keeps a record, or `None` if the topic does not exist or deletes
+    /// no records by their age.
     fn retention_ms(&self, name: &str) -> Option<u64>;
 
     /// Checks that the client has, or still has, the permission.
     fn authorize_topic(&self, client: &Client, name: &str, access: TopicAccess) -> Result<()>;
 
-    /// Whether ACLs are enabled and grant the user Alter on the topic.
+    /// Returns whether ACLs are enabled and grant the user Alter on the topic.
     fn administers_topic(&self, user: &User, name: &str) -> bool;
 
-    /// The partition that Kafka's producers choose for the key.
+    /// Returns the partition that Kafka's producers choose for the key.
     fn partition_of(&self, topic: &Topic, key: &[u8]) -> usize;
 
     /// Adds the message to the batch that all connections share. Calls that are awaited one after
@@ -146,8 +155,8 @@ pub trait Topics: Send + Sync + 'static {
         message: &'a Message,
     ) -> BoxFuture<'a, Produced>;
 
-    /// Appends, all or none, those messages that the log does not have yet. Returns an offset that is
-    /// above all of them, and the quota's delay.
+    /// Appends, all or none, those messages that the log does not have yet. Returns an offset that
+    /// is above all of them, and the quota's delay.
     fn produce_once<'a>(
         &'a self,
         client: &'a Client,
@@ -155,14 +164,16 @@ pub trait Topics: Send + Sync + 'static {
         unique: UniqueMessages<'a>,
     ) -> BoxFuture<'a, Result<(i64, Duration)>>;
 
-    /// From the log start offset to the last stable offset.
+    /// Returns the range from the log start offset to the last stable offset.
     fn offsets<'a>(&'a self, of: (&'a Topic, usize)) -> BoxFuture<'a, Result<Range<i64>>>;
 
-    /// The high watermark, which unlike the last stable offset is above every committed record.
+    /// Returns the high watermark, which unlike the last stable offset is above every committed
+    /// record.
     fn log_end<'a>(&'a self, of: (&'a Topic, usize)) -> BoxFuture<'a, Result<i64>>;
 
     /// Examines the first part of the range. At the end of the log, the leader waits briefly for
-    /// more. Selective scans take turns at the leader, so the future must be polled or dropped.
+    /// more. Selective scans wait for each other at the leader, so the future must be polled or
+    /// dropped.
     fn scan<'a>(
         &'a self,
         of: (&'a Topic, usize),
@@ -170,7 +181,8 @@ pub trait Topics: Send + Sync + 'static {
         selection: Selection,
     ) -> BoxFuture<'a, Result<Scanned>>;
 
-    /// Like [`Topics::scan`], and waits until the account has room for the records and for decoding them.
+    /// Like [`Topics::scan`], and waits until the account has room for the records and for decoding
+    /// them.
     fn scan_charged<'a>(
         &'a self,
         account: &'a Account,
@@ -185,8 +197,8 @@ pub trait Topics: Send + Sync + 'static {
         })
     }
 
-    /// Adds the member to the subscription. Returns `None` if that neither exists nor may be created.
-    /// Needs Read on the topic and on the group.
+    /// Adds the member to the subscription. Returns `None` if that neither exists nor may be
+    /// created. Needs Read on the topic and on the group.
     fn share_topic<'a>(
         &'a self,
         client: &'a Client,
@@ -194,12 +206,14 @@ pub trait Topics: Send + Sync + 'static {
         subscription: SharedSubscription,
     ) -> BoxFuture<'a, Result<Option<Arc<Queue>>>>;
 
-    /// Removes the member from a subscription of the default namespace, and deletes the subscription
-    /// with its last member. One whose members are unknown ends only when it is idle.
+    /// Removes the member from a subscription of the default namespace, and deletes the
+    /// subscription with its last member. A subscription whose members are unknown ends only when
+    /// it is idle.
     fn leave_topic<'a>(&'a self, name: &'a str, member: SharingMember)
     -> BoxFuture<'a, Result<()>>;
 
-    /// Like [`Connections::record_deliveries`](crate::Connections::record_deliveries).
+    /// Like [`Connections::record_deliveries`](crate::Connections::record_deliveries), but for a
+    /// message that was read from a topic.
     fn record_read(&self, client: &Client, topic: &Topic, delivery: &Delivery) -> Duration;
 
     /// Counts a session that has ended because records were deleted before it had read them.

@@ -10,9 +10,9 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default)]
 pub struct TransactionalMessage {
     pub message: Message,
-    /// The result of [`Transactions::route`]. Without it, the commit routes the message.
+    /// The result of [`Transactions::route`]. If it is `None`, the commit routes the message.
     pub targets: Option<Vec<QueueId>>,
-    /// The transaction fails with `NotFound` if the message matches no queue.
+    /// Whether the transaction fails with `NotFound` if the message matches no queue.
     pub needs_route: bool,
 }
 
@@ -25,11 +25,13 @@ pub struct Committed {
     pub throttle: Duration,
 }
 
-/// After an error, none of the messages is stored, except that after `Unavailable` all of them may be.
-/// Below `metadata.version` 8, that holds only for the messages of one batch in one partition.
+/// Publishes messages atomically.
+///
+/// After an error, none of the messages is stored, except that after `Unavailable` all of them may
+/// be. Below `metadata.version` 8, that holds only for the messages of one batch in one partition.
 pub trait Transactions: Send + Sync + 'static {
-    /// Authorizes and routes a message as [`Queues::publish`](crate::Queues::publish) does, but does
-    /// not store it.
+    /// Authorizes and routes a message as [`Queues::publish`](crate::Queues::publish) does, but
+    /// does not store it.
     fn route<'a>(
         &'a self,
         client: &'a Client,
@@ -37,8 +39,9 @@ pub trait Transactions: Send + Sync + 'static {
         more_keys: &'a [String],
     ) -> BoxFuture<'a, Result<Vec<QueueId>>>;
 
-    /// Resolves when consumers can get the messages. They follow the publishes that were queued
-    /// before, and keep their order in each queue. Duplicates are not detected.
+    /// Publishes the messages together, and resolves when consumers can get the messages. They
+    /// follow the publishes that were queued before, and keep their order in each queue. Duplicates
+    /// are not detected.
     fn publish_together<'a>(
         &'a self,
         client: &'a Client,

@@ -1,34 +1,37 @@
 //! Users, their tags and their permissions, as RabbitMQ's tools manage them.
 //!
-//! Reading needs Describe on the cluster, except for the caller's own record. Every change needs Alter
-//! on the cluster, as in Kafka's API, and `metadata.version` 8. It resolves once every live broker has
-//! applied it.
+//! Reading needs Describe on the cluster, except for the caller's own record. Every change needs
+//! Alter on the cluster, as in Kafka's API, and `metadata.version` 8. It resolves once every live
+//! broker has applied it.
 
 use crate::{Client, Error, Result, User};
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 
-/// The tag that gives a user the permissions on the cluster resource, including that to manage users.
+/// The tag that gives a user the permissions on the cluster resource, including that to manage
+/// users.
 pub const ADMINISTRATOR_TAG: &str = "administrator";
 /// The tag that lets a user see all namespaces, queues, exchanges and connections.
 pub const MONITORING_TAG: &str = "monitoring";
 
-/// The regular expressions for the names that a user may configure, write and read in one namespace,
-/// in the order of [`Permission`](crate::Right). An expression matches part of a name, and the empty one
-/// matches none.
+/// The regular expressions for the names that a user may configure, write and read in one
+/// namespace, in the order of [`Permission`](crate::Permission). An expression matches part of a
+/// name, and the empty one matches none.
 pub type Expressions = [String; 3];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserRecord {
     pub has_password: bool,
-    /// `None` for a user that was never stored through [`Users::put_user`].
+    /// The user's tags. They are `None` for a user that was never stored through
+    /// [`Users::put_user`].
     pub tags: Option<Vec<String>>,
-    /// By namespace.
+    /// The user's permissions, by namespace.
     pub permissions: BTreeMap<String, Expressions>,
 }
 
 impl UserRecord {
-    /// An import may also give permissions to a name that only a token or a certificate proves.
+    /// Returns whether the user exists. Permissions alone do not show that, because an import may
+    /// also give them to a name that authenticates only with a token or a certificate.
     pub fn exists(&self) -> bool {
         self.has_password || self.tags.is_some()
     }
@@ -55,7 +58,7 @@ impl PasswordHash {
     /// Reads RabbitMQ's format, in which the digest follows the salt.
     ///
     /// # Errors
-    /// `Invalid` if the length does not suit the algorithm.
+    /// Returns `Invalid` if the length does not suit the algorithm.
     pub fn parse(algorithm: HashAlgorithm, bytes: &[u8]) -> Result<PasswordHash> {
         let digest_bytes = match algorithm {
             HashAlgorithm::Md5 => 16,
@@ -77,13 +80,14 @@ impl PasswordHash {
     }
 }
 
-/// What becomes of a user's password. The type has no `Debug`, so that it cannot be logged.
+/// A change of a user's password. The type has no `Debug`, so that it cannot be logged.
 #[derive(Clone)]
 pub enum PasswordChange {
     Keep,
     Remove,
     Text(String),
-    /// Works only with the mechanisms that send the password itself, such as PLAIN.
+    /// Sets a hash, which works only with the mechanisms that send the password itself, such as
+    /// PLAIN.
     Hash(PasswordHash),
 }
 
@@ -95,14 +99,16 @@ pub enum OtherAcls {
 }
 
 pub trait Users: Send + Sync + 'static {
-    /// The users that have a password, tags or permissions, by name.
+    /// Returns the users that have a password, tags or permissions, by name.
     fn user_records(&self, caller: &User) -> BTreeMap<String, UserRecord>;
 
-    /// Fails as a change would if the client may not make any, or the cluster cannot store one.
+    /// Checks that the client may change users and that the cluster can store such a change, and
+    /// otherwise fails as a change would.
     fn authorize_user_changes<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<()>>;
-    /// Whether ACLs, and therefore permissions, are enforced.
+    /// Returns whether ACLs, and therefore permissions, are enforced.
     fn is_authorization_enabled(&self) -> bool;
-    /// Fails with `Invalid` if the name, a tag or an expression could not be stored.
+    /// Validates a user. Fails with `Invalid` if the name, a tag or an expression could not be
+    /// stored.
     fn check_user(&self, name: &str, tags: &[String], expressions: &[String]) -> Result<()>;
 
     /// Creates or changes a user, and replaces its tags.

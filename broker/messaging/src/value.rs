@@ -19,12 +19,12 @@ pub enum Value {
     U64(u64),
     F32(f32),
     F64(f64),
-    /// `unscaled` divided by ten to the power of `scale`.
+    /// The number `unscaled`, divided by ten to the power of `scale`.
     Decimal {
         scale: u8,
         unscaled: i32,
     },
-    /// Milliseconds since the Unix epoch.
+    /// A time, in milliseconds since the Unix epoch.
     Timestamp(i64),
     /// A string. AMQP 0-9-1 does not require it to be UTF-8.
     Text(Bytes),
@@ -38,7 +38,7 @@ impl Value {
         Value::Text(text.into().into())
     }
 
-    /// The text, if this is a string in UTF-8.
+    /// Returns the text, if this is a string in UTF-8.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Value::Text(text) => std::str::from_utf8(text).ok(),
@@ -58,7 +58,7 @@ impl Value {
         }
     }
 
-    /// The value of an integer of any width.
+    /// Returns the value of an integer of any width.
     pub fn as_integer(&self) -> Option<i64> {
         match *self {
             Value::I8(value) => Some(value.into()),
@@ -74,7 +74,7 @@ impl Value {
     }
 }
 
-/// About the memory of a table.
+/// Estimates the memory of a table.
 pub fn table_bytes(table: &Table) -> usize {
     let entries = table
         .iter()
@@ -82,7 +82,8 @@ pub fn table_bytes(table: &Table) -> usize {
     table.capacity() * size_of::<(String, Value)>() + entries.sum::<usize>()
 }
 
-/// The entries that fit into a few kilobytes, of a table that is kept only to be shown to operators.
+/// Shortens a table that is kept only to be shown to operators, to the entries that fit into a few
+/// kilobytes.
 pub fn abridged(mut table: Table) -> Table {
     const BYTES_MAX: usize = 4 << 10;
     let mut bytes_left = BYTES_MAX;

@@ -1,12 +1,14 @@
-//! The attributes that adapters store with the entries, as far as the broker's rules depend on them.
-//! All releases store them alike, so these rules also cover the entries that older releases made.
+//! The attributes that adapters store with the entries, as far as the broker's rules depend on
+//! them. All releases store them alike, so these rules also cover the entries that older releases
+//! made.
 
 use super::{Exchange, Policy, Queue, QueueDefinition, QueueKind};
 use crate::value::{Table, Value};
 
-/// Of a queue or exchange that an AMQP or STOMP client has declared: its arguments.
+/// The attribute with the arguments of a queue or exchange that an AMQP or STOMP client has
+/// declared.
 pub const AMQP_ARGUMENTS: &str = "amqp.arguments";
-/// Of a policy: its definition and its `apply-to`, as the client sent them.
+/// The attributes with a policy's definition and its `apply-to`, as the client sent them.
 pub const AMQP_DEFINITION: &str = "amqp.definition";
 pub const AMQP_APPLY_TO: &str = "amqp.apply-to";
 /// Marks a policy that skips each type of queue which does not support one of its keys, as in
@@ -14,24 +16,27 @@ pub const AMQP_APPLY_TO: &str = "amqp.apply-to";
 pub const AMQP_CHECKS_KEYS: &str = "amqp.checks-keys";
 /// The argument that gives a priority to the messages without one.
 pub const DEFAULT_PRIORITY_ARGUMENT: &str = "x-default-priority";
-/// Of a queue: the queue that takes the dead letters which have been passed on too often.
+/// The attribute of a queue that names the queue for the dead letters which have been passed on too
+/// often.
 pub const PARKING_QUEUE: &str = "parking-queue";
 /// Marks a stream that Redis has created.
 pub const REDIS_STREAM: &str = "redis-stream";
-/// What the attributes of Pub/Sub's topics, subscriptions and snapshots begin with.
+/// The prefix of the attributes of Pub/Sub's topics, subscriptions and snapshots.
 pub const PUBSUB_PREFIX: &str = "pubsub.";
-/// Of an entity of Service Bus: the longest time to live of the messages that it gets from now on, in
-/// milliseconds.
+/// The attribute of a Service Bus entity with the longest time to live of the messages that it gets
+/// from now on, in milliseconds.
 pub const SERVICE_BUS_TTL: &str = "service-bus.ttl-ms";
 /// Marks an entity of Service Bus whose messages can be received only within a session.
 pub const SERVICE_BUS_SESSIONS: &str = "service-bus.requires-session";
-/// The property of a dead letter in Service Bus, and its value for a message that no session has.
+/// The property with the reason of a dead letter in Service Bus, and its value for a message that
+/// belongs to no session.
 pub const DEAD_LETTER_REASON: &str = "DeadLetterReason";
 pub const NO_SESSION_REASON: &str = "Session ID is null.";
-/// The forwarder of Service Bus. Its parameter is the target queue, and is empty for a topic.
+/// The name of the forwarder of Service Bus. Its parameter is the target queue, and is empty for a
+/// topic.
 pub const SERVICE_BUS_FORWARDER: &str = "service-bus";
 
-/// The declared settings of a quorum queue without the arguments for them.
+/// The declared settings of a quorum queue whose arguments do not set them.
 pub const QUORUM_DELIVERY_LIMIT: u16 = 20;
 pub const QUORUM_PRIORITY_MAX: u8 = 31;
 
@@ -40,7 +45,7 @@ fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Value> {
     entry.map(|(_, value)| value)
 }
 
-/// A value in the table of this name. A void value counts as absent.
+/// Finds a value in the attribute `table`, which is itself a table. A void value counts as absent.
 fn find_within<'a>(attributes: &'a Table, table: &str, name: &str) -> Option<&'a Value> {
     match find(attributes, table)? {
         Value::Table(table) => find(table, name).filter(|value| **value != Value::Null),
@@ -76,7 +81,7 @@ impl QueueDefinition {
         find(&self.attributes, name)
     }
 
-    /// Whether the queue was declared with RabbitMQ's arguments, and so follows its rules.
+    /// Returns whether the queue was declared with RabbitMQ's arguments, and so follows its rules.
     pub fn is_amqp(&self) -> bool {
         self.attribute(AMQP_ARGUMENTS).is_some()
     }
@@ -96,14 +101,16 @@ impl QueueDefinition {
 }
 
 impl Queue {
-    /// Whether the queue only passes its messages on to others, so that they expire only there.
+    /// Returns whether the queue only passes its messages on to others, so that they expire only
+    /// there.
     pub fn is_relay(&self) -> bool {
         let forwarding = self.settings.forwarding.as_ref();
         matches!(self.definition.kind, QueueKind::Forwarder { .. })
             || forwarding.is_some_and(|forwarding| forwarding.handler == SERVICE_BUS_FORWARDER)
     }
 
-    /// Whether the queue is a topic of Service Bus, which forwards to the exchange of its name.
+    /// Returns whether the queue is a topic of Service Bus, which forwards to the exchange of its
+    /// name.
     pub fn is_service_bus_topic(&self) -> bool {
         self.settings.forwarding.as_ref().is_some_and(|forwarding| {
             forwarding.handler == SERVICE_BUS_FORWARDER && forwarding.parameters.is_empty()
@@ -112,7 +119,7 @@ impl Queue {
 }
 
 impl Policy {
-    /// The value of a key in the definition, as the client sent it.
+    /// Returns the value of a key in the definition, as the client sent it.
     pub fn amqp_key(&self, name: &str) -> Option<&Value> {
         find_within(&self.attributes, AMQP_DEFINITION, name)
     }
@@ -121,7 +128,8 @@ impl Policy {
         find(&self.attributes, AMQP_CHECKS_KEYS).is_some()
     }
 
-    /// Whether `apply-to` includes the queue's type. A queue of another protocol is a classic one.
+    /// Returns whether `apply-to` includes the queue's type. A queue of another protocol counts as
+    /// a classic queue.
     pub fn covers_type_of(&self, queue: &QueueDefinition) -> bool {
         match find(&self.attributes, AMQP_APPLY_TO).and_then(Value::as_str) {
             Some("classic_queues") => !queue.is_quorum(),

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 /// The name of the default namespace.
 pub const DEFAULT_NAMESPACE: &str = "/";
-/// The attribute of a queue that stands for a subscription to an exchange: a list of the exchange, the
-/// key and the selector.
+/// The attribute of a queue that stands for a subscription to an exchange: its value is a list of
+/// the exchange, the key and the selector.
 pub const SUBSCRIBED: &str = "amqp.subscribed";
-/// What the name of such a queue begins with, if it outlives its connection.
+/// The prefix of the name of a queue with [`SUBSCRIBED`] that outlives its connection.
 pub const NAMED_SUBSCRIPTION_PREFIX: &str = "subscription.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,8 +37,8 @@ impl fmt::Display for Kind {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueId(pub u64);
 
-/// One run of a broker, from its start until it restarts or the cluster gives up on it. A later run
-/// has a higher id.
+/// Identifies a broker session, which lasts from its start until the broker restarts or the cluster
+/// gives up on the broker. A later session has a higher id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerSessionId(pub u64);
 
@@ -49,23 +49,25 @@ pub struct ConnectionId {
     pub number: u64,
 }
 
-/// What a client declares about a queue.
+/// The properties that a client declares for a queue.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QueueDefinition {
     pub namespace: String,
     pub name: String,
     pub kind: QueueKind,
-    /// The only connection that may use the queue, other than to publish. The queue ends with it.
+    /// The only connection that may use the queue, other than to publish. The queue is deleted when
+    /// this connection ends.
     pub owner: Option<ConnectionId>,
-    /// The queue is deleted when its last consumer leaves.
+    /// Whether the queue is deleted when its last consumer leaves.
     pub auto_delete: bool,
-    /// The queue borrows a partition and has no topic of its own.
+    /// Whether the queue borrows a partition and has no topic of its own.
     pub is_temporary: bool,
     pub subscription: Option<Subscription>,
-    /// The partitions of a new topic. 0 means one.
+    /// The number of partitions of a new topic. 0 means one.
     pub partitions: u32,
     pub settings: QueueSettings,
-    /// Stored for adapters. The broker reads only those that this module has constants for.
+    /// The attributes that adapters store with the queue. The broker reads only those that this
+    /// module has constants for.
     pub attributes: Table,
 }
 
@@ -74,7 +76,8 @@ pub struct QueueDefinition {
 pub struct Subscription {
     /// The name of a topic, such as the [`Queue::resource`] of a stream.
     pub topic: String,
-    /// The messages that do not match are finished without a delivery.
+    /// The filter of the subscription. The messages that do not match are finished without a
+    /// delivery.
     pub filter: Option<Filter>,
 }
 
@@ -90,31 +93,33 @@ pub enum QueueKind {
     /// The log of a logged exchange. The broker consumes it, and routes each message through the
     /// exchange's bindings when it is due. Clients do not see it as a queue.
     Forwarder { exchange: String },
-    /// A temporary queue that has ended with its connection. It has neither a name nor bindings, and
-    /// its leader deletes it once its dead letters are forwarded.
+    /// A temporary queue that has ended with its connection. It has neither a name nor bindings,
+    /// and its leader deletes it once its dead letters are forwarded.
     Retired,
 }
 
-/// Where a queue's messages are.
+/// The place where a queue's messages are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Storage {
     /// The topic was created with the queue, and is deleted with it.
     Own,
     /// The topic existed before. The queue never trims or deletes it.
     Adopted,
-    /// One partition of the pool, which no other queue uses at the same time.
+    /// The queue borrows one partition of the pool, which no other queue uses at the same time.
     Pooled { partition: i32 },
-    /// The topic of a [`Subscription`].
+    /// The queue reads the topic of a [`Subscription`].
     Subscribed {
-        /// The partitions at the subscription's creation. It reads later ones from their start.
+        /// The number of partitions when the subscription was created. It reads later partitions
+        /// from their start.
         first_partitions: u32,
-        /// The queue that owned the topic has been deleted.
+        /// Whether the queue that owned the topic has been deleted.
         is_orphan: bool,
     },
 }
 
 impl Storage {
-    /// Whether others write to the topic, so that the queue can refuse no message.
+    /// Returns whether other producers write to the topic, so that the queue cannot refuse
+    /// messages.
     pub fn is_shared(self) -> bool {
         matches!(self, Storage::Adopted | Storage::Subscribed { .. })
     }
@@ -129,19 +134,19 @@ pub struct Queue {
     /// The declared settings, combined with those of `policy`.
     pub settings: QueueSettings,
     pub policy: Option<String>,
-    /// The derived name: that of the share group and, unless the queue is temporary or a
-    /// subscription, of the topic. ACLs apply to it.
+    /// The derived name, to which ACLs apply. It names the share group and, unless the queue is
+    /// temporary or a subscription, the topic.
     pub resource: String,
     pub topic_id: [u8; 16],
     pub storage: Storage,
-    /// The user who declared it, unless that was before `metadata.version` 8. Its dead letters count
-    /// towards that user's quota.
+    /// The user who declared the queue, unless that was before `metadata.version` 8. The queue's
+    /// dead letters count towards that user's quota.
     pub creator: Option<Arc<str>>,
 }
 
 impl Queue {
-    /// The exchange that the queue's consumers need Read on too, because the queue only stands for
-    /// their subscription to it.
+    /// Returns the exchange that the queue's consumers need Read on too, because the queue only
+    /// stands for their subscription to it.
     pub fn subscribed_exchange(&self) -> Option<&str> {
         let definition = &self.definition;
         if !definition.is_temporary && !definition.name.starts_with(NAMED_SUBSCRIPTION_PREFIX) {
@@ -157,7 +162,7 @@ impl Queue {
         }
     }
 
-    /// The name of the topic that consumers need Read on.
+    /// Returns the name of the topic that consumers need Read on.
     pub fn topic(&self) -> &str {
         let subscription = self.definition.subscription.as_ref();
         subscription.map_or(&self.resource, |subscription| &subscription.topic)
@@ -171,8 +176,8 @@ pub enum ExchangeKind {
     Fanout,
     Topic,
     Headers,
-    /// One binding, chosen by a hash of the [`HashedValue`](crate::routing::HashedValue). A binding's
-    /// key is its weight.
+    /// Routes to one binding, which is chosen by a hash of the
+    /// [`HashedValue`](crate::routing::HashedValue). A binding's key is its weight.
     Hash,
 }
 
@@ -181,18 +186,20 @@ pub struct Exchange {
     pub namespace: String,
     pub name: String,
     pub kind: ExchangeKind,
-    /// A message with a [delay](crate::routing::delay_ms) is stored, and routed when it is due.
+    /// Whether a message with a [delay](crate::routing::delay_ms) is stored, and routed when it is
+    /// due.
     pub is_logged: bool,
-    /// An exchange of the kind `Hash` places its queues by their names, and otherwise by their ids.
-    /// The catalog sets this for the exchanges that are created from `metadata.version` 8 on.
+    /// Whether an exchange of the kind `Hash` hashes its queues by their names instead of their
+    /// ids. The catalog sets this for the exchanges that are created from `metadata.version` 8 on.
     pub hashes_names: bool,
-    /// Only other exchanges may publish to it.
+    /// Whether only other exchanges may publish to this one.
     pub is_internal: bool,
-    /// The exchange is deleted with the last binding from it.
+    /// Whether the exchange is deleted with the last binding from it.
     pub auto_delete: bool,
-    /// Receives the messages that match no binding.
+    /// The alternate exchange, which receives the messages that match no binding.
     pub alternate: Option<String>,
-    /// Stored for adapters. The broker reads only those that this module has constants for.
+    /// The attributes that adapters store with the exchange. The broker reads only those that this
+    /// module has constants for.
     pub attributes: Table,
 }
 
@@ -202,7 +209,8 @@ pub enum Destination {
     Exchange(String),
 }
 
-/// All fields are part of a binding's identity.
+/// A binding from an exchange to a queue or to another exchange. All fields are part of a binding's
+/// identity.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Binding {
     pub namespace: String,
@@ -212,7 +220,8 @@ pub struct Binding {
     pub arguments: Table,
 }
 
-/// Settings for the queues and exchanges whose names match. The highest priority applies.
+/// Settings for the queues and exchanges whose names match. Of the matching policies, the one with
+/// the highest priority applies.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Policy {
     pub namespace: String,
@@ -222,15 +231,16 @@ pub struct Policy {
     pub priority: i32,
     pub applies_to_queues: bool,
     pub applies_to_exchanges: bool,
-    /// The policy sets the retention of the streams that AMQP clients have declared. This field and
-    /// the next need `metadata.version` 8.
+    /// Whether the policy sets the retention of the streams that AMQP clients have declared. This
+    /// field and the next need `metadata.version` 8.
     pub applies_to_streams: bool,
-    /// Operator policies have their own names and priorities. The one that applies to a queue caps
-    /// the limits of its other policy.
+    /// Whether this is an operator policy. Operator policies have their own names and priorities.
+    /// The one that applies to a queue caps the limits of its other policy.
     pub is_operator: bool,
     pub settings: QueueSettings,
     pub alternate_exchange: Option<String>,
-    /// Stored for adapters. The broker reads only those that this module has constants for.
+    /// The attributes that adapters store with the policy. The broker reads only those that this
+    /// module has constants for.
     pub attributes: Table,
 }
 

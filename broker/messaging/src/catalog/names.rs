@@ -1,5 +1,5 @@
-//! The names of topics and groups that are derived from those of queues and exchanges. ACLs apply to
-//! them, so they never change between versions.
+//! The names of topics and groups that are derived from those of queues and exchanges. ACLs apply
+//! to them, so they never change between versions.
 
 use super::DEFAULT_NAMESPACE;
 
@@ -8,10 +8,10 @@ pub const NAME_BYTES_MAX: usize = 255;
 /// Kafka's limit for the name of a topic.
 const RESOURCE_BYTES_MAX: usize = 249;
 const PREFIX_BYTES_MAX: usize = 100;
-/// A hyphen and eight hexadecimal digits.
+/// The length of a hash suffix, which is a hyphen and eight hexadecimal digits.
 const SUFFIX_BYTES: usize = 9;
 
-/// FNV-1a, with the finalizer of SplitMix64.
+/// Hashes the bytes with FNV-1a, followed by the finalizer of SplitMix64.
 pub(crate) fn stable_hash(seed: u64, bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let hash = bytes.iter().fold(seed ^ 0xcbf2_9ce4_8422_2325, step);
@@ -30,8 +30,9 @@ fn sanitized(name: &str, bytes_max: usize, seed: u64, is_kept: impl Fn(char) -> 
     format!("{kept}-{:08x}", stable_hash(seed, name.as_bytes()) >> 32)
 }
 
-/// What the derived names of a namespace begin with: nothing for the default namespace, otherwise its
-/// name and a period. That is the only period, so that no prefix begins with another.
+/// Returns the prefix of a namespace's derived names. It is empty for the default namespace, and
+/// otherwise the namespace's name and a period. That is the only period, so that no prefix begins
+/// with another.
 pub fn namespace_prefix(namespace: &str) -> String {
     let is_kept = |c| is_legal(c) && c != '.';
     if namespace == DEFAULT_NAMESPACE {
@@ -43,8 +44,8 @@ pub fn namespace_prefix(namespace: &str) -> String {
     }
 }
 
-/// The derived name of an exchange, and of a queue unless another queue or topic has it. A name that
-/// a topic cannot have is sanitized and gets a hash suffix.
+/// Returns the derived name of an exchange, and of a queue unless another queue or topic has it. A
+/// name that a topic cannot have is sanitized and gets a hash suffix.
 pub fn resource_name(namespace: &str, name: &str) -> String {
     let plain = namespace_prefix(namespace) + name;
     let is_valid = plain.len() <= RESOURCE_BYTES_MAX
@@ -56,7 +57,7 @@ pub fn resource_name(namespace: &str, name: &str) -> String {
     }
 }
 
-/// A derived name with a hash suffix, which differs for each `attempt`.
+/// Returns a derived name with a hash suffix, which differs for each `attempt`.
 pub fn suffixed_resource_name(namespace: &str, name: &str, attempt: u64) -> String {
     let prefix = namespace_prefix(namespace);
     let rest = sanitized(name, RESOURCE_BYTES_MAX - prefix.len(), attempt, is_legal);

@@ -4,54 +4,63 @@ use crate::User;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How a queue treats its messages. `None` turns a feature off, unless a policy sets it.
+/// The settings that decide how a queue treats its messages. `None` turns a feature off, unless a
+/// policy sets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueSettings {
     /// The time from the append to the expiry. A message's own time applies if it is shorter. With
     /// 0, a message is delivered only to a consumer that waits for it.
     pub message_ttl_ms: Option<u64>,
-    /// The queue is deleted after this time without consumers or other use.
+    /// The time without consumers or other use after which the queue is deleted.
     pub idle_expiry_ms: Option<u64>,
-    /// Limits on the ready messages, and on the bytes of their bodies.
+    /// The limits on the number of ready messages, and on the bytes of their bodies.
     pub max_length: Option<u64>,
     pub max_length_bytes: Option<u64>,
-    /// The default is [`Overflow::DropOldest`].
+    /// What the queue does at its length limit. The default is [`Overflow::DropOldest`].
     pub overflow: Option<Overflow>,
-    /// The empty name is the default exchange, which routes to the queue that the key names.
+    /// The exchange that dead letters are published to. The empty name is the default exchange,
+    /// which routes to the queue that the key names.
     pub dead_letter_exchange: Option<String>,
-    /// Replaces the routing key of a dead letter.
+    /// The key that replaces the routing key of a dead letter.
     pub dead_letter_routing_key: Option<String>,
     pub dead_letter_topic: Option<Box<DeadLetterTopic>>,
-    /// Higher priorities are delivered first. A message's priority is capped at this one.
+    /// The highest priority, at which a message's priority is capped. Higher priorities are
+    /// delivered first.
     pub max_priority: Option<u8>,
-    /// A message is dead-lettered once more deliveries than this have failed.
+    /// The most deliveries of a message that may fail. After one more failure, the message is
+    /// dead-lettered.
     pub delivery_limit: Option<u16>,
-    /// A returned message waits for this time, multiplied by its number of deliveries.
+    /// The delay before a returned message is delivered again. It is multiplied by the message's
+    /// number of deliveries.
     pub retry_delay_ms: Option<u64>,
     pub retry_delay_max_ms: Option<u64>,
-    /// The time after which a consumer that has not settled a message loses all that it holds.
+    /// The time after which a consumer that has not settled a message loses all messages that it
+    /// holds.
     pub consumer_timeout_ms: Option<u64>,
     /// The time from the append to the earliest delivery, for messages without a due time.
     pub delay_ms: Option<u64>,
-    /// A message is dropped if one with its deduplication id was appended within this time.
+    /// The deduplication window. A message is dropped if one with its deduplication id was appended
+    /// within this time.
     pub dedup_window_ms: Option<u64>,
-    /// A topic that deletes consumed messages keeps them for at least this time, for a seek. A stream
-    /// that is declared with it deletes what all its subscriptions have finished.
+    /// The least time for which a topic that deletes consumed messages keeps them, so that a seek
+    /// can return to them. A stream that is declared with this setting deletes the messages that
+    /// all its subscriptions have finished.
     pub retention_ms: Option<u64>,
-    /// Only the longest-attached consumer of the highest priority gets messages.
+    /// Whether only the longest-attached consumer of the highest priority gets messages.
     pub single_active_consumer: bool,
-    /// Messages with the same key are delivered in order, to one holder at a time.
+    /// Whether messages with the same key are delivered in order, to one holder at a time.
     pub is_ordered: bool,
-    /// All messages of a partition are delivered as if they had the same key, in an ordered queue.
+    /// Whether an ordered queue delivers all messages of a partition as if they had the same key.
     pub is_sequential: bool,
-    /// Expired messages are dropped although the queue has a dead-letter target.
+    /// Whether expired messages are dropped although the queue has a dead-letter target.
     pub discards_expired: bool,
     pub forwarding: Option<Box<Forwarding>>,
-    /// As in RabbitMQ's quorum queues, the priorities above 4 are high and all others normal, and
-    /// every third delivery takes the oldest message. The catalog derives this and the next setting.
+    /// Whether the queue has two priorities, as RabbitMQ's quorum queues do. The priorities above 4
+    /// are then high and all others normal, and every third delivery takes the oldest message. The
+    /// catalog derives this and the next setting.
     pub has_two_priorities: bool,
-    /// The dead-letter strategy is `at-least-once`: dead letters without a route wait for one, and
-    /// those that wait count towards a length limit that refuses messages.
+    /// Whether the dead-letter strategy is `at-least-once`. Dead letters without a route then wait
+    /// for one, and those that wait count towards a length limit that refuses messages.
     pub retains_dead_letters: bool,
 }
 
@@ -60,7 +69,8 @@ pub struct QueueSettings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetterTopic {
     pub namespace: String,
-    /// Added to each dead letter, where the filters of the stream's subscriptions see them.
+    /// The properties that are added to each dead letter, where the filters of the stream's
+    /// subscriptions see them.
     pub properties: BTreeMap<String, String>,
     /// The name of a further property, for the message's append time in RFC 3339.
     pub append_time_property: String,
@@ -71,27 +81,29 @@ pub struct DeadLetterTopic {
 pub struct Forwarding {
     /// The name under which a front end has registered its forwarder.
     pub handler: String,
-    /// Stored for the handler, and never logged. At most 64 KiB.
+    /// The parameters for the handler, of at most 64 KiB. They are never logged.
     pub parameters: String,
     /// The most messages per second, for all partitions together.
     pub rate: Option<u32>,
     /// The most messages in flight for each partition, up to 1,024. 0 means one.
     pub parallelism: u32,
-    /// Why nothing is forwarded for now.
+    /// The reason why the forwarding is paused, if it is.
     pub pause: Option<String>,
-    /// Only the messages that were appended up to this time, in milliseconds since the Unix epoch,
-    /// are forwarded. When none of them is ready, the broker removes the forwarding.
+    /// The cut-off time of the forwarding. Only the messages that were appended up to this time, in
+    /// milliseconds since the Unix epoch, are forwarded. When none of them is ready, the broker
+    /// removes the forwarding.
     pub until_ms: Option<i64>,
-    /// The user whose permissions apply. The broker sets it to the user who last changed the handler
-    /// or the parameters, or resumed it after its owner's removal.
+    /// The user whose permissions apply. The broker sets it to the user who last changed the
+    /// handler or the parameters, or resumed it after its owner's removal.
     pub owner: Option<User>,
 }
 
 impl Forwarding {
-    /// The pause of a forwarding whose secrets the cluster cannot decrypt.
+    /// The reason for the pause of a forwarding whose secrets the cluster cannot decrypt.
     pub const UNREADABLE: &str =
         "its secrets were encrypted with another delegation.token.secret.key";
-    /// What the pause of a removed user's forwarding begins with. The user's name follows.
+    /// The prefix of the reason for the pause of a removed user's forwarding. The user's name
+    /// follows.
     pub const OWNER_REMOVED: &str = "its owner was removed: ";
 }
 

@@ -1,12 +1,16 @@
-//! In RabbitMQ, a message keeps the time to live that its queue had when the message arrived. A queue
-//! therefore remembers the values that changes of its policy have replaced.
+//! The history of a queue's time to live.
+//!
+//! In RabbitMQ, a message keeps the time to live that its queue had when the message arrived. A
+//! queue therefore remembers the values that changes of its policy have replaced.
 
 use super::QueueDefinition;
 use crate::value::Value;
 
-/// A list of the periods' ends, each followed by the period's time to live or by null.
+/// The attribute that stores the history as a list of the periods' ends, each followed by the
+/// period's time to live or by null.
 const ATTRIBUTE: &str = "ttl-history";
-/// Beyond that, the two oldest periods become one with the longer time to live.
+/// The most periods in the history. Beyond that number, the two oldest periods become one with the
+/// longer time to live.
 const PERIODS_MAX: usize = 8;
 
 /// The end of each earlier period and its time to live, both in milliseconds, the oldest first.
@@ -46,7 +50,8 @@ impl TtlHistory {
         self.0.is_empty()
     }
 
-    /// The time to live of a message that arrived at `arrived_ms`, if the queue has `current_ms` now.
+    /// Returns the time to live of a message that arrived at `arrived_ms`, if the queue has
+    /// `current_ms` now.
     pub fn ttl_ms_at(&self, arrived_ms: i64, current_ms: Option<u64>) -> Option<u64> {
         let period = self.0.iter().find(|(end_ms, _)| arrived_ms <= *end_ms);
         period.map_or(current_ms, |(_, ttl_ms)| *ttl_ms)

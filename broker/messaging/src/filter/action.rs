@@ -1,7 +1,7 @@
 //! The SQL actions of Service Bus, which change the copy of a message that a rule selects.
 //!
-//! An action is a list of the statements `SET name = value` and `REMOVE name`. Its names and values are
-//! those of a selector. In addition, `+` joins strings, and `newid()` is a new UUID.
+//! An action is a list of the statements `SET name = value` and `REMOVE name`. Its names and values
+//! are those of a selector. In addition, `+` joins strings, and `newid()` is a new UUID.
 
 use super::expression::{Expression, Field, Operator};
 use super::operand::{Number, Operand};
@@ -10,8 +10,8 @@ use super::{FILTER_BYTES_MAX, SyntaxError};
 use crate::{Error, Message, Result, Value, extension};
 use bytes::Bytes;
 
-/// A longer value counts as unknown, so that a short action cannot multiply the size of a message. It
-/// is the limit of Service Bus for one property.
+/// The most bytes of a value, which is the limit of Service Bus for one property. A longer value
+/// counts as unknown, so that a short action cannot multiply the size of a message.
 const VALUE_BYTES_MAX: usize = 32 << 10;
 
 /// A valid SQL action.
@@ -37,7 +37,8 @@ enum Term {
 }
 
 impl Action {
-    /// Fails with [`Error::Invalid`], which names the position in characters, starting at 1.
+    /// Parses an action. Fails with [`Error::Invalid`], which names the position in characters,
+    /// starting at 1.
     pub fn parse(sql: &str) -> Result<Action> {
         if sql.len() > FILTER_BYTES_MAX {
             return Err(Error::Invalid(format!(
@@ -107,7 +108,7 @@ impl Sum {
     fn evaluate(&self, message: &Message, new_id: fn() -> String) -> Value {
         let value = |term: &Term| match term {
             Term::NewId => Value::text(new_id()),
-            // A copy keeps its type, such as a timestamp.
+            // A copy of a property keeps its type, such as a timestamp.
             Term::Product(Expression::Property(name)) => {
                 let found = message.properties.iter().rfind(|(other, _)| other == name);
                 match found.map(|(_, value)| (value, Operand::of(value))) {
@@ -144,7 +145,8 @@ fn value_of(operand: Operand<'_>) -> Value {
     }
 }
 
-/// An integer takes the type of the property that it replaces, if it fits.
+/// Sets a property of the message. An integer takes the type of the property that it replaces, if
+/// it fits.
 fn set_property(message: &mut Message, name: &str, value: Value) {
     let earlier = message.properties.iter().rfind(|(other, _)| other == name);
     let value = match (earlier, value) {

@@ -13,16 +13,17 @@ pub enum Expression {
     /// The last application property of this name, or null.
     Property(String),
     Field(Field),
-    /// Whether the message has the property, even with the value null. Never unknown.
+    /// Whether the message has the property, even with the value null. The result is never unknown.
     Exists(String),
-    /// Never unknown.
+    /// Whether the operand is null. The result is never unknown.
     IsNull(Box<Expression>),
     Not(Box<Expression>),
     All(Vec<Expression>),
     Any(Vec<Expression>),
-    /// Unknown if either side is null, and false if their types cannot be compared.
+    /// A comparison, which is unknown if either side is null, and false if their types cannot be
+    /// compared.
     Compare(Box<Expression>, Comparison, Box<Expression>),
-    /// Both bounds are inclusive.
+    /// A test for a range. Both bounds are inclusive.
     Between {
         value: Box<Expression>,
         low: Box<Expression>,
@@ -30,8 +31,8 @@ pub enum Expression {
     },
     In(Box<Expression>, Vec<Value>),
     Like(Box<Expression>, Pattern),
-    /// Applied from left to right. Null if an operand is not a number, or if an operation on
-    /// integers overflows or divides by zero.
+    /// A chain of operations, which are applied from left to right. The result is null if an
+    /// operand is not a number, or if an operation on integers overflows or divides by zero.
     Arithmetic(Box<Expression>, Vec<(Operator, Expression)>),
 }
 
@@ -70,13 +71,13 @@ pub enum Operator {
     Add,
     Subtract,
     Multiply,
-    /// Of two integers, the quotient is rounded towards zero.
+    /// The quotient of two integers is rounded towards zero.
     Divide,
     Remainder,
 }
 
 impl Expression {
-    /// The condition's value for the message. `None` is unknown.
+    /// Returns the condition's value for the message. `None` means unknown.
     pub fn truth(&self, message: &Message) -> Option<bool> {
         self.evaluate(message).truth()
     }
@@ -132,13 +133,13 @@ impl Expression {
     }
 }
 
-/// The last one counts, as for Kafka's `lastHeader`.
+/// Returns the value of a property. The last one of its name counts, as for Kafka's `lastHeader`.
 fn property<'a>(message: &'a Message, name: &str) -> Option<&'a Value> {
     let found = message.properties.iter().rfind(|(other, _)| other == name);
     found.map(|(_, value)| value)
 }
 
-/// `OR` if `decisive` is true, and `AND` if it is false.
+/// Combines the values with `OR` if `decisive` is true, and with `AND` if it is false.
 fn combine(truths: impl IntoIterator<Item = Option<bool>>, decisive: bool) -> Option<bool> {
     let mut result = Some(!decisive);
     for truth in truths {

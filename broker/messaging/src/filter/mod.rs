@@ -1,5 +1,5 @@
-//! Predicates on messages. A [`Filter`] is an SQL selector, as in JMS and Service Bus, compiled to an
-//! [`Expression`]. Other filter languages compile to the same type.
+//! Predicates on messages. A [`Filter`] is an SQL selector, as in JMS and Service Bus, compiled to
+//! an [`Expression`]. Other filter languages compile to the same type.
 //!
 //! Evaluation does not allocate, and reads the message's properties once per name in the selector.
 
@@ -35,9 +35,9 @@ pub struct Filter {
     expression: Arc<Expression>,
 }
 
-/// Why a selector is invalid.
+/// The reason why a selector is invalid.
 struct SyntaxError {
-    /// In bytes from the start of the selector.
+    /// The position of the error, in bytes from the start of the selector.
     offset: usize,
     reason: String,
 }
@@ -48,7 +48,7 @@ impl SyntaxError {
         SyntaxError { offset, reason }
     }
 
-    /// `kind` says what the text `sql` was meant to be.
+    /// Converts the error into one for the client. `kind` says what the text `sql` was meant to be.
     fn describe(self, kind: &str, sql: &str) -> Error {
         let (position, reason) = (sql[..self.offset].chars().count() + 1, self.reason);
         Error::Invalid(format!("invalid {kind} at position {position}: {reason}"))
@@ -56,7 +56,8 @@ impl SyntaxError {
 }
 
 impl Filter {
-    /// Fails with [`Error::Invalid`], which names the position in characters, starting at 1.
+    /// Parses a selector. Fails with [`Error::Invalid`], which names the position in characters,
+    /// starting at 1.
     pub fn parse(sql: &str) -> Result<Filter> {
         if sql.len() > FILTER_BYTES_MAX {
             return Err(Error::Invalid(format!(
@@ -71,12 +72,12 @@ impl Filter {
         })
     }
 
-    /// The selector as it was given.
+    /// Returns the selector as it was given.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether the selector is true, rather than false or unknown.
+    /// Returns whether the selector is true, rather than false or unknown.
     pub fn matches(&self, message: &Message) -> bool {
         self.expression.truth(message) == Some(true)
     }

@@ -7,7 +7,8 @@ use super::expression::{Comparison, Operator};
 use crate::Value;
 use std::cmp::Ordering;
 
-/// A longer string is not a number, so that converting one takes constant time.
+/// The length of the longest string that can be a number. The limit makes a conversion take
+/// constant time.
 const NUMBER_BYTES_MAX: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
@@ -24,7 +25,7 @@ pub enum Operand<'a> {
 
 #[derive(Debug, Clone, Copy)]
 pub enum Number {
-    /// Wide enough for both `i64` and `u64`.
+    /// An integer, which is wide enough for both `i64` and `u64`.
     Integer(i128),
     Float(f64),
 }
@@ -74,7 +75,8 @@ impl<'a> Operand<'a> {
         }
     }
 
-    /// `None` is unknown. As in JMS, every comparison of unlike types is false, even `<>`.
+    /// Compares two operands, and returns `None` if the result is unknown. As in JMS, every
+    /// comparison of unlike types is false, even `<>`.
     pub fn compare(self, comparison: Comparison, other: Operand<'_>) -> Option<bool> {
         let ordering = match (self, other) {
             (Operand::Null, _) | (_, Operand::Null) => return None,
@@ -113,7 +115,7 @@ impl Number {
         if let Ok(integer) = text.parse() {
             return Some(Number::Integer(integer));
         }
-        // Rust also parses the words "inf" and "NaN".
+        // Rust also parses the words "inf" and "NaN", which must not count as numbers.
         let float: f64 = text.parse().ok()?;
         float.is_finite().then_some(Number::Float(float))
     }

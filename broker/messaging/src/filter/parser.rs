@@ -37,7 +37,7 @@ const JMS_FIELDS: [(&str, Field); 8] = [
     ("JMSXGroupID", Field::Key),
     ("JMSXUserID", Field::User),
 ];
-/// The names after `sys.`, in any case.
+/// The fields whose names follow `sys.`. Their case does not matter.
 const SYSTEM_FIELDS: [(&str, Field); 19] = [
     ("To", Field::Extension(extension::TO)),
     (
@@ -74,7 +74,7 @@ pub fn parse(sql: &str) -> Result<Expression> {
 
 pub struct Parser<'a> {
     tokens: Vec<(usize, Token<'a>)>,
-    /// Never moves past [`Token::End`].
+    /// The index of the next token. It never moves past [`Token::End`].
     next: usize,
     depth: usize,
     names: usize,
@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
         *self.peek() == Token::End
     }
 
-    /// Whether a parenthesis follows the next token.
+    /// Returns whether a parenthesis follows the next token.
     pub fn is_at_call(&self) -> bool {
         matches!(
             self.tokens.get(self.next + 1),
@@ -334,7 +334,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `None` for an unknown name after `sys.`.
+/// Resolves a name to a field or a property. Returns `None` for an unknown name after `sys.`.
 fn resolve(word: &str) -> Option<Expression> {
     match word.split_once('.') {
         Some((scope, name)) if scope.eq_ignore_ascii_case("user") => {

@@ -1,6 +1,7 @@
 //! Wildcard patterns, matched in one pass over the text (the shift-and algorithm).
 
-/// Each needs one bit of the matcher's state, and so does the start.
+/// The most characters that a pattern matches one by one. Each needs one bit of the matcher's
+/// state, and so does the start.
 const CHARACTERS_MAX: u32 = u128::BITS - 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,8 +13,8 @@ pub enum PatternPart {
     Many,
 }
 
-/// Matches a whole string. After the prefix, bit `n` of the matcher's state is set if the text so
-/// far matches the first `n` parts that are not [`PatternPart::Many`].
+/// A pattern that matches a whole string. After the prefix, bit `n` of the matcher's state is set
+/// if the text so far matches the first `n` parts that are not [`PatternPart::Many`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Pattern {
     /// The literals before the first wildcard.
@@ -28,7 +29,8 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Fails if more than 127 parts other than `Many` follow the literal prefix.
+    /// Compiles a pattern. Fails if more than 127 parts other than `Many` follow the literal
+    /// prefix.
     pub fn new(parts: impl IntoIterator<Item = PatternPart>) -> Result<Pattern, String> {
         let mut pattern = Pattern::default();
         for part in parts {

@@ -3,7 +3,8 @@
 use super::SyntaxError;
 use crate::Value;
 
-/// A symbol precedes those that it begins with.
+/// The symbols of the language. A longer symbol precedes the shorter ones that it begins with, so
+/// that it is matched first.
 const SYMBOLS: [&str; 16] = [
     "<>", "!=", "<=", ">=", "<", ">", "=", "+", "-", "*", "/", "%", "(", ")", ",", ";",
 ];
@@ -15,13 +16,13 @@ pub enum Token<'a> {
     /// A name between double quotes or square brackets.
     QuotedName(String),
     Text(String),
-    /// Never negative: a sign is a symbol.
+    /// A number, which is never negative because a sign is a separate symbol.
     Number(Value),
     Symbol(&'static str),
     End,
 }
 
-/// Each token with its offset in bytes. The last one is [`Token::End`].
+/// Splits a selector into tokens, each with its offset in bytes. The last token is [`Token::End`].
 pub fn split(sql: &str) -> Result<Vec<(usize, Token<'_>)>, SyntaxError> {
     let mut tokens = Vec::new();
     let mut rest = sql.trim_start();
@@ -35,7 +36,7 @@ pub fn split(sql: &str) -> Result<Vec<(usize, Token<'_>)>, SyntaxError> {
     Ok(tokens)
 }
 
-/// The token that begins with `first`, and the text after it.
+/// Returns the token that begins with `first`, and the text after it.
 fn next(first: char, text: &str) -> Result<(Token<'_>, &str), String> {
     match first {
         '\'' => quoted(&text[1..], '\'').map(|(text, rest)| (Token::Text(text), rest)),
@@ -84,7 +85,8 @@ fn number_length(text: &str) -> usize {
     end.map_or(text.len(), |(offset, _)| offset)
 }
 
-/// JMS uses Java's literals, with their suffixes. Leading zeros do not mean octal here.
+/// Parses a numeric literal. JMS uses Java's literals, with their suffixes. Leading zeros do not
+/// mean octal here.
 fn number(literal: &str) -> Option<Value> {
     let literal = literal.to_ascii_lowercase();
     let integer = literal.strip_suffix('l').unwrap_or(&literal);

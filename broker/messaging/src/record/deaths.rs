@@ -1,4 +1,4 @@
-//! The value of `tl.deaths`: a list with one list of fields for each [`Death`].
+//! Encodes the value of `tl.deaths`, which is a list with one list of fields for each [`Death`].
 
 use crate::{Death, DeathReason, Value};
 

@@ -25,7 +25,7 @@ use wire::{HeaderWriter, Tail};
 const CONTENT_TYPE: &str = "content-type";
 const CONTENT_ENCODING: &str = "content-encoding";
 const PREFIX: &str = "tl.";
-/// Precedes the name of a property that would be taken for another field.
+/// The prefix for the name of a property that would otherwise be taken for another field.
 const ESCAPE: &str = "tl.app.";
 const TYPES: &str = "tl.types";
 const ID: &str = "tl.id";
@@ -42,7 +42,7 @@ const USER: &str = "tl.user";
 const DEDUP_ID: &str = "tl.dedup-id";
 const DEATHS: &str = "tl.deaths";
 
-/// What a queue needs to know about a record to decide when it is delivered.
+/// The fields of a record that a queue needs to decide when the message is delivered.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Scheduling<'a> {
     pub key: Option<&'a [u8]>,
@@ -53,8 +53,8 @@ pub struct Scheduling<'a> {
     pub dedup_id: Option<&'a [u8]>,
 }
 
-/// Returns what follows the offset delta in the message's record. The name of an extension must not
-/// be that of a field.
+/// Encodes a message as the part of its record that follows the offset delta. The name of an
+/// extension must not be that of a field.
 pub fn encode(message: &Message) -> Bytes {
     let mut headers = HeaderWriter::new();
     let mut scratch = Vec::new();
@@ -104,8 +104,8 @@ pub fn encode(message: &Message) -> Bytes {
     headers.finish(message.key.as_deref(), &message.body)
 }
 
-/// Reads what follows the offset delta in a record. The body shares the memory of `bytes`. A
-/// truncated record yields the parts that are complete.
+/// Decodes the part of a record that follows the offset delta. The body shares the memory of
+/// `bytes`. A truncated record yields the parts that are complete.
 pub fn decode(bytes: Bytes) -> Message {
     let tail = Tail::parse(&bytes);
     let share = |part: &[u8]| bytes.slice_ref(part);
@@ -141,9 +141,9 @@ pub fn decode(bytes: Bytes) -> Message {
     message
 }
 
-/// About the most memory that the record and the result of [`decode`] take. Does not allocate.
+/// Estimates the most memory that the record and the result of [`decode`] take, without allocating.
 pub fn decoded_bytes(bytes: &[u8]) -> usize {
-    /// With the spare capacity of a growing vector.
+    /// The memory of a decoded header, including the spare capacity of a growing vector.
     const HEADER_BYTES: usize = 2 * size_of::<(String, Value)>();
     let (mut sum, mut nested_bytes, mut has_types) = (bytes.len(), 0, false);
     for (name, value) in Tail::parse(bytes).headers {
@@ -156,14 +156,14 @@ pub fn decoded_bytes(bytes: &[u8]) -> usize {
     sum + size_of::<Message>() + usize::from(has_types) * nested_bytes * size_of::<Value>()
 }
 
-/// The record's headers as Kafka's consumers see them. A null value is empty.
+/// Returns the record's headers as Kafka's consumers see them. A null value is empty.
 pub fn headers(bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     Tail::parse(bytes)
         .headers
         .map(|(name, value)| (name, value.unwrap_or_default()))
 }
 
-/// Agrees with [`decode`], and does not allocate.
+/// Reads the scheduling fields of a record without allocating. The result agrees with [`decode`].
 pub fn scheduling(bytes: &[u8]) -> Scheduling<'_> {
     let tail = Tail::parse(bytes);
     let mut found = Scheduling {
@@ -192,14 +192,14 @@ fn is_reserved(name: &str) -> bool {
     name.starts_with(PREFIX) || name == CONTENT_TYPE || name == CONTENT_ENCODING
 }
 
-/// Leaves the field unchanged if the text is malformed.
+/// Sets a field from its text. The field stays unchanged if the text is malformed.
 fn set<T: FromStr>(field: &mut Option<T>, text: &[u8]) {
     if let Some(value) = scalar::parse(text) {
         *field = Some(value);
     }
 }
 
-/// `value` is a part of `record`.
+/// Sets the message's field of this name. `value` must be a part of `record`.
 fn set_field(message: &mut Message, name: &str, value: &[u8], record: &Bytes) {
     match name {
         CONTENT_TYPE => set(&mut message.content_type, value),

@@ -30,7 +30,8 @@ const STRING: u8 = 0xa1;
 const SYMBOL: u8 = 0xa3;
 const LIST: u8 = 0xc0;
 const MAP: u8 = 0xc1;
-/// Set in the code of a variable-width value whose sizes take four bytes instead of one.
+/// The bit that is set in the code of a variable-width value whose sizes take four bytes instead of
+/// one.
 const WIDE: u8 = 0x10;
 
 const DECIMAL_DESCRIPTOR: &[u8] = b"tl:decimal";
@@ -53,7 +54,7 @@ pub fn decode_table(bytes: Bytes) -> Table {
     }
 }
 
-/// Whether the bytes begin like a list or a table.
+/// Returns whether the bytes begin like a list or a table.
 pub(super) fn is_compound(bytes: &[u8]) -> bool {
     matches!(bytes.first().map(|code| code & !WIDE), Some(LIST | MAP))
 }
@@ -62,7 +63,7 @@ pub(super) fn encode(value: &Value, out: &mut Vec<u8>) {
     put(value, NESTING_MAX, out);
 }
 
-/// `None` unless the bytes are exactly one value.
+/// Decodes a value. Returns `None` unless the bytes are exactly one value.
 pub(super) fn decode(mut bytes: Bytes) -> Option<Value> {
     take(&mut bytes, NESTING_MAX).filter(|_| bytes.is_empty())
 }
@@ -146,7 +147,8 @@ fn take(bytes: &mut Bytes, levels: usize) -> Option<Value> {
     let levels = levels.checked_sub(1)?;
     let mut content = take_variable(code, bytes)?;
     let count = take_size(code, &mut content)?;
-    // The count is not trusted: every item takes at least one byte.
+    // The count is not trusted for an allocation. The loop ends because every item takes at least
+    // one byte.
     let mut items = Vec::new();
     for _ in 0..count {
         items.push(take(&mut content, levels)?);

@@ -1,4 +1,4 @@
-//! A property's value as that of a header, and its type as a letter of `tl.types`.
+//! Encodes a property's value as the value of a header, and its type as a letter of `tl.types`.
 
 use super::nested;
 use crate::Value;
@@ -7,10 +7,10 @@ use std::fmt;
 use std::io::Write as _;
 use std::str::FromStr;
 
-/// Precedes the bits, in hexadecimal, of a floating-point value that is not a number.
+/// The prefix of a floating-point value that is not a number. Its bits follow in hexadecimal.
 const NAN: &str = "NaN:";
 
-/// Upper-case letters are the unsigned integers.
+/// Returns the letter for the value's type. Upper-case letters are the unsigned integers.
 pub fn letter(value: &Value) -> u8 {
     match value {
         Value::Null => b'-',
@@ -33,7 +33,7 @@ pub fn letter(value: &Value) -> u8 {
     }
 }
 
-/// The header's value, which is `None` for null. It may be written to `scratch`.
+/// Returns the header's value, which is `None` for null. It may be written to `scratch`.
 pub fn encode<'a>(value: &'a Value, scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     scratch.clear();
     let mut print = |text: fmt::Arguments<'_>| {
@@ -62,13 +62,14 @@ pub fn encode<'a>(value: &'a Value, scratch: &'a mut Vec<u8>) -> Option<&'a [u8]
 }
 
 impl Value {
-    /// What Kafka's consumers see in the property's header, which may be written to `scratch`.
+    /// Returns the value that Kafka's consumers see in the property's header. It may be written to
+    /// `scratch`.
     pub fn as_header<'a>(&'a self, scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
         encode(self, scratch)
     }
 }
 
-/// The value of a header whose type is not recorded.
+/// Returns the value of a header whose type is not recorded.
 pub fn untyped(bytes: Option<Bytes>) -> Value {
     match bytes {
         None => Value::Null,
@@ -77,7 +78,8 @@ pub fn untyped(bytes: Option<Bytes>) -> Value {
     }
 }
 
-/// Converts an [`untyped`] value. `None` if it is not of the type.
+/// Converts an [`untyped`] value to the type of `letter`. Returns `None` if the value is not of
+/// that type.
 pub fn decode(letter: u8, untyped: &Value) -> Option<Value> {
     let (Value::Text(bytes) | Value::Binary(bytes)) = untyped else {
         return None;

@@ -1,3 +1,5 @@
+//! Tests the encoding of messages as Kafka records.
+
 use super::*;
 use crate::{Death, DeathReason, Table};
 use proptest::collection::vec;

@@ -31,7 +31,8 @@ fn take_varint(bytes: &mut &[u8]) -> Option<i64> {
     None
 }
 
-/// The outer `None` means that the field is truncated, and the inner one that it is null.
+/// Takes the next field from `bytes`. The outer `None` means that the field is truncated, and the
+/// inner one that it is null.
 fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     match usize::try_from(take_varint(bytes)?) {
         Ok(length) => bytes.split_off(..length).map(Some),
@@ -76,7 +77,7 @@ impl HeaderWriter {
 #[derive(Default)]
 pub struct Tail<'a> {
     pub key: Option<&'a [u8]>,
-    /// Empty if it is null.
+    /// The record's value, which is empty if it is null.
     pub value: &'a [u8],
     pub headers: Headers<'a>,
 }

@@ -4,7 +4,8 @@ use crate::{Message, Value};
 
 const DELAY: &str = "x-delay";
 
-/// The time for which a logged exchange holds the message. `None` if it is routed at once.
+/// Returns the time for which a logged exchange holds the message. Returns `None` if it is routed
+/// at once.
 pub fn delay_ms(message: &Message) -> Option<i64> {
     let (_, delay) = message.properties.iter().find(|(name, _)| name == DELAY)?;
     let delay = delay.as_integer().or_else(|| delay.as_str()?.parse().ok());

@@ -11,8 +11,8 @@ use crate::{Message, Value};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// The part of a message that a hash exchange places it by. All messages without that part go to the
-/// same target. Anything but the routing key needs `metadata.version` 8.
+/// The part of a message that a hash exchange hashes. All messages without that part go to the same
+/// target. Anything but the routing key needs `metadata.version` 8.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum HashedValue {
     #[default]
@@ -20,7 +20,7 @@ pub enum HashedValue {
     Header(Arc<str>),
     MessageId,
     CorrelationId,
-    /// In whole seconds, as AMQP 0-9-1 sends it.
+    /// The timestamp in whole seconds, as AMQP 0-9-1 sends it.
     Timestamp,
 }
 
@@ -38,7 +38,8 @@ impl HashedValue {
         }
     }
 
-    /// Integers of all widths have the same bytes, because client libraries choose different ones.
+    /// Returns the bytes to hash. Integers of all widths have the same bytes, because client
+    /// libraries choose different ones.
     pub(super) fn bytes<'a>(&self, routing_key: &'a str, message: &'a Message) -> Cow<'a, [u8]> {
         let number = |number: i64| Cow::Owned(number.to_string().into_bytes());
         let text = |text: &'a Option<String>| text.as_ref().map(|text| text.as_bytes().into());
@@ -70,20 +71,21 @@ pub struct Weighted(PersistentMap<(Target, u32), Member>);
 
 #[derive(Debug, Clone, PartialEq)]
 struct Member {
-    /// Bindings that differ only in their arguments have the same place.
+    /// The number of bindings, because those that differ only in their arguments share one member.
     bindings: u32,
-    /// What the scores of the target are computed from.
+    /// The bytes from which the scores of the target are computed.
     identity: Arc<[u8]>,
 }
 
-/// Reads the key of a binding.
+/// Parses the key of a binding as its weight.
 fn weight(key: &str) -> Result<u32, String> {
     let weight = key.parse().ok().filter(|weight| *weight > 0);
     weight.ok_or_else(|| "the binding key must be a positive integer: the weight".to_owned())
 }
 
 impl Weighted {
-    /// Without an `identity`, a queue is hashed by its id and an exchange by its name.
+    /// Adds a binding. Without an `identity`, a queue is hashed by its id and an exchange by its
+    /// name.
     pub fn add(
         &mut self,
         target: Target,
@@ -121,7 +123,7 @@ impl Weighted {
                 Target::Queue(_) => stable_hash(key, &member.identity),
                 Target::Exchange(_) => stable_hash(!key, &member.identity),
             };
-            // Strictly between 0 and 1.
+            // The value lies strictly between 0 and 1, so that its logarithm is finite and not 0.
             let uniform = ((hash >> 12) as f64 + 0.5) / (1_u64 << 52) as f64;
             (f64::from(*weight) / -uniform.ln(), target)
         });

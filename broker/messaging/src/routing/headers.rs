@@ -8,7 +8,8 @@ const MODE: &str = "x-match";
 #[derive(Debug, PartialEq)]
 pub struct HeaderPattern {
     needs_all: bool,
-    /// Null matches any value of a property that is present.
+    /// The properties that a message must have. Null matches any value of a property that is
+    /// present.
     conditions: Table,
 }
 
@@ -21,7 +22,8 @@ pub fn sorted(properties: &Table) -> Vec<&(String, Value)> {
 }
 
 impl HeaderPattern {
-    /// Arguments that begin with `x-` are conditions only in the modes that end in `-with-x`.
+    /// Reads the arguments of a binding. Arguments that begin with `x-` are conditions only in the
+    /// modes that end in `-with-x`.
     pub fn new(arguments: &Table) -> Result<HeaderPattern, String> {
         let mode = arguments.iter().find(|(name, _)| name == MODE);
         let (needs_all, with_x) = match mode.map_or(Some("all"), |(_, mode)| mode.as_str()) {
@@ -51,7 +53,8 @@ impl HeaderPattern {
     }
 }
 
-/// Clients choose the width of a number, and between strings and byte arrays, as they please.
+/// Compares two values without regard to the width of a number, or to the difference between
+/// strings and byte arrays, because clients choose those freely.
 fn is_same(a: &Value, b: &Value) -> bool {
     let float = |value: &Value| match *value {
         Value::F32(value) => Some(f64::from(value)),

@@ -81,7 +81,7 @@ impl Router {
         }
     }
 
-    /// Like [`Router::new`], with the exchange's arguments.
+    /// Like [`Router::new`], but with the exchange's arguments.
     pub fn of(exchange: &Exchange) -> Router {
         let mut router = Router::new(exchange.kind);
         if let Index::Hash(hashed, _) = &mut router.index {
@@ -93,15 +93,16 @@ impl Router {
     /// Adds a binding that the router does not have.
     ///
     /// # Errors
-    /// Explains why the key or the arguments do not suit the exchange. Nothing is changed then.
+    /// Returns the reason why the key or the arguments do not suit the exchange. Nothing is changed
+    /// then.
     pub fn bind(&mut self, target: Target, key: &str, arguments: &Table) -> Result<(), String> {
         self.bind_as((target, None), key, arguments)
     }
 
-    /// Like [`Router::bind`]. A hash exchange places the target by `identity` instead of its id.
+    /// Like [`Router::bind`]. A hash exchange hashes the target by `identity` instead of its id.
     ///
     /// # Errors
-    /// As for [`Router::bind`].
+    /// Fails as [`Router::bind`] does.
     pub fn bind_as(
         &mut self,
         (target, identity): (Target, Option<&[u8]>),
@@ -154,8 +155,8 @@ impl Router {
         }
     }
 
-    /// The rules with an action whose selectors match the message, with their queues. `None` if the
-    /// steps do not suffice.
+    /// Returns the rules with an action whose selectors match the message, with their queues.
+    /// Returns `None` if the steps do not suffice.
     pub fn matching_actions(
         &self,
         message: &Message,
@@ -174,8 +175,8 @@ impl Router {
         Some(found)
     }
 
-    /// Appends the targets of the bindings that match. A target may be repeated. `None` if the steps
-    /// do not suffice.
+    /// Appends the targets of the bindings that match. A target may be repeated. Returns `None` if
+    /// the steps do not suffice.
     fn select<'a>(
         &'a self,
         (keys, message): (&[&str], &Message),
@@ -279,11 +280,12 @@ impl Index {
     }
 }
 
-/// What routing needs to know about an exchange.
+/// The properties of an exchange that routing needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Hop<'a> {
     pub router: &'a Router,
-    /// Receives the messages that match none of this exchange's bindings.
+    /// The alternate exchange, which receives the messages that match none of this exchange's
+    /// bindings.
     pub alternate: Option<&'a str>,
     /// The queue that stores the messages of a logged exchange.
     pub forwarder: Option<QueueId>,
@@ -295,19 +297,19 @@ pub trait Topology {
     fn queue_id(&self, queue: &str) -> Option<QueueId>;
 }
 
-/// Where a message is when it is routed.
+/// The origin of a message that is routed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     Publisher,
-    /// In the log of the first exchange, whose bindings therefore apply.
+    /// The message comes from the log of the first exchange, whose bindings therefore apply.
     Log,
 }
 
-/// The queues that a message reaches from `exchange`, each once and in order of their ids.
+/// Returns the queues that a message reaches from `exchange`, each once and in order of their ids.
 ///
 /// The empty name is the default exchange, which routes to the queues that the keys name. A logged
-/// exchange yields its forwarder for a message with a delay. Each exchange is visited once, so cycles end. Returns `None` if the
-/// steps do not suffice.
+/// exchange yields its forwarder for a message with a delay. Each exchange is visited once, so
+/// cycles end. Returns `None` if the steps do not suffice.
 pub fn route(
     topology: &impl Topology,
     (exchange, origin): (&str, Origin),

@@ -2,11 +2,11 @@
 
 use crate::{Filter, Message};
 
-/// How much work is left. A step takes up to about 50 ns.
+/// The amount of work that is left. A step takes up to about 50 ns.
 #[derive(Debug)]
 pub struct Steps {
     left: usize,
-    /// What reading all of the message's properties costs, once a filter has needed that.
+    /// The cost of reading all of the message's properties, once a filter has needed it.
     of_properties: Option<usize>,
 }
 
@@ -18,7 +18,7 @@ impl Steps {
         }
     }
 
-    /// `None` if fewer are left.
+    /// Uses up `steps`. Returns `None` if fewer are left.
     #[must_use]
     pub(super) fn take(&mut self, steps: usize) -> Option<()> {
         self.left = self.left.checked_sub(steps)?;
@@ -30,7 +30,7 @@ impl Steps {
         self.take_for_sql(filter.text().len(), message)
     }
 
-    /// For a selector or an action whose text has this length.
+    /// Uses up the steps for a selector or an action whose text has this length.
     #[must_use]
     pub(super) fn take_for_sql(&mut self, bytes: usize, message: &Message) -> Option<()> {
         let of_properties = *self.of_properties.get_or_insert_with(|| {
@@ -38,7 +38,7 @@ impl Steps {
             let text_bytes: usize = texts.into_iter().flatten().map(String::len).sum();
             1 + (crate::table_bytes(&message.properties) + text_bytes) / 32
         });
-        // No name with its operator is shorter.
+        // A name with its operator takes at least four bytes, which bounds the number of names.
         self.take(bytes.div_ceil(4).saturating_mul(of_properties))
     }
 }

@@ -1,4 +1,4 @@
-//! What bindings lead to.
+//! The targets of bindings.
 
 use crate::catalog::QueueId;
 use crate::persistent::PersistentMap;

@@ -1,3 +1,5 @@
+//! Tests routing, also against a model that scans all bindings.
+
 use super::*;
 use crate::Value;
 use proptest::collection::vec;

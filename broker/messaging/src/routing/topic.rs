@@ -12,18 +12,18 @@ const ANY_WORDS: &str = "#";
 /// The patterns that share the words that lead to this node.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Trie {
-    /// By the next word, which may be a wildcard. No child is empty.
+    /// The child nodes by the next word, which may be a wildcard. No child is empty.
     children: PersistentMap<Arc<str>, Trie>,
-    /// Of the patterns that end here.
+    /// The targets of the patterns that end at this node.
     targets: Counted<Target>,
 }
 
-/// The empty key has no words.
+/// Splits a key into its words. The empty key has no words.
 fn words(key: &str) -> impl Iterator<Item = &str> {
     key.split('.').filter(move |_| !key.is_empty())
 }
 
-/// Adjacent `#` match what one does.
+/// Splits a pattern into its words. Adjacent `#` become one, because they match the same keys.
 fn pattern_words(pattern: &str) -> impl Iterator<Item = &str> {
     let mut previous = "";
     words(pattern).filter(move |word| {
@@ -75,7 +75,8 @@ impl Trie {
         Some(())
     }
 
-    /// Follows all patterns at once, so that each word visits a node at most once.
+    /// Returns the nodes that match the key. It follows all patterns at once, so that each word
+    /// visits a node at most once.
     fn matching(&self, key: &str, steps: &mut Steps) -> Option<Vec<&Trie>> {
         let mut states = States::default();
         states.enter(self);

@@ -7,26 +7,28 @@ use tidelog_budget::{Account, BudgetError, Charge, SMALL_BYTES_MAX};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::{Instant, timeout_at};
 
-/// A buffer of this size is part of the cost of an idle connection.
+/// The size of the smallest read buffer, which is part of the cost of an idle connection.
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
-/// A larger buffer is released when the client has been silent for [`IDLE_AFTER`].
+/// The size of the largest buffer that an idle connection keeps. A larger buffer is released when
+/// the client has been silent for [`IDLE_AFTER`].
 const IDLE_BYTES_MAX: usize = 16 << 10;
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// A client has this long for each [`PROGRESS_BYTES`] of a large message that it has started.
+/// The time that a client has for each [`PROGRESS_BYTES`] of a large message that it has started.
 const STALL_MAX: Duration = Duration::from_secs(30);
 const PROGRESS_BYTES: usize = 16 << 10;
 
 /// Follows the progress of unfinished messages.
 #[derive(Default)]
 pub struct UploadWatch {
-    /// Their size and the time of the last progress, while they are large.
+    /// The size of the unfinished messages and the time of the last progress, while the messages
+    /// are large.
     progress: Option<(usize, Instant)>,
 }
 
 impl UploadWatch {
-    /// Takes the present size of the unfinished messages. If they are large, returns when the client
-    /// must have sent more.
+    /// Takes the present size of the unfinished messages. If they are large, returns when the
+    /// client must have sent more.
     pub fn deadline(&mut self, bytes: usize, account: &Account) -> Option<Instant> {
         if bytes <= SMALL_BYTES_MAX {
             self.progress = None;
@@ -41,7 +43,8 @@ impl UploadWatch {
         Some(at + STALL_MAX)
     }
 
-    /// Forgives the time that the broker has not read.
+    /// Restarts the deadline, so that the time in which the broker has not read does not count
+    /// against the client.
     pub fn restart(&mut self) {
         self.progress = None;
     }
@@ -54,9 +57,11 @@ pub struct Input {
     pub held_bytes: usize,
     /// The whole allocation of the buffer, which the frames that were split off keep alive.
     allocated_bytes: usize,
-    /// Follows the size of the latest read, so that a quiet connection has a small buffer.
+    /// The size of the next read. It follows the size of the latest one, so that a quiet connection
+    /// has a small buffer.
     read_bytes: usize,
-    /// Changes only at the next read, so it also covers the messages that are being handled.
+    /// The charge for the input. It changes only at the next read, so it also covers the messages
+    /// that are being handled.
     charge: Charge,
     upload: UploadWatch,
     is_paused: bool,
@@ -79,24 +84,26 @@ impl Input {
         }
     }
 
-    /// The memory that the frames of the latest read keep alive.
+    /// Returns the memory that the frames of the latest read keep alive.
     pub fn allocated_bytes(&self) -> usize {
         self.allocated_bytes
     }
 
-    /// Whether the latest [`Input::fill`] was cancelled while it waited for the budget. The client's
-    /// silence then means nothing.
+    /// Returns whether the latest [`Input::fill`] was cancelled while it waited for the budget. The
+    /// client's silence then means nothing.
     pub fn is_paused(&self) -> bool {
         self.is_paused
     }
 
     /// Reads once, and returns the number of bytes. The end of the stream is an error, and so is a
-    /// large message that has stalled. Waits while the user is short of memory. Cancel-safe.
+    /// large message that has stalled. Waits while the user is short of memory. The future is
+    /// cancel-safe.
     pub async fn fill(&mut self) -> io::Result<usize> {
         self.read(true).await
     }
 
-    /// Like [`Input::fill`], while the buffer may have complete requests, which are no stalled upload.
+    /// Like [`Input::fill`], but for a buffer that may have complete requests, which do not count
+    /// as a stalled upload.
     pub async fn read_ahead(&mut self) -> io::Result<usize> {
         self.upload.restart();
         self.read(false).await
@@ -147,7 +154,8 @@ impl Input {
         let charged = |capacity: usize| (capacity + self.held_bytes).saturating_sub(READ_BYTES_MIN);
         let earlier = std::mem::replace(&mut self.unfinished_bytes, length + self.held_bytes);
         if self.charge.is_overdrawn() && self.unfinished_bytes >= earlier.max(SMALL_BYTES_MAX) {
-            // Others wait for this message to finish, so it must not wait itself.
+            // Other connections wait for this message to finish, so it must not wait for memory
+            // itself.
             self.charge.set(charged(capacity).max(self.charge.bytes()));
         } else if !self.charge.resize_if_free(charged(capacity))
             || !self.charge.account().is_admitted()

@@ -1,4 +1,4 @@
-//! Writes to a client's socket, and charges what is unwritten.
+//! Writes to a client's socket, and charges the unwritten bytes to its account.
 
 use super::Input;
 use parking_lot::Mutex;
@@ -11,25 +11,28 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-/// Deliveries wait while this many bytes are unwritten.
+/// The number of unwritten bytes at which deliveries wait.
 pub const DELIVERY_BACKLOG_BYTES: usize = 1 << 20;
-/// The same for the client's requests. It is well above the largest message, because a client that is
-/// slow to read must be able to acknowledge.
+/// The number of unwritten bytes at which the client's requests wait. It is well above the largest
+/// message, because a client that is slow to read must be able to acknowledge.
 pub const RESPONSE_BACKLOG_BYTES: usize = 40 << 20;
 /// How long a client has to read the last frames and close its socket.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A buffer of this size is part of the cost of an idle connection.
+/// The size of the buffer that is not charged, because it is part of the cost of an idle
+/// connection.
 const UNCHARGED_BYTES: usize = 4 << 10;
-/// A client makes progress with each part of this size that it reads.
+/// The number of bytes that a client must read to count as making progress.
 const PROGRESS_BYTES: usize = 256 << 10;
-/// A buffer with this many bytes takes no further frames. One buffer for a whole backlog would double
+/// The size at which a buffer takes no further frames. One buffer for a whole backlog would double
 /// its size again and again, and the allocator keeps the earlier copies for a while.
 const BUFFER_BYTES: usize = 512 << 10;
 
-/// The end of a shortage wakes no writer, so it checks this often.
+/// The interval at which a waiting writer checks for memory, because the end of a shortage does not
+/// wake it.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// While the user is short of memory, only a small backlog is below any limit.
+/// Returns whether the backlog is below `bytes`. While the user is short of memory, only a small
+/// backlog counts as below any limit.
 pub fn is_backlog_below(backlog_bytes: usize, bytes: usize, account: &Account) -> bool {
     backlog_bytes < bytes && (backlog_bytes <= SMALL_BYTES_MAX || account.has_room())
 }
@@ -42,8 +45,8 @@ pub async fn wait_for_backlog(backlog: &watch::Sender<usize>, bytes: usize, acco
         if is_backlog_below(backlog_bytes, bytes, account) {
             return;
         }
-        // A client may read nothing until it has sent all its requests. Several of those would wait for
-        // each other's memory.
+        // A client may read nothing until it has sent all its requests. Several such clients would
+        // wait for each other's memory.
         if backlog_bytes < bytes && bytes > DELIVERY_BACKLOG_BYTES {
             account.report_shortage();
         }
@@ -62,7 +65,7 @@ struct Buffer {
 
 #[derive(Default)]
 struct Pending {
-    /// They precede `last`.
+    /// The full buffers, which precede `last`.
     full: VecDeque<Buffer>,
     last: Buffer,
     heartbeat: Option<(Duration, &'static [u8])>,
@@ -107,7 +110,7 @@ impl Output {
             let charge = charge.get_or_insert_with(|| self.account.charge());
             charge.set(capacity);
         }
-        // No task waits for a larger backlog.
+        // No task waits for the backlog to grow, so the change notifies none.
         self.backlog_bytes.send_if_modified(|sum| {
             *sum += bytes.len() - before;
             false
@@ -132,8 +135,8 @@ impl Output {
         wait_for_backlog(&self.backlog_bytes, bytes, &self.account).await;
     }
 
-    /// Resolves when the budget has closed the account, unless so little is unwritten that the client
-    /// may still be told why.
+    /// Resolves when the budget has closed the account, unless so little is unwritten that the
+    /// client may still be told the reason.
     async fn reclaimed(&self) {
         self.account.closed().await;
         if *self.backlog_bytes.borrow() <= SMALL_BYTES_MAX {
@@ -148,7 +151,8 @@ impl Output {
         connection: impl Future<Output = Input>,
     ) {
         let mut writer = Box::pin(async {
-            // The reader finds out about a failed socket by itself.
+            // The writer's result is ignored, because the reader finds out about a failed socket by
+            // itself.
             tokio::select! {
                 biased;
                 _ = self.write(socket) => {}

@@ -1,3 +1,5 @@
+//! Tests the parsing and the evaluation of selectors.
+
 mod model;
 
 use super::*;
