@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidelog_messaging::DeletedEntry;
 use tokio::sync::mpsc;
 
-/// The receivers by table. Clones share them.
+/// The channels for deleted entries, by table. Clones share them.
 #[derive(Clone, Default)]
 pub struct Deletions(Arc<Mutex<HashMap<&'static str, mpsc::UnboundedSender<DeletedEntry>>>>);
 

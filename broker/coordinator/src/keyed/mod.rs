@@ -1,6 +1,7 @@
 //! The coordinator of the [keyed store](tidelog_messaging::KeyedStore), on `__keyed_state`.
 //!
-//! An entry is one record for its head and one for each field, so a change writes only what it touches.
+//! An entry is one record for its head and one for each field, so a change writes only what it
+//! touches.
 
 mod deletions;
 mod shard;
@@ -18,7 +19,7 @@ use tidelog_broker_metadata::topic_name::KEYED_STATE;
 use tokio::sync::{Semaphore, mpsc};
 
 pub const PARTITIONS: usize = 6;
-/// The names that wait for a listener. Others are reported again later.
+/// The most names of due entries that wait for a listener. Further names are reported again later.
 const DUE_NAMES_MAX: usize = 16_384;
 const CALLS_MAX: usize = 1024;
 
@@ -26,7 +27,8 @@ pub struct KeyedCoordinator {
     pub shards: Arc<Coordinator<KeyedShard>>,
     /// Bounds this broker's calls in flight.
     pub calls: Semaphore,
-    /// Held while this broker creates a topic for an adapter, which all its clients may need at once.
+    /// The lock that this broker holds while it creates a topic for an adapter, because all its
+    /// clients may need the topic at once.
     pub creating: tokio::sync::Mutex<()>,
     pub deletions: Deletions,
     listeners: Listeners,
@@ -54,7 +56,8 @@ impl KeyedCoordinator {
         names
     }
 
-    /// `None` if this broker does not have the shard, or has lost it meanwhile.
+    /// Handles a request for a shard. Returns `None` if this broker does not have the shard, or has
+    /// lost it meanwhile.
     pub async fn handle(&self, request: KeyedRequest) -> Option<KeyedReply> {
         let call = (request.key.clone(), request.call?);
         self.shards.call(&request.key, call).await.ok()

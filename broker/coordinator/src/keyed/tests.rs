@@ -1,3 +1,5 @@
+//! Tests the owners, the timers and the views of a shard of the keyed store.
+
 use super::deletions::Deletions;
 use super::shard::{KeyedShard, Listeners};
 use crate::{Effects, NewRecord, Record, Shard as _, Token, Turn, Write};

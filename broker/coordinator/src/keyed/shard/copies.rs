@@ -1,5 +1,5 @@
-//! Copies the entries of a shard to a standby. Its link reads the source's records, and the standby's
-//! shard of the same number writes them.
+//! Copies the entries of a shard to a standby. The standby's link reads the source's records, and
+//! the standby's shard of the same number writes them.
 
 use super::{Address, Content, Head, KeyedShard, Output, address, set_timer, write};
 use crate::Turn;
@@ -9,15 +9,16 @@ use tidelog_broker_cluster::rpc::keyed::{ImportCall, KeyedReply};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_proto_link::{KeyedRecord, MirrorState};
 
-/// Whether another cluster has the clients, or a topic cannot take their wills yet.
+/// Returns whether the shard must be passive, because another cluster has the clients or a topic
+/// cannot take their wills yet.
 pub fn is_passive(image: &MetadataImage) -> bool {
     let mut mirrors = image.mirrors.values();
     image.passive_reason().is_some()
         || mirrors.any(|it| it.is_of_whole_cluster && it.state() == MirrorState::Opening)
 }
 
-/// A stored record in the form that a standby imports. An owner's connection ends with its cluster,
-/// so the entry is due as soon as the standby takes over.
+/// Converts a stored record into the form that a standby imports. An owner's connection ends with
+/// its cluster, so the entry is due as soon as the standby takes over.
 ///
 /// # Errors
 /// Fails if the record is malformed.

@@ -1,4 +1,4 @@
-//! The entries of one partition.
+//! A shard of the keyed store, which holds the entries of one partition.
 
 pub mod copies;
 
@@ -24,7 +24,7 @@ const FIELD_OVERHEAD_BYTES: usize = 96;
 const ENTRY_OVERHEAD_BYTES: usize = 512;
 const TIMERS_PER_TURN: usize = 256;
 
-/// Receive the names of due entries, by table.
+/// The channels that receive the names of due entries, by table.
 pub type Listeners = Arc<Mutex<HashMap<&'static str, mpsc::Sender<String>>>>;
 type Output = Effects<KeyedReply>;
 
@@ -33,7 +33,7 @@ type Output = Effects<KeyedReply>;
 struct Address {
     #[prost(string, tag = "1")]
     key: String,
-    /// `None` for the head.
+    /// The name of the field, or `None` for the entry's head.
     #[prost(string, optional, tag = "2")]
     field: Option<String>,
 }
@@ -55,7 +55,7 @@ struct Head {
     sequence: u64,
     #[prost(int64, optional, tag = "4")]
     due_ms: Option<i64>,
-    /// Of a view.
+    /// The id of the topic that a view is derived from.
     #[prost(bytes = "vec", tag = "5")]
     topic_id: Vec<u8>,
     #[prost(btree_map = "uint32, int64", tag = "6")]
@@ -63,13 +63,14 @@ struct Head {
     /// The topic's latest forced recovery when the ends were reached.
     #[prost(uint64, tag = "7")]
     recovery: u64,
-    /// When `user` created the entry, or 0 if that is unknown.
+    /// The time at which `user` created the entry, or 0 if that is unknown.
     #[prost(int64, tag = "8")]
     created_ms: i64,
 }
 
 impl Head {
-    /// Whether the entry's user has been removed since, so that it must be deleted.
+    /// Returns whether the entry's user has been removed since the entry was created, so that the
+    /// entry must be deleted.
     fn is_orphan(&self, turn: &Turn) -> bool {
         turn.image.access.was_removed(&self.user, self.created_ms)
     }
@@ -121,7 +122,7 @@ impl Entry {
         ENTRY_OVERHEAD_BYTES + key.len() + self.bytes
     }
 
-    /// A view has no user.
+    /// Adds the entry's size to the bytes of its user. A view has no user.
     fn count(&self, key: &str, bytes_by_user: &mut HashMap<String, usize>) {
         if !self.head.user.is_empty() {
             *bytes_by_user.entry(self.head.user.clone()).or_default() += self.memory_bytes(key);
@@ -181,9 +182,10 @@ pub struct KeyedShard {
     listeners: Listeners,
     deletions: Deletions,
     bytes_by_user: HashMap<String, usize>,
-    /// A user with more gets no new entry in this shard.
+    /// The most bytes of one user in this shard. A user with more gets no new entry here.
     user_bytes_max: usize,
-    /// The timers wait while another cluster has the clients, and until this one has taken over.
+    /// Whether the timers wait. They do so while another cluster has the clients, and until this
+    /// one has taken over.
     is_passive: bool,
 }
 
@@ -207,7 +209,7 @@ impl KeyedShard {
         bytes.is_some_and(|bytes| *bytes >= self.user_bytes_max)
     }
 
-    /// Runs `change`, which may change only the entry `key`, and updates the use of its user.
+    /// Runs `change`, which may change only the entry `key`, and updates the usage of its user.
     fn counting<T>(&mut self, key: &str, change: impl FnOnce(&mut KeyedShard) -> T) -> T {
         if let Some(entry) = self.entries.get(key)
             && let Some(bytes) = self.bytes_by_user.get_mut(&entry.head.user)
@@ -253,7 +255,7 @@ impl KeyedShard {
             {
                 continue;
             }
-            // The copy does not keep the request's buffer alive.
+            // The value is copied, so that it does not keep the request's buffer alive.
             let content = value.map(|value| Content {
                 value: Bytes::copy_from_slice(&value),
                 expires_ms,
@@ -288,7 +290,7 @@ impl KeyedShard {
         }
     }
 
-    /// Returns whether the entry was an orphan.
+    /// Deletes the entry if it is an orphan, and returns whether it was one.
     fn delete_orphan(&mut self, turn: &Turn, key: &str, output: &mut Output) -> bool {
         let Some(entry) = self
             .entries
@@ -323,7 +325,8 @@ impl KeyedShard {
                 return reply;
             }
             (None, Some(user)) => Head {
-                // The clock of the broker that removed a namesake may have been ahead.
+                // The clock of the broker that removed an earlier user of this name may have been
+                // ahead.
                 created_ms: (turn.image.access.removed_ms.get(&user))
                     .map_or(turn.now_ms, |removed_ms| turn.now_ms.max(removed_ms + 1)),
                 user,
@@ -334,7 +337,8 @@ impl KeyedShard {
                 reply.holder = head.owner;
                 return reply;
             }
-            // The claimant may never learn of its success, and leave the entry behind.
+            // The entry becomes due, because the claimant may never learn of its success and would
+            // leave the entry behind.
             (Some(head), _) => Head {
                 sequence: 0,
                 due_ms: Some(turn.now_ms + REPEAT_MS),
@@ -381,7 +385,7 @@ impl KeyedShard {
             if current.is_ok_and(|id| turn.image.topic_by_id(id).is_some()) {
                 return KeyedReply::default();
             }
-            // The old topic's fields go in steps, so that no batch is too large.
+            // The old topic's fields are deleted in steps, so that no batch is too large.
             let names = self
                 .entries
                 .get(key)
