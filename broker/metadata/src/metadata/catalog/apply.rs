@@ -27,7 +27,8 @@ use tidelog_replication::BrokerId;
 pub(super) const NAMESPACES_MAX: usize = 10_000;
 pub(super) const QUEUES_MAX: usize = 100_000;
 pub(super) const EXCHANGES_MAX: usize = 100_000;
-/// A request that was authenticated before its user's removal has ended after this time.
+/// The time after which a request that was authenticated before its user's removal is known to have
+/// ended.
 const REQUEST_LIFETIME_MS: i64 = 120_000;
 
 type Checked = Result<(), (Refusal, String)>;
@@ -51,7 +52,8 @@ pub fn alter(image: &mut MetadataImage, command: AlterCatalog) -> Reply {
     }
 }
 
-/// A catalog that exceeds a limit accepts every change that does not add to it.
+/// Applies a change unless it would exceed a limit. A catalog that already exceeds a limit accepts
+/// every change that does not add to it.
 fn apply_within_limits(
     image: &mut MetadataImage,
     (change, topic): (CatalogChange, Option<&TopicRecord>),
@@ -117,7 +119,7 @@ pub fn after_user_removal(image: &mut MetadataImage, removed: &BTreeSet<String>)
     let bindings = image.catalog.subscriber_bindings();
     let mut doomed = Vec::new();
     for binding in Vec::from_iter(bindings.filter(|binding| removed.contains(&binding.creator))) {
-        // Its namespace exists.
+        // The result can be ignored, because the binding's namespace exists.
         let _ = image.catalog.unbind(&binding, &mut doomed);
     }
     remove(image, doomed);
@@ -191,8 +193,8 @@ pub(super) fn check_count(count: usize, max: usize, entries: &str) -> Checked {
         .ok_or_else(|| (Refusal::Invalid, reason()))
 }
 
-/// Checks that a name outside all other namespaces does not have the prefix of one, so that the ACLs
-/// of a namespace cover nothing else.
+/// Checks that a name outside all other namespaces does not have the prefix of one, so that the
+/// ACLs of a namespace cover nothing else.
 fn check_outside_namespaces(image: &MetadataImage, resource: &str) -> Result<(), String> {
     match image.catalog.namespace_of_prefix(resource) {
         Some(namespace) => Err(format!(
@@ -263,7 +265,8 @@ pub(super) fn delete_namespace(image: &mut MetadataImage, name: &str) -> Applied
     delete_queues(image, &foreign);
     let catalog = &mut image.catalog;
     catalog.prefixes.remove(&*namespace_prefix(name));
-    // Bindings between built-in exchanges remain.
+    // The bindings between built-in exchanges remain at this point, and are removed with the
+    // namespace.
     let removed = catalog.namespaces.remove(name).unwrap_or_default();
     catalog.binding_count -= removed.bindings.len();
     for binding in removed.bindings.values() {
@@ -398,7 +401,7 @@ fn delete_exchange(image: &mut MetadataImage, command: &DeleteExchange) -> Appli
     Ok(true)
 }
 
-/// Returns whether any of the queues existed.
+/// Deletes the queues, and returns whether any of them existed.
 fn delete_queues(image: &mut MetadataImage, ids: &[QueueId]) -> bool {
     let doomed = ids.iter().filter_map(|id| image.catalog.doomed_queue(*id));
     let doomed: Vec<_> = doomed.collect();
@@ -435,7 +438,7 @@ fn remove(image: &mut MetadataImage, doomed: Vec<Doomed>) {
     }
 }
 
-/// The queue that has the topic's name, and the topic's subscriptions.
+/// Returns the queue that has the topic's name, and the topic's subscriptions.
 pub(super) fn queues_of_topic(image: &MetadataImage, topic: &Topic) -> Vec<Arc<Queue>> {
     let (catalog, id) = (&image.catalog, topic.id.into_bytes());
     let named = catalog.queue_of_group(&topic.name);
@@ -468,7 +471,8 @@ pub fn resize(image: &mut MetadataImage, topic: &Topic) {
     }
 }
 
-/// A queue ends with its topic, and a logged exchange with its log.
+/// Updates the catalog after a topic was deleted. A queue is deleted with its topic, and a logged
+/// exchange with its log.
 pub fn after_topic_deletion(image: &mut MetadataImage, topic: &Topic) {
     if topic.name == TEMPORARY_QUEUES {
         let borrowers: Vec<_> = image.catalog.borrowed.values().copied().collect();

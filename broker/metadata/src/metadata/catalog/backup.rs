@@ -1,5 +1,6 @@
 //! The catalog in a backup: its entries without temporary queues, in parts that each fit into one
-//! command. A restore adds what is missing, and links queues to the topics that were restored before.
+//! command. A restore adds what is missing, and links queues to the topics that were restored
+//! before.
 
 use super::apply::{
     EXCHANGES_MAX, NAMESPACES_MAX, QUEUES_MAX, change_policies, check_count, check_prefix,
@@ -15,20 +16,22 @@ use crate::topic_name::is_internal;
 use prost::Message as _;
 use tidelog_messaging::catalog::{Queue, QueueId, QueueKind, Storage, namespace_prefix};
 
-/// A part ends with the entry that takes it past this size.
+/// The size limit of a part, which ends with the entry that takes it past this size.
 const PART_BYTES: usize = 128 << 10;
 /// The size that no part of an export exceeds.
 pub const PART_BYTES_MAX: usize = 2 * PART_BYTES;
 
-/// A larger id in a backup is not genuine, and must not use up the catalog's ids.
+/// The largest original id that is accepted. A larger id in a backup is not genuine, and must not
+/// use up the catalog's ids.
 const ORIGINAL_ID_MAX: u64 = 1 << 48;
 
-/// Whether a backup has the queue.
+/// Returns whether a backup has the queue.
 pub fn is_exported(queue: &Queue) -> bool {
     queue.definition.owner.is_none() && !matches!(queue.storage, Storage::Pooled { .. })
 }
 
-/// Each part is an encoded [`CatalogRecord`], and depends only on those before it.
+/// Exports the catalog in parts. Each part is an encoded [`CatalogRecord`], and depends only on
+/// those before it.
 pub fn export(catalog: &Catalog) -> Vec<Vec<u8>> {
     let mut parts: Vec<Vec<u8>> = Vec::new();
     let mut add = |fill: &dyn Fn(&mut CatalogRecord)| {
@@ -71,8 +74,8 @@ pub fn export(catalog: &Catalog) -> Vec<Vec<u8>> {
     parts
 }
 
-/// Adds the entries of one part that do not exist. A queue whose topic was deleted during the backup
-/// is skipped, with its bindings. After a refusal, the earlier entries remain.
+/// Adds the entries of one part that do not exist. A queue whose topic was deleted during the
+/// backup is skipped, with its bindings. After a refusal, the earlier entries remain.
 ///
 /// `topic` is created first, and may have the prefix of a namespace.
 pub(super) fn restore(
@@ -162,7 +165,8 @@ fn restore_topic(image: &mut MetadataImage, topic: &TopicRecord) -> Applied {
     }
 }
 
-/// The queue on the restored topic, if that exists and no other queue has the derived name.
+/// Returns the queue on its restored topic, if that topic exists and no other queue has the derived
+/// name.
 fn linked(image: &MetadataImage, record: &QueueRecord) -> Result<Option<Queue>, (Refusal, String)> {
     let mut queue = record.queue();
     let (namespace, resource) = (&*record.namespace, &*record.resource);
@@ -190,7 +194,8 @@ fn add_queue(catalog: &mut Catalog, queue: Option<Queue>) {
         let original_id = queue.original_id.unwrap_or(queue.id);
         queue.original_id = catalog.has_version_8.then_some(original_id);
         if catalog.has_version_8 {
-            // No later queue may have this id, by which older hash exchanges place the restored one.
+            // No later queue may have this id, by which older hash exchanges hash the restored
+            // queue.
             catalog.last_id = catalog.last_id.max(original_id.0.min(ORIGINAL_ID_MAX));
         }
         queue.id = QueueId(catalog.next_id());
@@ -198,7 +203,7 @@ fn add_queue(catalog: &mut Catalog, queue: Option<Queue>) {
     }
 }
 
-/// The share groups whose progress belongs to the export.
+/// Returns the share groups whose progress belongs to the export.
 pub fn groups(catalog: &Catalog) -> impl Iterator<Item = &str> {
     let queues = catalog.queues().filter(|queue| is_exported(queue));
     let queues = queues.filter(|q| !matches!(q.definition.kind, QueueKind::Stream { .. }));

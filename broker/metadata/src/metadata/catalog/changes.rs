@@ -13,7 +13,7 @@ use tidelog_messaging::catalog::{
 use tidelog_messaging::routing::Target;
 
 const BINDINGS_MAX: usize = 1_000_000;
-/// Of one namespace. Each new queue is matched against all of them.
+/// The most policies of one namespace. Each new queue is matched against all of them.
 const POLICIES_MAX: usize = 1_000;
 
 /// An entry to be removed, with its namespace.
@@ -52,11 +52,13 @@ impl Catalog {
         self.prefixes.insert(prefix.into(), name.into());
     }
 
-    /// Returns whether the namespace exists and had other attributes.
+    /// Sets the attributes of a namespace. Returns whether the namespace exists and had other
+    /// attributes.
     pub(super) fn set_namespace_attributes(&mut self, record: &NamespaceRecord) -> bool {
         let namespace = self.namespaces.get_mut(&*record.name);
         let changed = namespace.filter(|namespace| namespace.attributes != record.attributes);
-        // The copy does not keep the memory of the whole command or snapshot.
+        // The attributes are copied, so that they do not keep the whole command or snapshot in
+        // memory.
         let attributes = bytes::Bytes::copy_from_slice(&record.attributes);
         changed
             .map(|namespace| namespace.attributes = attributes)
@@ -166,7 +168,8 @@ impl Catalog {
         Ok(true)
     }
 
-    /// Adds the source to `doomed` if it ends with this binding.
+    /// Removes a binding, and adds its source to `doomed` if the source must be deleted with this
+    /// binding.
     pub(super) fn unbind(&mut self, binding: &BindingRecord, doomed: &mut Vec<Doomed>) -> Applied {
         let namespace = self.namespace_mut(&binding.namespace)?;
         let key = namespace.binding_key(binding).map(Arc::new);
@@ -187,8 +190,8 @@ impl Catalog {
         Some((namespace.into(), Target::Queue(id)))
     }
 
-    /// Removes the entries with their bindings, and the entries that end with them. Returns the ids
-    /// of the topics that belonged to them.
+    /// Removes the entries with their bindings, and the entries that are deleted with them. Returns
+    /// the ids of the topics that belonged to them.
     pub(super) fn remove(&mut self, mut doomed: Vec<Doomed>) -> Vec<[u8; 16]> {
         let mut topics = Vec::new();
         while let Some((name, target)) = doomed.pop() {
@@ -232,7 +235,8 @@ impl Catalog {
         topics
     }
 
-    /// Frees what a removed queue had. Returns the id of a topic that ends with it.
+    /// Frees the resources of a removed queue. Returns the id of a topic that must be deleted with
+    /// it.
     fn release(&mut self, queue: &Queue) -> Option<[u8; 16]> {
         self.usage.subtract(&Cost::of_queue(queue));
         if queue.definition.kind != QueueKind::Retired {
@@ -281,12 +285,13 @@ impl Catalog {
             return;
         }
         for name in Vec::from_iter(self.namespaces.keys().cloned()) {
-            // The namespace exists.
+            // The result can be ignored, because the namespace exists.
             let _ = self.reapply_policies(&name, now_ms, |_| true);
         }
     }
 
-    /// If `now_ms` is not 0, the messages that have arrived until then keep their time to live.
+    /// Applies the policies again to the affected entries of a namespace. If `now_ms` is not 0, the
+    /// messages that have arrived until then keep their time to live.
     fn reapply_policies(
         &mut self,
         name: &str,

@@ -1,5 +1,5 @@
-//! The changes of the catalog, and their replies. Each may be proposed again when its outcome is
-//! unknown.
+//! The changes of the catalog, and their replies. Each change may be proposed again when its
+//! outcome is unknown.
 
 use super::records::{
     BindingRecord, ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord,
@@ -40,27 +40,27 @@ pub enum CatalogChange {
     DeletePolicy(DeletePolicy),
     #[prost(message, tag = "14")]
     StartBrokerSession(StartBrokerSession),
-    /// Also deletes the queues that the connections of the session own.
+    /// Ends a broker session, and deletes the queues that its connections own.
     #[prost(uint64, tag = "15")]
     EndBrokerSession(u64),
     /// Adds one part of a backup.
     #[prost(message, tag = "16")]
     Restore(Box<CatalogRecord>),
-    /// Is stale unless its version follows the stored one.
+    /// Stores a document. The change is stale unless its version follows the stored one.
     #[prost(message, tag = "18")]
     SetDocument(DocumentRecord),
-    /// Creates the namespace unless it exists, and replaces its attributes. Only the creation counts
-    /// as a change.
+    /// Creates the namespace unless it exists, and replaces its attributes. Only the creation
+    /// counts as a change.
     #[prost(message, tag = "19")]
     DeclareNamespace(NamespaceRecord),
 }
 
-/// Without attributes, the encoding equals that of the name alone.
+/// A namespace with its attributes. Without attributes, the encoding equals that of the name alone.
 #[derive(Clone, PartialEq, Message)]
 pub struct NamespaceRecord {
     #[prost(string, tag = "1")]
     pub name: String,
-    /// An encoded table, or empty.
+    /// The attributes as an encoded table, or empty if there are none.
     #[prost(bytes = "bytes", tag = "2")]
     pub attributes: Bytes,
 }
@@ -87,7 +87,8 @@ pub struct AlterQueue {
     pub settings: Option<SettingsRecord>,
     #[prost(bytes = "bytes", tag = "3")]
     pub attributes: Bytes,
-    /// With `expected_attributes`, what the queue must have. `None` makes the change unconditional.
+    /// The settings that the queue must have, together with `expected_attributes`. `None` makes the
+    /// change unconditional.
     #[prost(message, optional, tag = "4")]
     pub expected_settings: Option<SettingsRecord>,
     #[prost(bytes = "bytes", tag = "5")]
@@ -95,8 +96,8 @@ pub struct AlterQueue {
 }
 
 impl CatalogChange {
-    /// Whether the change has an operator policy, a policy for streams, the attributes of a namespace,
-    /// or an exchange that hashes something other than the routing key.
+    /// Returns whether the change has an operator policy, a policy for streams, the attributes of a
+    /// namespace, or an exchange that hashes something other than the routing key.
     pub fn has_rabbitmq_options(&self) -> bool {
         let of_policy = |policy: &PolicyRecord| policy.is_operator || policy.applies_to_streams;
         let of_exchange =
@@ -115,7 +116,8 @@ impl CatalogChange {
         }
     }
 
-    /// The change is stale unless the queue is still as in `current`.
+    /// Returns the change that replaces a queue's settings and attributes. It is stale unless the
+    /// queue is still as in `current`.
     pub fn update(current: &Queue, settings: &QueueSettings, attributes: &Table) -> CatalogChange {
         CatalogChange::AlterQueue(Box::new(AlterQueue {
             id: current.id.0,
@@ -170,7 +172,7 @@ pub struct StartBrokerSession {
     pub replaces: Option<u64>,
 }
 
-/// Why a change was rejected.
+/// The reason why a change was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Refusal {

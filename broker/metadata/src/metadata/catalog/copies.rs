@@ -1,7 +1,8 @@
 //! The catalog's part of the [definitions](crate::metadata::definitions) that a standby copies.
 //!
-//! A copied queue has an id of its own, and keeps that of its origin as its `original_id`. Its topic is
-//! a mirror, which only the link creates and deletes. No change here touches a queue on another topic.
+//! A copied queue has an id of its own, and keeps that of its origin as its `original_id`. Its
+//! topic is a mirror, which only the link creates and deletes. No change here touches a queue on
+//! another topic.
 
 use super::Catalog;
 use super::apply::{EXCHANGES_MAX, NAMESPACES_MAX, QUEUES_MAX, check_count, delete_namespace};
@@ -19,12 +20,13 @@ use tidelog_messaging::record::decode_table;
 use tidelog_messaging::routing::Target;
 use tidelog_proto_link::{Definition, DefinitionKind, digest};
 
-/// A larger id is not genuine, and must not use up the catalog's ids.
+/// The largest original id that is accepted. A larger id is not genuine, and must not use up the
+/// catalog's ids.
 const ORIGINAL_ID_MAX: u64 = 1 << 48;
 
 type Applied = Result<(), String>;
 
-/// The id that identifies a queue in all clusters that have a copy of it.
+/// Returns the id that identifies a queue in all clusters that have a copy of it.
 pub fn original_id(queue: &Queue) -> u64 {
     queue.original_id.unwrap_or(queue.id).0
 }
@@ -123,6 +125,8 @@ fn portable(queue: &Queue) -> QueueRecord {
     record
 }
 
+/// Decodes the value of a definition.
+///
 /// # Errors
 /// Fails if the value is malformed.
 pub fn decode<T: Message + Default>(definition: &Definition) -> Result<T, String> {
@@ -138,6 +142,8 @@ fn explain((refusal, detail): (Refusal, String)) -> String {
     }
 }
 
+/// Applies the change of one copied definition.
+///
 /// # Errors
 /// Returns the reason why the change cannot be applied now.
 pub fn apply(image: &mut MetadataImage, change: &Definition) -> Applied {
@@ -163,7 +169,8 @@ pub fn apply(image: &mut MetadataImage, change: &Definition) -> Applied {
         }
         DefinitionKind::Binding => {
             let binding: BindingRecord = decode(change)?;
-            // An exchange that ends with its last binding has a removal of its own.
+            // An exchange that is deleted with its last binding is not removed here, because it has
+            // a removal of its own.
             catalog.unbind(&binding, &mut Vec::new()).map_err(explain)?;
             match is_removed {
                 true => Ok(()),
@@ -207,7 +214,8 @@ fn copy_namespace(
     Ok(())
 }
 
-/// An exchange that is replaced loses its bindings, which the link then copies again.
+/// Copies or removes an exchange. An exchange that is replaced loses its bindings, which the link
+/// then copies again.
 fn copy_exchange(catalog: &mut Catalog, record: &ExchangeRecord, is_removed: bool) -> Applied {
     if is_built_in_exchange(&record.name) {
         return Ok(());
@@ -227,7 +235,7 @@ fn copy_exchange(catalog: &mut Catalog, record: &ExchangeRecord, is_removed: boo
     Ok(())
 }
 
-/// Whether the queue's topic is a mirror of the cluster that serves the queue.
+/// Returns whether the queue's topic is a mirror of the cluster that serves the queue.
 fn is_copy(image: &MetadataImage, queue: &Queue) -> bool {
     let mirror = image.passive_mirror(queue.topic());
     is_exported(queue) && mirror.is_some_and(|mirror| mirror.topic_id == queue.topic_id)
@@ -294,7 +302,8 @@ fn copy_queue(image: &mut MetadataImage, mut queue: Queue, is_removed: bool) -> 
     Ok(())
 }
 
-/// The topic stays, because the link deletes it when the source has.
+/// Removes a copied queue. Its topic stays, because the link deletes the topic when the source has
+/// deleted it.
 fn remove_queue(catalog: &mut Catalog, queue: &Queue) {
     catalog.remove(catalog.doomed_queue(queue.id).into_iter().collect());
 }

@@ -2,9 +2,9 @@
 //! policies, the pool of partitions for temporary queues, and the sessions of brokers. Requires
 //! `metadata.version` 7.
 //!
-//! Every map is persistent, so a clone takes constant time and a change copies only what it touches.
-//! [`commands`] and [`records`] are the stored forms, and `apply` is the state machine's part.
-//! [`backup`] exports the entries and restores them, and [`copies`] does so for a standby.
+//! Every map is persistent, so a clone takes constant time and a change copies only what it
+//! touches. [`commands`] and [`records`] are the stored forms, and `apply` is the state machine's
+//! part. [`backup`] exports the entries and restores them, and [`copies`] does so for a standby.
 
 pub(super) mod apply;
 pub mod backup;
@@ -45,20 +45,21 @@ pub struct Catalog {
     namespaces: PersistentMap<Arc<str>, Namespace>,
     /// The names of the namespaces other than the default one, by their prefixes.
     prefixes: PersistentMap<Arc<str>, Arc<str>>,
-    /// Includes forwarders and retired queues.
+    /// All queues by id, including forwarders and retired queues.
     queues: PersistentMap<QueueId, Arc<Queue>>,
     by_resource: PersistentMap<Arc<str>, QueueId>,
     by_owner: PersistentMap<(ConnectionId, QueueId), ()>,
     /// The subscriptions, by the ids of their topics.
     by_topic: PersistentMap<([u8; 16], QueueId), ()>,
-    /// Every partition of the pool is in one of these two.
+    /// The borrowed partitions of the pool. Every partition of the pool is in either this map or
+    /// the next.
     borrowed: PersistentMap<i32, QueueId>,
     free: PersistentMap<i32, ()>,
     broker_sessions: PersistentMap<BrokerId, BrokerSessionId>,
     documents: Arc<Vec<commands::DocumentRecord>>,
-    /// The last id of a queue or a session.
+    /// The last id of a queue or a broker session.
     last_id: u64,
-    /// Totals of all namespaces, without the built-in exchanges.
+    /// The totals of all namespaces, without the built-in exchanges.
     exchange_count: usize,
     binding_count: usize,
     usage: Usage,
@@ -103,7 +104,7 @@ impl Catalog {
         self.namespaces.keys().map(|name| &**name)
     }
 
-    /// An encoded table, or empty.
+    /// Returns the attributes of a namespace as an encoded table, or nothing if it has none.
     pub fn namespace_attributes(&self, name: &str) -> bytes::Bytes {
         let namespace = self.namespaces.get(name);
         namespace
@@ -111,7 +112,7 @@ impl Catalog {
             .unwrap_or_default()
     }
 
-    /// The namespaces that have attributes.
+    /// Returns the namespaces that have attributes.
     fn namespace_records(&self) -> impl Iterator<Item = NamespaceRecord> {
         let all = self.namespaces.iter();
         let described = all.filter(|(_, namespace)| !namespace.attributes.is_empty());
@@ -121,7 +122,7 @@ impl Catalog {
         })
     }
 
-    /// The namespace, other than the default one, whose prefix a derived name has.
+    /// Returns the namespace, other than the default one, whose prefix a derived name has.
     pub fn namespace_of_prefix(&self, resource: &str) -> Option<&str> {
         let prefix = &resource[..=resource.find('.')?];
         self.prefixes.get(prefix).map(|name| &**name)
@@ -131,22 +132,22 @@ impl Catalog {
         self.queues.get(&id)
     }
 
-    /// Never a forwarder.
+    /// Returns the queue with this name, which is never a forwarder.
     pub fn queue(&self, namespace: &str, name: &str) -> Option<&Arc<Queue>> {
         self.queue_by_id(*self.namespaces.get(namespace)?.queues.get(name)?)
     }
 
-    /// The queue whose derived name this is.
+    /// Returns the queue whose derived name this is.
     pub fn queue_of_group(&self, group: &str) -> Option<&Arc<Queue>> {
         self.queue_by_id(*self.by_resource.get(group)?)
     }
 
-    /// All queues, including forwarders and retired ones, by id.
+    /// Returns all queues, including forwarders and retired ones, by id.
     pub fn queues(&self) -> impl Iterator<Item = &Arc<Queue>> {
         self.queues.values()
     }
 
-    /// The queues of a namespace, by name.
+    /// Returns the queues of a namespace, by name.
     pub fn queues_in(&self, namespace: &str) -> impl Iterator<Item = &Arc<Queue>> {
         let namespace = self.namespaces.get(namespace).into_iter();
         let ids = namespace.flat_map(|namespace| namespace.queues.values());
@@ -158,7 +159,8 @@ impl Catalog {
         from.map_while(move |((other, id), ())| (*other == owner).then_some(*id))
     }
 
-    /// The queues of `earlier` that have been deleted or changed. The time depends on the changes.
+    /// Returns the queues of `earlier` that have been deleted or changed. The time depends on the
+    /// changes.
     pub fn queues_changed_since(&self, earlier: &Catalog) -> impl Iterator<Item = QueueId> + use<> {
         let candidates = earlier.queues.unshared(&self.queues).into_iter();
         let changed = candidates.filter(|(id, before)| {
@@ -168,12 +170,13 @@ impl Catalog {
         changed.map(|(id, _)| *id).collect::<Vec<_>>().into_iter()
     }
 
-    /// The queue that has borrowed a partition of the pool.
+    /// Returns the queue that has borrowed a partition of the pool.
     pub fn borrower(&self, partition: i32) -> Option<&Arc<Queue>> {
         self.queue_by_id(*self.borrowed.get(&partition)?)
     }
 
-    /// The partitions of the pool that no queue has: those from `first` on, and then the others.
+    /// Returns the partitions of the pool that no queue has: those from `first` on, and then the
+    /// others.
     pub fn free_partitions(&self, first: i32) -> impl Iterator<Item = i32> {
         let upper = self.free.iter_from(move |partition| *partition < first);
         let lower = self.free.iter().take_while(move |(p, ())| **p < first);
@@ -184,7 +187,7 @@ impl Catalog {
         Some(self.exchange_with_resource(namespace, name)?.0)
     }
 
-    /// The exchange, and the derived name that ACLs apply to.
+    /// Returns the exchange, and the derived name that ACLs apply to.
     pub fn exchange_with_resource(
         &self,
         namespace: &str,
@@ -194,14 +197,14 @@ impl Catalog {
         Some((&entry.exchange, &entry.resource))
     }
 
-    /// The exchanges of a namespace by name, with their derived names.
+    /// Returns the exchanges of a namespace by name, with their derived names.
     pub fn exchanges_in(&self, namespace: &str) -> impl Iterator<Item = (&Arc<Exchange>, &str)> {
         let namespace = self.namespaces.get(namespace).into_iter();
         let entries = namespace.flat_map(|namespace| namespace.exchanges.values());
         entries.map(|entry| (&entry.exchange, &*entry.resource))
     }
 
-    /// The stored form of the binding with this identity.
+    /// Returns the stored form of the binding with this identity.
     pub fn binding(&self, binding: &BindingRecord) -> Option<BindingRecord> {
         let namespace = self.namespaces.get(&*binding.namespace)?;
         let key = namespace.binding_key(binding)?;
@@ -211,7 +214,7 @@ impl Catalog {
         )
     }
 
-    /// The bindings that adapters have made for subscribers, in all namespaces.
+    /// Returns the bindings that adapters have made for subscribers, in all namespaces.
     pub fn subscriber_bindings(&self) -> impl Iterator<Item = BindingRecord> {
         self.namespaces.iter().flat_map(move |(name, namespace)| {
             let all = namespace.bindings.iter();
@@ -220,7 +223,7 @@ impl Catalog {
         })
     }
 
-    /// The bindings of a namespace, by source.
+    /// Returns the bindings of a namespace, by source.
     pub fn bindings_in(&self, namespace: &str) -> impl Iterator<Item = Binding> {
         let records = self.binding_records(namespace);
         records.map(|record| record.binding())
@@ -242,8 +245,8 @@ impl Catalog {
         namespace.policies.of_queue(queue, true, self.has_version_8)
     }
 
-    /// The queues that a message goes to from an exchange, each once. A logged exchange yields its
-    /// forwarder. `None` if the steps do not suffice.
+    /// Returns the queues that a message goes to from an exchange, each once. A logged exchange
+    /// yields its forwarder. Returns `None` if the steps do not suffice.
     pub fn route(
         &self,
         (namespace, start): (&str, (&str, Origin)),
@@ -255,18 +258,20 @@ impl Catalog {
         };
         let ids = routing::route(namespace, start, keys, message, Steps::new(steps))?.into_iter();
         let queues = ids.filter_map(|id| self.queue_by_id(id));
-        // The default exchange reaches every name, but a subscription's topic is not its own.
+        // The default exchange reaches every name, but nothing may be published to a subscription,
+        // whose topic is not its own.
         let writable = queues.filter(|queue| queue.definition.subscription.is_none());
         Some(writable.cloned().collect())
     }
 
-    /// The bindings of an exchange.
+    /// Returns the bindings of an exchange.
     pub fn router(&self, namespace: &str, exchange: &str) -> Option<&routing::Router> {
         let hop = routing::Topology::hop(self.namespaces.get(namespace)?, exchange)?;
         Some(hop.router)
     }
 
-    /// The broker's session. Just after a restart, it may still be that of the earlier process.
+    /// Returns the broker's session. Just after a restart, it may still be that of the earlier
+    /// process.
     pub fn session_of(&self, broker: BrokerId) -> Option<BrokerSessionId> {
         self.broker_sessions.get(&broker).copied()
     }
@@ -281,12 +286,12 @@ impl Catalog {
             .any(|other| *other == broker_session)
     }
 
-    /// Whether the session has ended, rather than being newer than this catalog.
+    /// Returns whether the session has ended, rather than being newer than this catalog.
     pub fn has_ended(&self, broker_session: BrokerSessionId) -> bool {
         broker_session.0 <= self.last_id && !self.is_running(broker_session)
     }
 
-    /// Whether the queue has been deleted, rather than being newer than this catalog.
+    /// Returns whether the queue has been deleted, rather than being newer than this catalog.
     pub fn was_deleted(&self, queue: QueueId) -> bool {
         (1..=self.last_id).contains(&queue.0) && !self.queues.contains_key(&queue)
     }

@@ -14,13 +14,14 @@ use tidelog_messaging::routing::{Hop, Router, Target, Topology};
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Namespace {
-    /// Without forwarders.
+    /// The ids of the queues by name, without forwarders.
     pub queues: PersistentMap<Arc<str>, QueueId>,
     pub exchanges: PersistentMap<Arc<str>, ExchangeEntry>,
     pub bindings: PersistentMap<Arc<BindingKey>, BindingEntry>,
     by_target: PersistentMap<(Target, Arc<BindingKey>), ()>,
     pub policies: Policies,
-    /// Stored for adapters, in the encoding of a table. Empty if there are none.
+    /// The attributes that adapters store with the namespace, as an encoded table. The field is
+    /// empty if there are none.
     pub attributes: Bytes,
 }
 
@@ -29,7 +30,7 @@ pub struct ExchangeEntry {
     pub exchange: Arc<Exchange>,
     pub resource: Arc<str>,
     router: Router,
-    /// The declared one, or else that of a policy.
+    /// The declared alternate exchange, or else that of a policy.
     pub alternate: Option<Arc<str>>,
     pub forwarder: Option<QueueId>,
     pub cost: Cost,
@@ -38,7 +39,7 @@ pub struct ExchangeEntry {
 #[derive(Debug, Clone, PartialEq)]
 pub struct BindingEntry {
     pub cost: Cost,
-    /// Where the creator's client was, if an adapter has made the binding for a subscriber.
+    /// The address of the creator's client, if an adapter has made the binding for a subscriber.
     pub subscriber_address: Option<Arc<str>>,
 }
 
@@ -47,7 +48,7 @@ pub struct BindingKey {
     pub source: Arc<str>,
     target: Target,
     key: Box<str>,
-    /// Sorted and encoded.
+    /// The binding's arguments, sorted and encoded.
     arguments: Bytes,
 }
 
@@ -101,13 +102,13 @@ impl Namespace {
         self.exchanges.insert(name, entry);
     }
 
-    /// The exchanges that clients have declared.
+    /// Returns the exchanges that clients have declared.
     pub fn declared_exchanges(&self) -> impl Iterator<Item = &Arc<Exchange>> {
         let all = self.exchanges.values().map(|entry| &entry.exchange);
         all.filter(|exchange| !is_built_in_exchange(&exchange.name))
     }
 
-    /// The stored form of a declared exchange.
+    /// Returns the stored form of a declared exchange.
     pub fn exchange_record(&self, exchange: &Exchange) -> ExchangeRecord {
         let entry = self.exchanges.get(&*exchange.name);
         let creator = entry.and_then(|entry| entry.cost.creator.as_deref());
@@ -117,7 +118,7 @@ impl Namespace {
         }
     }
 
-    /// `None` if the destination does not exist.
+    /// Returns the key of a binding, or `None` if its destination does not exist.
     pub fn binding_key(&self, binding: &BindingRecord) -> Option<BindingKey> {
         let destination = &*binding.destination;
         let target = match binding.is_to_exchange {
@@ -135,11 +136,11 @@ impl Namespace {
         })
     }
 
-    /// Adds a new binding from an existing exchange, and returns its cost. `original_id` is that of a
-    /// restored queue, which keeps its keys in a hash exchange.
+    /// Adds a new binding from an existing exchange, and returns its cost. `original_id` is that of
+    /// a restored queue, which keeps its keys in a hash exchange.
     ///
     /// # Errors
-    /// Explains why the binding does not suit the exchange.
+    /// Returns the reason why the binding does not suit the exchange.
     pub fn bind(
         &mut self,
         binding: BindingKey,
@@ -168,7 +169,7 @@ impl Namespace {
         Ok(cost)
     }
 
-    /// Returns the cost of the binding, if it existed.
+    /// Removes a binding, and returns its cost if it existed.
     pub fn unbind(&mut self, binding: &Arc<BindingKey>) -> Option<Cost> {
         let entry = self.bindings.remove(binding)?;
         let target = &binding.target;
@@ -190,7 +191,7 @@ impl Namespace {
         from.map_while(move |((other, key), ())| (other == target).then_some(key))
     }
 
-    /// Whether the exchange is to be deleted, after it has lost a binding.
+    /// Returns whether the exchange is to be deleted, after it has lost a binding.
     pub fn is_abandoned(&self, exchange: &str) -> bool {
         let entry = self.exchanges.get(exchange);
         entry.is_some_and(|entry| entry.exchange.auto_delete)

@@ -10,7 +10,8 @@ use tidelog_messaging::persistent::PersistentMap;
 
 const PATTERN_BYTES_MAX: usize = 1024;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// Patterns such as `^(?!amq\.)` need backtracking. A name that takes more steps does not match.
+/// The most backtracking steps for one name. Patterns such as `^(?!amq\.)` need backtracking. A
+/// name that takes more steps does not match.
 const BACKTRACKS_MAX: usize = 10_000;
 
 /// A policy with its compiled pattern.
@@ -38,8 +39,10 @@ fn compile(pattern: &str) -> Result<Regex, String> {
     built.map_err(|error| format!("the policy's pattern is invalid: {error}"))
 }
 
+/// Checks the pattern of a policy.
+///
 /// # Errors
-/// Explains why a policy cannot have this pattern.
+/// Returns the reason why a policy cannot have this pattern.
 pub fn check_pattern(pattern: &str) -> Result<(), String> {
     compile(pattern).map(drop)
 }
@@ -86,7 +89,8 @@ impl Policies {
         }
     }
 
-    /// The matching policy of the highest priority. Of equal ones, the last by name.
+    /// Returns the matching policy of the highest priority. Among policies of equal priority, the
+    /// last by name wins.
     fn best(
         &self,
         is_operator: bool,
@@ -107,7 +111,7 @@ impl Policies {
         alternate.map(Arc::from)
     }
 
-    /// The queue's policy or operator policy. RabbitMQ's types of queues differ only if
+    /// Returns the queue's policy or operator policy. RabbitMQ's types of queues differ only if
     /// `has_queue_types` is set.
     pub fn of_queue(
         &self,
@@ -138,7 +142,7 @@ impl Policies {
         queue.policy = policies[0].map(|policy| policy.name.clone());
         let definition = &queue.definition;
         if definition.kind != QueueKind::Queue {
-            // The limits of a stream are settings of its topic.
+            // No policy applies here, because the limits of a stream are settings of its topic.
             policies = [None, None];
         }
         let mut own = definition.settings.clone();
@@ -151,8 +155,8 @@ impl Policies {
             queue_types::adjust((definition, &mut own), (policies, &mut offered));
         }
         if queue.storage.is_shared() {
-            // Kafka producers write to the topic, so the queue can refuse nothing. It does not drop
-            // messages instead.
+            // Kafka producers write to the topic, so the queue cannot refuse messages. It must not
+            // drop messages instead.
             offered.dedup_window_ms = None;
             if offered.overflow.is_some_and(|o| o != Overflow::DropOldest) {
                 offered.overflow = None;
@@ -167,7 +171,8 @@ impl Policies {
     }
 }
 
-/// The first of these settings that only the leader of a queue's single partition can enforce.
+/// Returns the first of these settings that only the leader of a queue's single partition can
+/// enforce.
 pub fn needs_one_partition(settings: &QueueSettings) -> Option<&'static str> {
     if settings.max_length.or(settings.max_length_bytes).is_some() {
         Some("a length limit")
@@ -198,7 +203,8 @@ pub fn check_settings(queue: &Queue) -> Result<(), String> {
     Ok(())
 }
 
-/// A declared setting overrides the policy's, except that the smaller of two limits applies.
+/// Combines the declared settings with those of a policy. A declared setting overrides the
+/// policy's, except that the smaller of two limits applies.
 fn combined(own: QueueSettings, policy: QueueSettings) -> QueueSettings {
     fn smaller<T: Ord>(own: Option<T>, policy: Option<T>) -> Option<T> {
         own.into_iter().chain(policy).min()

@@ -1,12 +1,12 @@
-//! The differences between RabbitMQ's types of queues. Its classic and quorum queues are otherwise the
-//! same here.
+//! The differences between RabbitMQ's types of queues. Its classic and quorum queues are otherwise
+//! the same here.
 
 use tidelog_messaging::Value;
 use tidelog_messaging::catalog::{
     Policy, QUORUM_DELIVERY_LIMIT, QUORUM_PRIORITY_MAX, QueueDefinition, QueueKind, QueueSettings,
 };
 
-/// Of the keys that a policy can have, those that RabbitMQ does not support for each type.
+/// The keys of a policy that RabbitMQ does not support, for each type of queue.
 const NOT_FOR_CLASSIC: [&str; 8] = [
     "dead-letter-strategy",
     "delivery-limit",
@@ -50,7 +50,7 @@ const NOT_FOR_STREAMS: [&str; 18] = [
     "target-group-size",
 ];
 
-/// Whether the policy is meant for the queue's type, and that type supports all its keys.
+/// Returns whether the policy is meant for the queue's type, and that type supports all its keys.
 pub fn is_applicable(policy: &Policy, queue: &QueueDefinition) -> bool {
     let unsupported: &[&str] = match queue.is_quorum() {
         _ if queue.kind != QueueKind::Queue => &NOT_FOR_STREAMS,
@@ -63,14 +63,15 @@ pub fn is_applicable(policy: &Policy, queue: &QueueDefinition) -> bool {
     policy.covers_type_of(queue) && unsupported.iter().all(|key| policy.amqp_key(key).is_none())
 }
 
-/// Whether the queue's argument, or else its policy, asks for the strategy `at-least-once`.
+/// Returns whether the queue's argument, or else its policy, asks for the strategy `at-least-once`.
 pub fn is_at_least_once(queue: &QueueDefinition, policy: Option<&Policy>) -> bool {
     let strategy = queue.amqp_argument("x-dead-letter-strategy");
     let strategy = strategy.or_else(|| policy?.amqp_key("dead-letter-strategy"));
     strategy.and_then(Value::as_str) == Some("at-least-once")
 }
 
-/// Changes the declared settings and those of the policy and the operator policy, before they are combined.
+/// Changes the declared settings and those of the policy and the operator policy, before they are
+/// combined.
 pub fn adjust(
     (queue, own): (&QueueDefinition, &mut QueueSettings),
     (policies, offered): ([Option<&Policy>; 2], &mut QueueSettings),

@@ -14,7 +14,7 @@ use tidelog_messaging::catalog::{
 use tidelog_messaging::filter::Filter;
 use tidelog_messaging::record::{decode_table, encode_table};
 
-/// A value is stored as its position here.
+/// The overflow modes. A mode is stored as its position in this array.
 const OVERFLOWS: [Overflow; 3] = [
     Overflow::DropOldest,
     Overflow::Refuse,
@@ -255,7 +255,7 @@ pub struct SubscriptionRecord {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct QueueRecord {
-    /// Set at apply; 0 in a proposal.
+    /// The queue's id, which is 0 in a proposal and is set when the change is applied.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(string, tag = "2")]
@@ -274,7 +274,7 @@ pub struct QueueRecord {
     pub is_temporary: bool,
     #[prost(uint32, tag = "9")]
     pub partitions: u32,
-    /// As declared.
+    /// The settings as they were declared.
     #[prost(message, optional, tag = "10")]
     pub settings: Option<SettingsRecord>,
     #[prost(bytes = "bytes", tag = "11")]
@@ -289,10 +289,12 @@ pub struct QueueRecord {
     pub pooled_partition: Option<i32>,
     #[prost(message, optional, tag = "16")]
     pub subscription: Option<SubscriptionRecord>,
-    /// Empty for the entries from before `metadata.version` 8.
+    /// The user who declared the queue. It is empty for the entries from before
+    /// `metadata.version` 8.
     #[prost(string, tag = "17")]
     pub creator: String,
-    /// This field and the next require `metadata.version` 8.
+    /// The id that a restored queue had at first. This field and the next require
+    /// `metadata.version` 8.
     #[prost(uint64, optional, tag = "18")]
     pub original_id: Option<u64>,
     #[prost(bool, tag = "19")]
@@ -354,7 +356,7 @@ impl QueueRecord {
         record
     }
 
-    /// The queue, before any policy is applied.
+    /// Returns the queue, before any policy is applied.
     pub fn queue(&self) -> Queue {
         let kind = match (&self.stream, &self.forwarded_exchange) {
             (Some(stream), _) => QueueKind::Stream {
@@ -424,7 +426,8 @@ pub struct ExchangeRecord {
     pub attributes: Bytes,
     #[prost(string, tag = "9")]
     pub creator: String,
-    /// Set at apply, from `metadata.version` 8 on.
+    /// Whether a hash exchange hashes its queues by their names. It is set when the change is
+    /// applied, from `metadata.version` 8 on.
     #[prost(bool, tag = "10")]
     pub hashes_names: bool,
 }
@@ -473,13 +476,15 @@ pub struct BindingRecord {
     pub is_to_exchange: bool,
     #[prost(string, tag = "5")]
     pub key: String,
-    /// Sorted by name, because their order is not part of the binding's identity.
+    /// The encoded arguments. They are sorted by name, because their order is not part of the
+    /// binding's identity.
     #[prost(bytes = "bytes", tag = "6")]
     pub arguments: Bytes,
-    /// This field and the next are no part of the identity.
+    /// The user who made the binding. This field and the next are no part of the identity.
     #[prost(string, tag = "7")]
     pub creator: String,
-    /// Set if an adapter has made the binding for a subscriber, whose permission it depends on.
+    /// The address of the subscriber's client, if an adapter has made the binding for a subscriber.
+    /// The binding then depends on that subscriber's permission.
     #[prost(string, optional, tag = "8")]
     pub subscriber_address: Option<String>,
 }
@@ -501,8 +506,9 @@ impl BindingRecord {
         }
     }
 
-    /// The `subscriber_address` of an identical stored binding once this one has been made too. A binding
-    /// that several users rely on, or that a client has asked for, becomes an ordinary one.
+    /// Returns the `subscriber_address` of an identical stored binding once this one has been made
+    /// too. A binding that several users rely on, or that a client has asked for, becomes an
+    /// ordinary one.
     pub fn merged_address(&self, stored: Option<&str>, creator: Option<&str>) -> Option<&str> {
         let is_own = stored.is_some() && creator == Some(&self.creator);
         self.subscriber_address.as_deref().filter(|_| is_own)
@@ -542,10 +548,10 @@ pub struct PolicyRecord {
     pub alternate_exchange: Option<String>,
     #[prost(bytes = "bytes", tag = "9")]
     pub attributes: Bytes,
-    /// In a command, the time of the change. Otherwise 0.
+    /// The time of the change in a command, and otherwise 0.
     #[prost(int64, tag = "10")]
     pub now_ms: i64,
-    /// This field and the next require `metadata.version` 8.
+    /// Whether this is an operator policy. This field and the next require `metadata.version` 8.
     #[prost(bool, tag = "11")]
     pub is_operator: bool,
     #[prost(bool, tag = "12")]

@@ -9,12 +9,12 @@ use tidelog_replication::BrokerId;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct CatalogRecord {
-    /// Without the default namespace.
+    /// The names of the namespaces, without the default namespace.
     #[prost(string, repeated, tag = "1")]
     pub namespaces: Vec<String>,
     #[prost(message, repeated, tag = "2")]
     pub policies: Vec<PolicyRecord>,
-    /// Without the built-in exchanges.
+    /// The exchanges, without the built-in ones.
     #[prost(message, repeated, tag = "3")]
     pub exchanges: Vec<ExchangeRecord>,
     #[prost(message, repeated, tag = "4")]
@@ -23,18 +23,19 @@ pub struct CatalogRecord {
     pub bindings: Vec<BindingRecord>,
     #[prost(uint64, tag = "6")]
     pub last_id: u64,
-    /// By broker.
+    /// The id of each broker's session, by the broker's id.
     #[prost(btree_map = "int32, uint64", tag = "7")]
     pub broker_sessions: BTreeMap<i32, u64>,
     #[prost(message, repeated, tag = "8")]
     pub documents: Vec<super::commands::DocumentRecord>,
-    /// Of the namespaces that have any, including the default one.
+    /// The attributes of the namespaces that have any, including the default one.
     #[prost(message, repeated, tag = "9")]
     pub namespace_attributes: Vec<super::commands::NamespaceRecord>,
 }
 
 impl CatalogRecord {
-    /// Returns `None` if there is nothing to store, because older builds do not know this record.
+    /// Returns the stored form of the catalog. The result is `None` if there is nothing to store,
+    /// because older builds do not know this record.
     pub fn of(catalog: &Catalog) -> Option<CatalogRecord> {
         let namespaces = || catalog.namespaces.values();
         let policies = namespaces().flat_map(|namespace| namespace.policies.iter());
@@ -62,7 +63,7 @@ impl CatalogRecord {
         (record != CatalogRecord::default()).then_some(record)
     }
 
-    /// The catalog of an image whose pool has `pool_partitions`.
+    /// Rebuilds the catalog of an image whose pool has `pool_partitions`.
     pub fn catalog(record: Option<&CatalogRecord>, pool_partitions: usize) -> Catalog {
         let mut catalog = Catalog::default();
         catalog.grow_pool(pool_partitions);

@@ -24,7 +24,8 @@ fn declared(queue: &Queue) -> Option<Retention> {
     }
 }
 
-/// As in RabbitMQ, a policy overrides a stream's arguments, and an operator policy caps the policy.
+/// Returns the effective retention of a stream. As in RabbitMQ, a policy overrides a stream's
+/// arguments, and an operator policy caps the policy.
 fn effective(catalog: &Catalog, queue: &Queue) -> Option<Retention> {
     let [max_age_ms, max_bytes] = declared(queue)?;
     let all = &catalog
@@ -43,7 +44,8 @@ pub(super) fn after_creation(image: &mut MetadataImage, queue: &Queue) {
     update_topic(image, queue, declared(queue));
 }
 
-/// Follows a change of the namespace's policies. `before` is the catalog without that change.
+/// Updates the streams after a change of the namespace's policies. `before` is the catalog without
+/// that change.
 pub(super) fn after_policy_change(image: &mut MetadataImage, before: &Catalog, namespace: &str) {
     for queue in before.queues_in(namespace) {
         update_topic(image, queue, effective(before, queue));

@@ -16,7 +16,7 @@ impl Catalog {
         ids.filter_map(|id| self.queue_by_id(id))
     }
 
-    /// Whether the topic remains only for its subscriptions. It gets no new queue.
+    /// Returns whether the topic remains only for its subscriptions. It gets no new queue.
     pub fn is_orphan(&self, topic: TopicId) -> bool {
         let first = self.subscriptions_of(topic).next();
         first.is_some_and(|queue| keeps_orphan(queue))
@@ -46,7 +46,7 @@ impl Catalog {
         }
     }
 
-    /// Whether the topic must be deleted, now that `removed` is gone.
+    /// Returns whether the topic must be deleted, now that `removed` is gone.
     pub(super) fn release_topic(&mut self, removed: &Queue) -> bool {
         let topic = removed.topic_id;
         self.by_topic.remove(&(topic, removed.id));
@@ -61,7 +61,8 @@ impl Catalog {
                     *is_orphan = true;
                 }
                 if self.has_version_8 && queue.definition.is_pubsub() {
-                    // Its messages keep the retention that they have inherited from the topic.
+                    // The subscription's messages keep the retention that they have inherited from
+                    // the topic.
                     let declared = &mut queue.definition.settings.message_ttl_ms;
                     *declared =
                         declared.map(|ms| ms.max(queue.settings.message_ttl_ms.unwrap_or(0)));

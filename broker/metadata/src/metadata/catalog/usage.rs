@@ -10,14 +10,15 @@ use tidelog_messaging::routing::FILTER_ARGUMENT;
 use tidelog_messaging::{Table, Value};
 
 const QUEUE_BYTES: usize = 1 << 10;
-/// The replicas of the pool's partitions are never released.
+/// The memory of a temporary queue. It is higher than that of other queues, because the replicas of
+/// the pool's partitions are never released.
 const POOLED_QUEUE_BYTES: usize = 16 << 10;
 const EXCHANGE_BYTES: usize = 512;
 const BINDING_BYTES: usize = 256;
-/// A node of a topic exchange's trie.
+/// The memory of a node of a topic exchange's trie.
 const WORD_BYTES: usize = 128;
 const VALUE_BYTES: usize = 80;
-/// A selector is compiled to this many times its text.
+/// The factor by which a compiled selector is larger than its text.
 const SELECTOR_GROWTH: usize = 32;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -26,7 +27,7 @@ pub struct Usage {
     by_creator: PersistentMap<Arc<str>, usize>,
 }
 
-/// What one entry takes, and whose that is.
+/// The memory that one entry takes, and the user that it is charged to.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Cost {
     pub creator: Option<Arc<str>>,
@@ -62,7 +63,7 @@ impl Usage {
     }
 }
 
-/// The stored form of a creator is empty if there is none.
+/// Reads the stored form of a creator, which is empty if there is none.
 pub(super) fn creator(name: &str) -> Option<Arc<str>> {
     (!name.is_empty()).then(|| name.into())
 }
@@ -79,7 +80,8 @@ impl Cost {
             .dead_letter_topic
             .iter()
             .flat_map(|t| &t.properties);
-        // The queue has its declared settings and its effective ones.
+        // The settings count twice, because the queue has its declared settings and its effective
+        // ones.
         let of_settings = forwarding.map_or(0, |forwarding| forwarding.parameters.len())
             + (properties.map(|(name, value)| VALUE_BYTES + name.len() + value.len()))
                 .sum::<usize>();
@@ -118,7 +120,7 @@ impl Cost {
     }
 }
 
-/// Text counts twice, because the encoded form is kept too.
+/// Estimates the memory of a table. Text counts twice, because the encoded form is kept too.
 fn table_bytes(table: &Table) -> usize {
     let entries = table
         .iter()

@@ -1,3 +1,5 @@
+//! Tests the changes of the catalog, its snapshots and its backups.
+
 mod rabbitmq;
 
 use super::commands::{
