@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 
-/// To the broker that holds the connections. The sender has authorized the request.
+/// A request to the broker that holds the connections. The sender has authorized the request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ConnectionsRequest {
     /// Restricts the request to the connections of this user.
     #[prost(string, optional, tag = "1")]
     pub user: Option<String>,
-    /// The connection to close or call.
+    /// The broker session of the connection to close or call. With the next field, it forms the
+    /// connection's id.
     #[prost(uint64, tag = "2")]
     pub broker_session: u64,
     #[prost(uint64, tag = "3")]
@@ -21,7 +22,7 @@ pub struct ConnectionsRequest {
 pub enum ConnectionsOperation {
     #[prost(message, tag = "4")]
     List(()),
-    /// With the reason.
+    /// Closes the connection with this reason.
     #[prost(string, tag = "5")]
     Close(String),
     #[prost(bytes = "bytes", tag = "6")]
@@ -32,7 +33,7 @@ pub enum ConnectionsOperation {
 pub struct ConnectionsReply {
     #[prost(message, repeated, tag = "1")]
     pub connections: Vec<ConnectionRecord>,
-    /// Set if the connection that was closed or called exists.
+    /// The response, which is set if the connection that was closed or called exists.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub response: Option<Bytes>,
 }

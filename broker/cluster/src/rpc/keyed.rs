@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyedRequest {
-    /// `TABLE/NAME`
+    /// The entry's key, in the form `TABLE/NAME`.
     #[prost(string, tag = "1")]
     pub key: String,
     #[prost(oneof = "KeyedCall", tags = "2, 3, 4, 5, 6")]
@@ -22,7 +22,7 @@ pub enum KeyedCall {
     Update(UpdateCall),
     #[prost(message, tag = "5")]
     Read(ReadCall),
-    /// Requires `metadata.version` 8.
+    /// Imports records into a standby. Requires `metadata.version` 8.
     #[prost(message, tag = "6")]
     Import(ImportCall),
 }
@@ -34,7 +34,7 @@ pub struct ImportCall {
     pub records: Vec<tidelog_proto_link::KeyedRecord>,
 }
 
-/// Also a stored format.
+/// The connection that owns an entry. This is also a stored format.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Owner {
     #[prost(uint64, tag = "1")]
@@ -55,8 +55,8 @@ pub struct Field {
     pub origin: Option<Origin>,
 }
 
-/// The partition that a view's field is from, and its [`tidelog_messaging::Precedence`]. Also a stored
-/// format.
+/// The partition that a view's field is from, and its [`tidelog_messaging::Precedence`]. This is
+/// also a stored format.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Origin {
     #[prost(uint32, tag = "1")]
@@ -68,7 +68,8 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Whether a field of this origin stays, although there is a change of the `other`.
+    /// Returns whether a field of this origin keeps its value despite a change from the origin
+    /// `other`.
     pub fn outranks(self, other: Origin) -> bool {
         self.partition != other.partition && (self.rank, self.time_ms) > (other.rank, other.time_ms)
     }
@@ -124,7 +125,7 @@ pub struct ReadCall {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyedReply {
-    /// For a claim, a write or an import.
+    /// Whether a claim, a write or an import was accepted.
     #[prost(bool, tag = "1")]
     pub is_accepted: bool,
     #[prost(message, optional, tag = "2")]
@@ -137,7 +138,8 @@ pub struct KeyedReply {
     pub ends: BTreeMap<u32, i64>,
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
-    /// For a claim or a read: the user has reached `mqtt.session.max.bytes.per.user`.
+    /// Whether the user has reached `mqtt.session.max.bytes.per.user`. It is set for a claim or a
+    /// read.
     #[prost(bool, tag = "7")]
     pub is_full: bool,
     /// The reason why the shard serves no client, because another cluster does.

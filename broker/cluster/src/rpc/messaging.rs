@@ -4,7 +4,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tidelog_messaging::{Cursor, NamedCall, NamedReply};
 
-/// To the leader of one partition of a queue. Requests of one broker take effect in order.
+/// A request to the leader of one partition of a queue. Requests of one broker take effect in
+/// order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueueRequest {
     #[prost(uint64, tag = "1")]
@@ -20,13 +21,14 @@ pub struct QueueRequest {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum QueueCall {
-    /// An uncompressed batch. If it has no producer id, the leader judges each record. If it is
-    /// transactional, the coordinator must know the partition, and `metadata.version` 8 is required.
+    /// Appends an uncompressed batch. If it has no producer id, the leader admits or refuses each
+    /// record. If it is transactional, the coordinator must know the partition, and
+    /// `metadata.version` 8 is required.
     #[prost(bytes = "bytes", tag = "3")]
     Append(Bytes),
     #[prost(message, tag = "4")]
     Consumer(ConsumerCall),
-    /// Whether the request postpones the queue's idle expiry.
+    /// Counts the messages. The flag says whether the request postpones the queue's idle expiry.
     #[prost(bool, tag = "5")]
     Count(bool),
     #[prost(message, tag = "6")]
@@ -50,8 +52,8 @@ pub enum QueueCall {
     /// Deletes a queue with one partition if it meets the conditions, and returns its counts.
     #[prost(message, tag = "15")]
     Delete(DeleteCall),
-    /// Waits for a while until the dead letters have reached the targets that accept them. The reply
-    /// counts those that are still in transit. Requires `metadata.version` 8.
+    /// Waits for a while until the dead letters have reached the targets that accept them. The
+    /// reply counts those that are still in transit. Requires `metadata.version` 8.
     #[prost(message, tag = "16")]
     Flush(()),
     /// A client has declared the existing queue. Requires `metadata.version` 8.
@@ -65,12 +67,12 @@ pub enum QueueCall {
 pub struct NamedRequest {
     #[prost(oneof = "NamedCall", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub call: Option<NamedCall>,
-    /// Applies if this is the partition's first request.
+    /// The cursor to start from, which applies if this is the partition's first request.
     #[prost(message, required, tag = "12")]
     pub first_cursor: Cursor,
     #[prost(bool, tag = "13")]
     pub has_append_time: bool,
-    /// Random, and the same when the request is repeated.
+    /// A random number, which stays the same when the request is repeated.
     #[prost(fixed64, tag = "14")]
     pub attempt: u64,
     #[prost(bool, tag = "15")]
@@ -91,7 +93,8 @@ pub struct OffsetList {
     pub offsets: Vec<i64>,
 }
 
-/// The reply's `next_offset` continues the peek, and is -1 at the end of the partition.
+/// Reads messages without leasing them. The reply's `next_offset` continues the peek, and is -1 at
+/// the end of the partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeekCall {
     #[prost(int64, tag = "1")]
@@ -106,7 +109,8 @@ pub struct PeekCall {
 pub struct SessionCall {
     #[prost(enumeration = "SessionAction", tag = "1")]
     pub action: i32,
-    /// Chosen by the caller, so that a repeated call finds the lock of the first.
+    /// The id of the lock. The caller chooses it, so that a repeated call finds the lock of the
+    /// first.
     #[prost(uint64, tag = "2")]
     pub lock: u64,
     /// The key to lock, or the new state.
@@ -137,7 +141,7 @@ pub enum PeekedState {
     Deferred = 3,
 }
 
-/// What the forwarder of a partition reports.
+/// The status that the forwarder of a partition reports.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ForwarderStatus {
     /// The time of the last failure in milliseconds since the Unix epoch, or 0.
@@ -145,7 +149,7 @@ pub struct ForwarderStatus {
     pub failed_ms: i64,
     #[prost(string, tag = "2")]
     pub failure: String,
-    /// No message that was appended up to this time is left to forward.
+    /// A time such that no message which was appended up to it is left to forward.
     #[prost(int64, optional, tag = "3")]
     pub finished_ms: Option<i64>,
 }
@@ -199,13 +203,14 @@ pub struct LeaseChangeRecord {
     pub deliveries: u32,
     #[prost(enumeration = "Disposition", tag = "4")]
     pub disposition: i32,
-    /// Replaces the queue's retry delay.
+    /// A delay that replaces the queue's retry delay.
     #[prost(uint64, optional, tag = "5")]
     pub delay_ms: Option<u64>,
-    /// Extends the lease instead of settling it.
+    /// If this is set, the lease is extended by this time instead of being settled.
     #[prost(uint64, optional, tag = "6")]
     pub extend_ms: Option<u64>,
-    /// Adds this encoded table to the annotations instead.
+    /// If this is set, this encoded table is added to the annotations, and the lease is not
+    /// settled.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub annotations: Option<Bytes>,
 }
@@ -214,23 +219,23 @@ pub struct LeaseChangeRecord {
 pub struct SeekCall {
     #[prost(int64, tag = "1")]
     pub offset: i64,
-    /// The share group whose state is copied instead.
+    /// The share group whose state is copied, instead of a seek to the offset.
     #[prost(string, optional, tag = "2")]
     pub group: Option<String>,
-    /// The offset is at least that at which the subscription began.
+    /// Whether the seek goes back no further than the offset at which the subscription began.
     #[prost(bool, tag = "3")]
     pub stays_in_subscription: bool,
-    /// The finished messages from the offset on stay finished.
+    /// Whether the finished messages from the offset on stay finished.
     #[prost(bool, tag = "4")]
     pub keeps_finished: bool,
 }
 
-/// The leader applies the parts in the order of the fields.
+/// A consumer's call to a leader, which applies the parts in the order of the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ConsumerCall {
     #[prost(string, tag = "1")]
     pub holder: String,
-    /// Increases with each attachment.
+    /// The number of the consumer's session, which increases with each attachment.
     #[prost(uint64, tag = "2")]
     pub session: u64,
     #[prost(message, repeated, tag = "3")]
@@ -263,10 +268,10 @@ pub struct Attachment {
     pub priority: i32,
     #[prost(bool, tag = "2")]
     pub is_exclusive: bool,
-    /// Whether the consumer takes credit and counts as one.
+    /// Whether the consumer takes credit and is counted among the queue's consumers.
     #[prost(bool, tag = "3")]
     pub is_subscribed: bool,
-    /// When the consumer started, in milliseconds since the Unix epoch.
+    /// The time at which the consumer started, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "4")]
     pub since_ms: i64,
     /// The sorted offsets that the client holds. The holder's other leases never reached it.
@@ -313,7 +318,8 @@ pub struct StreamRead {
     /// Finds the first offset of the last batch.
     #[prost(bool, tag = "3")]
     pub is_last: bool,
-    /// With `offset`, the reader's credit; 0 is unlimited. The reply may exceed it a little.
+    /// The reader's credit for a read from `offset`, where 0 is unlimited. The reply may exceed it
+    /// a little.
     #[prost(uint64, tag = "4")]
     pub messages: u64,
     #[prost(uint64, tag = "5")]
@@ -333,9 +339,11 @@ pub enum QueueStatus {
     Invalid = 4,
     /// The batch does not follow its producer's last one.
     OutOfSequence = 5,
-    /// The broker that got a push does not have the consumer, or the leader has returned its leases.
+    /// The broker that got a push does not have the consumer, or the leader has returned its
+    /// leases.
     Gone = 6,
-    /// Like `Retry`, but the publisher waits for as long as it takes.
+    /// The leader's disk is full. This is like `Retry`, but the publisher waits for as long as it
+    /// takes.
     DiskFull = 7,
     /// The session's lock has ended.
     LockLost = 8,
@@ -352,19 +360,21 @@ pub struct QueueReply {
     pub refused: Vec<u32>,
     #[prost(message, repeated, tag = "4")]
     pub records: Vec<DeliveredRecord>,
-    /// For a purge, `ready` is the number of messages that were removed.
+    /// The queue's counts. For a purge, `ready` is the number of messages that were removed.
     #[prost(message, optional, tag = "5")]
     pub counts: Option<CountsRecord>,
     /// The number of pushes in the consumer's session, after a cancellation or a drain.
     #[prost(uint64, tag = "6")]
     pub pushes: u64,
-    /// Where the next read of a stream starts. For an append, the batch's base offset.
+    /// The offset at which the next read of a stream starts. For an append, it is the batch's base
+    /// offset.
     #[prost(int64, tag = "7")]
     pub next_offset: i64,
     /// The queue's number of seeks, for the tokens of timed leases.
     #[prost(uint64, tag = "8")]
     pub generation: u64,
-    /// The offset of each record of a batch that the leader has judged, or -1 if it was refused.
+    /// The offset of each record of a batch that has passed through admission, or -1 if the record
+    /// was refused.
     #[prost(sint64, repeated, tag = "9")]
     pub offsets: Vec<i64>,
     /// The keys of sessions, or the state of one.
@@ -373,12 +383,12 @@ pub struct QueueReply {
     /// The indexes of the annotations that exceed a limit.
     #[prost(uint32, repeated, tag = "11")]
     pub oversized: Vec<u32>,
-    /// Accompanies `counts`.
+    /// The status of the partition's forwarder, which accompanies `counts`.
     #[prost(message, optional, boxed, tag = "12")]
     pub forwarder: Option<Box<ForwarderStatus>>,
     #[prost(message, optional, boxed, tag = "20")]
     pub named: Option<Box<NamedReply>>,
-    /// Of a batch that was appended to a topic with `LogAppendTime`.
+    /// The append time of a batch in a topic with `LogAppendTime`.
     #[prost(int64, tag = "21")]
     pub append_time_ms: i64,
 }
@@ -403,7 +413,7 @@ impl QueueReply {
         QueueReply::of(QueueStatus::LockLost, "the lock of the session has ended")
     }
 
-    /// A future that has already resolved.
+    /// Wraps the reply in a future that has already resolved.
     pub fn ready(self) -> BoxFuture<'static, QueueReply> {
         Box::pin(std::future::ready(self))
     }
@@ -423,7 +433,7 @@ pub struct DeliveredRecord {
     pub offset: i64,
     #[prost(int64, tag = "2")]
     pub timestamp_ms: i64,
-    /// Including this delivery.
+    /// The number of deliveries, including this one.
     #[prost(uint32, tag = "3")]
     pub deliveries: u32,
     #[prost(uint32, tag = "4")]
@@ -457,12 +467,13 @@ pub struct CountsRecord {
     pub waiting_dead_letters: u64,
     #[prost(uint64, tag = "9")]
     pub dead_lettered: u64,
-    /// In the order of [`tidelog_messaging::DiscardReason::ALL`].
+    /// The numbers of discarded messages, in the order of
+    /// [`tidelog_messaging::DiscardReason::ALL`].
     #[prost(uint64, repeated, tag = "10")]
     pub discarded: Vec<u64>,
 }
 
-/// From the leader of a queue to the broker of a consumer.
+/// The messages that the leader of a queue sends to the broker of a consumer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Push {
     #[prost(string, tag = "1")]
@@ -471,23 +482,25 @@ pub struct Push {
     pub partition: i32,
     #[prost(uint64, tag = "3")]
     pub session: u64,
-    /// Counts the session's pushes from 1. With 0, the session has ended.
+    /// The number of the push in its session, counted from 1. The number 0 means that the session
+    /// has ended.
     #[prost(uint64, tag = "4")]
     pub sequence: u64,
     #[prost(message, repeated, tag = "5")]
     pub records: Vec<DeliveredRecord>,
-    /// The session has ended because a delivery was not settled in time.
+    /// Whether the session has ended because a delivery was not settled in time.
     #[prost(bool, tag = "6")]
     pub is_timed_out: bool,
 }
 
-/// To a transaction coordinator, for a transaction of the sending broker itself. Requires
+/// A call to a transaction coordinator, for a transaction of the sending broker itself. Requires
 /// `metadata.version` 8.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TransactionCall {
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Asks for a new epoch. Otherwise the call commits the transaction of the producer.
+    /// If this is set, the call asks for a new epoch with this timeout. Otherwise it commits the
+    /// producer's transaction.
     #[prost(int32, optional, tag = "2")]
     pub timeout_ms: Option<i32>,
     #[prost(int64, tag = "3")]

@@ -17,28 +17,32 @@ pub struct TopicRequest {
 pub enum TopicCall {
     #[prost(bytes = "bytes", tag = "3")]
     Append(Bytes),
-    /// The reply's `offsets` has one that is above all the records. If it is empty, the search is
-    /// unfinished: the caller repeats it from `next_offset`, without the records at the indexes `refused`.
+    /// Appends the records that the log does not have yet. The reply's `offsets` has one offset
+    /// that is above all the records. If `offsets` is empty, the search is unfinished: the caller
+    /// repeats it from `next_offset`, without the records at the indexes `refused`.
     #[prost(message, tag = "4")]
     AppendOnce(AppendOnce),
-    /// The reply is the range from the first element of `offsets` to `next_offset`. A second element,
-    /// which older builds omit, is the high watermark.
+    /// Returns the partition's offsets. The reply is the range from the first element of `offsets`
+    /// to `next_offset`. A second element, which older builds omit, is the high watermark.
     #[prost(message, tag = "5")]
     Offsets(()),
-    /// The reply has the examined range, as for `Offsets`.
+    /// Scans a range of offsets. The reply has the examined range, as for `Offsets`.
     #[prost(message, tag = "6")]
     Scan(Scan),
-    /// The reply's `offsets` has that of the first record at or after each id.
+    /// Finds entries by their ids. The reply's `offsets` has the offset of the first record at or
+    /// after each id.
     #[prost(message, tag = "7")]
     Locate(tidelog_messaging::EntryIds),
-    /// The reply's `next_offset` is the number of removed entries.
+    /// Trims a stream. The reply's `next_offset` is the number of removed entries.
     #[prost(message, tag = "8")]
     Trim(tidelog_messaging::Trim),
-    /// The reply's `next_offset` is the number of deleted entries. Needs `metadata.version` 8.
+    /// Deletes single entries. The reply's `next_offset` is the number of deleted entries. Needs
+    /// `metadata.version` 8.
     #[prost(message, tag = "9")]
     Delete(tidelog_messaging::EntryIds),
-    /// The reply's `next_offset` is the number of deleted entries from this offset on, and its `offsets`
-    /// has the offset and the timestamp of the last deleted one. Needs `metadata.version` 8.
+    /// Counts deleted entries. The reply's `next_offset` is the number of deleted entries from this
+    /// offset on, and its `offsets` has the offset and the timestamp of the last deleted one. Needs
+    /// `metadata.version` 8.
     #[prost(int64, tag = "10")]
     CountDeleted(i64),
 }
@@ -53,7 +57,7 @@ pub struct AppendOnce {
     pub records: Vec<Bytes>,
 }
 
-/// An empty condition selects every record.
+/// A scan of a range of offsets. An empty condition selects every record.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Scan {
     #[prost(int64, tag = "1")]

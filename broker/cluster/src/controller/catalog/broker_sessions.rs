@@ -1,8 +1,9 @@
-//! Starts and ends the sessions of brokers. The end of a session deletes the queues of its connections.
+//! Starts and ends the sessions of brokers. The end of a session deletes the queues of its
+//! connections.
 //!
-//! A broker starts a session when an adapter first needs one, so a cluster without adapters has none. The
-//! broker's next process ends it. So does the metadata leader, after `messaging.broker.timeout.ms` or
-//! soon after the broker's port has begun to refuse connections.
+//! A broker starts a session when an adapter first needs one, so a cluster without adapters has
+//! none. The broker's next process ends it. So does the metadata leader, after
+//! `messaging.broker.timeout.ms` or soon after the broker's port has begun to refuse connections.
 
 use super::{Proposed, change};
 use crate::cluster::Cluster;
@@ -16,13 +17,15 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A session whose port refuses connections ends at the second check that finds it unreachable.
+/// The timeout for a broker whose port refuses connections. Its session ends at the second check
+/// that finds it unreachable.
 const REFUSING_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The session of this process. Starts one if there is none, or if the cluster has ended it.
+/// Returns the broker session of this process. Starts one if there is none, or if the cluster has
+/// ended it.
 ///
 /// # Errors
-/// `Unavailable` without a quorum.
+/// Returns `Unavailable` without a quorum.
 pub async fn current(cluster: &Cluster) -> Result<BrokerSessionId> {
     let mut own = cluster.broker_session.lock().await;
     loop {
@@ -40,8 +43,8 @@ pub async fn current(cluster: &Cluster) -> Result<BrokerSessionId> {
     }
 }
 
-/// Ends the session of this broker's earlier process and, at the metadata leader, those of unreachable
-/// brokers, until `stop` is set.
+/// Ends the session of this broker's earlier process and, at the metadata leader, those of
+/// unreachable brokers, until `stop` is set.
 pub async fn end_stale(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let work = async {
         let mut unreachable = BTreeMap::new();
@@ -49,7 +52,7 @@ pub async fn end_stale(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
             tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)).await;
             let timed_out = timed_out(&cluster, &mut unreachable);
             for broker_session in earlier_session(&cluster).into_iter().chain(timed_out) {
-                // The next check retries.
+                // An error is only logged, because the next check retries.
                 if let Err(error) = change(
                     &cluster,
                     CatalogChange::EndBrokerSession(broker_session.0),
@@ -75,7 +78,8 @@ fn earlier_session(cluster: &Cluster) -> Option<BrokerSessionId> {
     registered.filter(|_| registered != *own && *cluster.registered.borrow())
 }
 
-/// `unreachable` has the time since which this broker, as the leader, has not heard from each session.
+/// Returns the broker sessions that have timed out. `unreachable` has, for each session, the time
+/// since which this broker has not heard from it as the metadata leader.
 fn timed_out(
     cluster: &Cluster,
     unreachable: &mut BTreeMap<BrokerSessionId, Instant>,

@@ -1,8 +1,8 @@
-//! Keeps a broker from routing by a catalog that misses answered changes.
+//! Keeps a broker from routing by a catalog that misses confirmed changes.
 //!
 //! A change does not wait for a broker that has been silent for `peer.suspicion.timeout.ms`. Such a
-//! broker may not notice, if it was paused. Each broker therefore trusts its catalog only for half of
-//! that time after it last caught up with the metadata leader.
+//! broker may not notice, if it was paused. Each broker therefore trusts its catalog only for half
+//! of that time after it last caught up with the metadata leader.
 
 use super::{RETRY_BACKOFF, deadline};
 use crate::cluster::Cluster;
@@ -16,16 +16,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 #[derive(Default)]
 pub struct Freshness {
-    /// When the latest successful catch-up began.
+    /// The time at which the latest successful catch-up began.
     confirmed: Mutex<Option<Instant>>,
     confirming: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Freshness {
-    /// Returns at once while the catalog is in steady use, because it catches up in the background.
+    /// Waits until the catalog can be trusted. Returns at once while the catalog is in steady use,
+    /// because it catches up in the background.
     ///
     /// # Errors
-    /// `Unavailable` after `request.timeout.ms` without a metadata leader.
+    /// Returns `Unavailable` after `request.timeout.ms` without a metadata leader.
     pub async fn ensure(self: &Arc<Self>, cluster: &Arc<Cluster>) -> Result<()> {
         let trusted = Duration::from_millis(cluster.config.fixed.peer_suspicion_timeout_ms) / 2;
         let now = Instant::now();
@@ -37,7 +38,7 @@ impl Freshness {
             && let Ok(turn) = self.confirming.clone().try_lock_owned()
         {
             let (freshness, cluster) = (self.clone(), cluster.clone());
-            // The task ends within two timeouts.
+            // The task needs no owner that stops it, because it ends within two timeouts.
             tasks::spawn(async move {
                 freshness.confirm(&cluster).await;
                 drop(turn);
@@ -63,7 +64,7 @@ impl Freshness {
         })
     }
 
-    /// Tries once, and pauses after a failure.
+    /// Tries once to catch up with the metadata leader, and pauses after a failure.
     async fn confirm(&self, cluster: &Cluster) {
         let (began, node) = (Instant::now(), &cluster.node);
         if cluster.wait_for_metadata(CATCH_UP_TIMEOUT).await

@@ -1,9 +1,9 @@
-//! Changes of the messaging catalog. A change is answered once every live broker has applied it, so
-//! that a publish at any broker sees it.
+//! Changes of the messaging catalog. A change is confirmed once every live broker has applied it,
+//! so that a publish at any broker sees it.
 //!
 //! [`storage`] plans the derived name and the topic of a new queue, [`pool`] lends partitions to
-//! temporary queues, and [`broker_sessions`] starts and ends the sessions of brokers. [`freshness`] keeps a broker
-//! that was not live from routing by the catalog that it had.
+//! temporary queues, and [`broker_sessions`] starts and ends the sessions of brokers. [`freshness`]
+//! keeps a broker that was not live from routing by the catalog that it had.
 
 pub mod broker_sessions;
 pub mod freshness;
@@ -34,7 +34,7 @@ const APPLY_WAIT: Duration = Duration::from_secs(1);
 /// How long a change waits for a broker that is alive, but does not apply it.
 const APPLY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What became of a proposed change.
+/// The outcome of a proposed change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Proposed {
     Changed,
@@ -43,7 +43,7 @@ pub enum Proposed {
     Stale,
 }
 
-/// When an operation that starts now gives up waiting for a quorum.
+/// Returns the time at which an operation that starts now stops waiting for a quorum.
 pub fn deadline(cluster: &Cluster) -> Instant {
     Instant::now() + Duration::from_millis(cluster.config.fixed.request_timeout_ms)
 }
@@ -51,7 +51,8 @@ pub fn deadline(cluster: &Cluster) -> Instant {
 /// Proposes a change, with the topic that it creates, and waits for the live brokers.
 ///
 /// # Errors
-/// Returns the state machine's refusal, or `Unavailable` after `request.timeout.ms` without a quorum.
+/// Returns the state machine's refusal, or `Unavailable` after `request.timeout.ms` without a
+/// quorum.
 pub async fn change(
     cluster: &Cluster,
     change: CatalogChange,
@@ -65,11 +66,11 @@ pub async fn change(
     alter(cluster, command).await
 }
 
-/// Like [`change`], for a user's change that may add to the catalog. The user becomes the creator of
-/// a new entry, and the limits on the catalog's size apply.
+/// Like [`change`], but for a user's change that may add to the catalog. The user becomes the
+/// creator of a new entry, and the limits on the catalog's size apply.
 ///
 /// # Errors
-/// As for [`change`].
+/// Fails as [`change`] does.
 pub async fn change_as(
     cluster: &Cluster,
     user: &str,
@@ -101,7 +102,8 @@ pub async fn change_as(
         user: user.to_owned(),
         now_ms: now_ms(),
         bytes_max,
-        // Every client of an unsecured cluster is this user.
+        // Every client of an unsecured cluster is the anonymous user, so that user may fill the
+        // whole catalog.
         user_bytes_max: match user == Principal::anonymous().name() {
             true => bytes_max,
             false => fixed.catalog_max_bytes_per_user,
@@ -127,7 +129,8 @@ async fn alter(cluster: &Cluster, command: AlterCatalog) -> Result<Proposed> {
     let (refusal, name) = (reply.refusal(), reply.detail);
     let kind = match refusal {
         Refusal::None => {
-            // Also if nothing has changed: another request may have made the change a moment ago.
+            // The wait is needed even if nothing has changed, because another request may have made
+            // the change a moment ago.
             wait_for_live_brokers(cluster, cluster.metadata.load().applied_index).await;
             return Ok(match reply.is_changed {
                 true => Proposed::Changed,
@@ -150,13 +153,14 @@ async fn alter(cluster: &Cluster, command: AlterCatalog) -> Result<Proposed> {
 /// Deletes a queue with its bindings, if it exists.
 ///
 /// # Errors
-/// `Unavailable` without a quorum.
+/// Returns `Unavailable` without a quorum.
 pub async fn delete_queue(cluster: &Cluster, id: QueueId) -> Result<()> {
     let deleted = change(cluster, CatalogChange::DeleteQueue(id.0), None).await;
     deleted.map(drop)
 }
 
-/// A failure that a new metadata leader may cure becomes `Unavailable`.
+/// Converts an error of the controller. A failure that a new metadata leader may cure becomes
+/// `Unavailable`.
 pub fn error_of(error: ApiError) -> Error {
     match error.error {
         ResponseError::NotController | ResponseError::RequestTimedOut => {

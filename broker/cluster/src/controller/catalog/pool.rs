@@ -20,7 +20,7 @@ use tidelog_messaging::catalog::QueueKind;
 use tidelog_messaging::{Error, Result};
 use tidelog_replication::BrokerId;
 
-/// The pool grows by a quarter, within these bounds.
+/// The bounds on one growth of the pool, which is otherwise a quarter of its size.
 const GROWTH_MIN: usize = 4;
 const GROWTH_MAX: usize = 128;
 /// The most free partitions that are examined for one queue. With so many, the pool does not grow.
@@ -40,7 +40,7 @@ pub struct Pool {
 struct State {
     /// Partitions that are free in the metadata, but are named by a proposal in flight.
     reserved: HashSet<i32>,
-    /// The latest choice. The next search starts there.
+    /// The partition that was chosen last, at which the next search starts.
     cursor: i32,
 }
 
@@ -62,7 +62,7 @@ impl Pool {
     /// throttle time, during which the pool does not grow for the caller.
     ///
     /// # Errors
-    /// Fails if there is none, and the pool cannot grow.
+    /// Fails if no partition is free, and the pool cannot grow.
     pub async fn reserve(
         &self,
         cluster: &Cluster,
@@ -88,7 +88,7 @@ impl Pool {
             if grown.is_ok() {
                 charge(added);
             }
-            // If the size has changed, another broker was faster.
+            // If the size has changed, another broker has grown the pool first.
             if let (Err(error), 0) = (grown, added) {
                 return self.choose(cluster, true).ok_or_else(|| {
                     let reason = error.message;
@@ -101,11 +101,12 @@ impl Pool {
         Err(Error::Unavailable(reason.to_owned()))
     }
 
-    /// A partition that another broker leads is chosen only if growing would not help, or with
-    /// `accepts_any`.
+    /// Chooses and reserves a free partition. A partition that another broker leads is chosen only
+    /// if growing would not help, or with `accepts_any`.
     fn choose(&self, cluster: &Cluster, accepts_any: bool) -> Option<Reservation<'_>> {
         let mut state = self.state.lock();
-        // Loaded under the lock, so that it has the queue of every reservation that has ended.
+        // The metadata is loaded under the lock, so that it has the queue of every reservation that
+        // has ended.
         let image = cluster.metadata.load();
         let topic = image.topic(TEMPORARY_QUEUES)?;
         let free = image.catalog.free_partitions(state.cursor);
@@ -165,7 +166,8 @@ async fn grow(cluster: &Cluster, size: usize) -> std::result::Result<(), ApiErro
         return create_partitions(cluster, name, total, sets, false, LEADER_WAIT, &planned).await;
     }
     let mut configs = topic_settings(&QueueKind::Queue);
-    // No other consumer can read a temporary queue's messages.
+    // Consumed messages are deleted at once, because no other consumer can read a temporary queue's
+    // messages.
     configs.insert("retention.consumed.ms".to_owned(), "0".to_owned());
     let new = NewTopic {
         name: TEMPORARY_QUEUES.to_owned(),

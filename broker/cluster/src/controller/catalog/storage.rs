@@ -16,7 +16,7 @@ use tidelog_messaging::catalog::{
 use tidelog_messaging::{MESSAGE_BYTES_MAX, Result};
 
 const SEGMENT_BYTES: usize = 64 << 20;
-/// The largest body, with room for its properties.
+/// The size limit of a batch in a queue's topic: the largest body, with room for its properties.
 const BATCH_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (2 << 20);
 
 fn is_available(image: &MetadataImage, resource: &str) -> bool {
@@ -25,7 +25,7 @@ fn is_available(image: &MetadataImage, resource: &str) -> bool {
         && image.catalog.queue_of_group(resource).is_none()
 }
 
-/// The topic that has a new queue's name, and no queue yet.
+/// Returns the topic that has a new queue's name, and no queue yet.
 pub fn adoptable<'a>(
     image: &'a MetadataImage,
     namespace: &str,
@@ -37,7 +37,7 @@ pub fn adoptable<'a>(
     })
 }
 
-/// The topic of this name, if a queue of the namespace may subscribe to it.
+/// Returns the topic of this name, if a queue of the namespace may subscribe to it.
 pub fn subscribable<'a>(
     image: &'a MetadataImage,
     namespace: &str,
@@ -49,7 +49,7 @@ pub fn subscribable<'a>(
     topic.filter(|topic| !image.catalog.is_orphan(topic.id.into_bytes()))
 }
 
-/// The first derived name that neither a queue nor a topic has, or collides with.
+/// Returns the first derived name that neither a queue nor a topic has, or collides with.
 pub fn unused_resource(image: &MetadataImage, namespace: &str, name: &str) -> String {
     let mut resource = resource_name(namespace, name);
     let mut attempt = 0;
@@ -60,7 +60,7 @@ pub fn unused_resource(image: &MetadataImage, namespace: &str, name: &str) -> St
     resource
 }
 
-/// The settings of a topic that is created for a queue of this kind.
+/// Returns the settings of a topic that is created for a queue of this kind.
 pub fn topic_settings(kind: &QueueKind) -> BTreeMap<String, String> {
     let (policy, age_ms, bytes) = match *kind {
         QueueKind::Stream {
@@ -84,11 +84,11 @@ pub fn topic_settings(kind: &QueueKind) -> BTreeMap<String, String> {
         .into()
 }
 
-/// Plans the topic of a new queue, with the default replication factor. `None` if a topic of the
-/// name has just been created.
+/// Plans the topic of a new queue, with the default replication factor. Returns `None` if a topic
+/// of the name has just been created.
 ///
 /// # Errors
-/// `Invalid` if the cluster has too few brokers, or a limit on partitions is exceeded.
+/// Returns `Invalid` if the cluster has too few brokers, or a limit on partitions is exceeded.
 pub fn plan(
     cluster: &Cluster,
     resource: &str,
