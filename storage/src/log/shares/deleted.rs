@@ -1,8 +1,8 @@
 //! The records that clients have deleted singly, as Redis's `XDEL` does.
 //!
 //! Such a record stays in its segment until the log start passes it, and only the readers that ask
-//! for this set skip it. The set is replicated and stored with the progress of the share groups, and
-//! requires `metadata.version` 8.
+//! for this set skip it. The set is replicated and stored with the progress of the share groups,
+//! and requires `metadata.version` 8.
 
 use super::spans::Spans;
 use crate::ids::Offset;
@@ -11,12 +11,12 @@ use std::ops::Range;
 /// Adds records to the set. Applying it again changes nothing, so it needs no version.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Deletion {
-    /// The set forgets the offsets below this one, which have left the log.
+    /// The log start offset. The set forgets the offsets below it, which have left the log.
     #[prost(int64, tag = "1")]
     pub log_start: Offset,
     #[prost(message, repeated, tag = "2")]
     pub ranges: Vec<DeletedRange>,
-    /// The record with the highest offset.
+    /// The deleted record with the highest offset.
     #[prost(message, optional, tag = "3")]
     pub last: Option<LastDeleted>,
 }
@@ -46,7 +46,7 @@ pub struct DeletedRecords {
 }
 
 impl DeletedRecords {
-    /// Returns the number of records that were not in the set before.
+    /// Applies a deletion, and returns the number of records that were not in the set before.
     pub(super) fn apply(&mut self, deletion: &Deletion) -> u64 {
         self.count -= self.count_within(Offset::MIN..deletion.log_start);
         self.spans.remove_below(deletion.log_start);
@@ -63,7 +63,7 @@ impl DeletedRecords {
         (self.count - before) as u64
     }
 
-    /// The deletion that turns an empty set into this one, unless this one is empty too.
+    /// Returns the deletion that turns an empty set into this one, unless this one is empty too.
     pub(super) fn to_deletion(&self) -> Option<Deletion> {
         let ranges = self.spans.iter().map(|(start, last, ())| DeletedRange {
             start,
@@ -76,22 +76,22 @@ impl DeletedRecords {
         })
     }
 
-    /// The number of ranges of consecutive offsets, which determines the size of the set.
+    /// Returns the number of ranges of consecutive offsets, which determines the size of the set.
     pub fn range_count(&self) -> usize {
         self.spans.len()
     }
 
-    /// The number of ranges that the next deletion drops if the log starts at `offset`.
+    /// Returns the number of ranges that the next deletion drops if the log starts at `offset`.
     pub fn ranges_below(&self, offset: Offset) -> usize {
         self.spans.iter().take_while(|span| span.1 < offset).count()
     }
 
-    /// The highest record that was ever deleted, even if it has left the log.
+    /// Returns the highest record that was ever deleted, even if it has left the log.
     pub fn last(&self) -> Option<LastDeleted> {
         self.last
     }
 
-    /// The range that contains `offset`, or else the first one after it.
+    /// Returns the range that contains `offset`, or else the first one after it.
     pub fn range_from(&self, offset: Offset) -> Option<Range<Offset>> {
         let (first, last, ()) = self.spans.from(offset).next()?;
         Some(first..last + 1)
@@ -101,7 +101,7 @@ impl DeletedRecords {
         self.first_kept(offset) != offset
     }
 
-    /// The first offset from `offset` on that is not deleted.
+    /// Returns the first offset from `offset` on that is not deleted.
     pub fn first_kept(&self, offset: Offset) -> Offset {
         let range = self.range_from(offset);
         range
@@ -116,13 +116,14 @@ impl DeletedRecords {
         spans.map(|(first, last, ())| last - first + 1).sum()
     }
 
-    /// The number of deleted offsets from `offset` on. Only the ranges before it are visited.
+    /// Returns the number of deleted offsets from `offset` on. Only the ranges before it are
+    /// visited.
     pub fn count_from(&self, offset: Offset) -> i64 {
         self.count - self.count_within(Offset::MIN..offset)
     }
 
-    /// The highest offset from which `kept` offsets before `end` are not deleted. It is negative if
-    /// there are fewer.
+    /// Returns the highest offset from which `kept` offsets before `end` are not deleted. It is
+    /// negative if there are fewer.
     pub fn start_keeping(&self, kept: i64, end: Offset) -> Offset {
         let mut start = end - kept;
         for (first, last, ()) in self.spans.iter().rev().filter(|span| span.0 < end) {

@@ -5,8 +5,8 @@
 //! new states of some records and the [`ShareVersion`] that it is based on. A change based on any
 //! other version has no effect.
 //!
-//! Records that were never delivered take no memory, nor do those below the start offset. [`StateBatch`]s
-//! exist only for the records in between.
+//! Records that were never delivered take no memory, nor do those below the start offset.
+//! [`StateBatch`]s exist only for the records in between.
 
 mod deleted;
 mod queued;
@@ -38,36 +38,36 @@ pub struct StateBatch {
 /// The delivery state of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareState {
-    /// Never delivered.
+    /// The record was never delivered.
     New,
-    /// Released, and available for redelivery after `not_before_ms` (milliseconds since the Unix
-    /// epoch).
+    /// The record was released, and is available for redelivery after `not_before_ms` (milliseconds
+    /// since the Unix epoch).
     Available {
         delivery_count: u16,
         not_before_ms: i64,
     },
-    /// Acquired by a member.
+    /// A member has acquired the record.
     Acquired {
         delivery_count: u16,
         member: Arc<str>,
     },
-    /// Archived, with its dead letter still to be written.
+    /// The record was archived, and its dead letter is still to be written.
     Dead {
         delivery_count: u16,
         reason: ArchiveReason,
     },
     /// An unfinished message of a queue in the catalog. Requires `metadata.version` 7.
     Queued(QueuedState),
-    /// Finished; never delivered again.
+    /// The record is finished, and is never delivered again.
     Done,
 }
 
 /// The reason why a record was archived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ArchiveReason {
-    /// A member rejected it.
+    /// A member rejected the record.
     Rejected,
-    /// It reached the delivery limit.
+    /// The record reached the delivery limit.
     Exhausted,
 }
 
@@ -77,14 +77,14 @@ pub struct ShareTotals {
     pub acknowledged: u64,
     pub rejected: u64,
     pub exhausted: u64,
-    /// Deleted from the log before they were finished.
+    /// The records that were deleted from the log before they were finished.
     pub lost: u64,
-    /// Archived records that were written to a dead letter topic.
+    /// The archived records that were written to a dead letter topic.
     pub dead_letters: u64,
     /// The number of redeliveries, which is not an outcome.
     pub redelivered: u64,
-    /// The messages that a queue of the catalog has discarded, by the broker's number of the reason.
-    /// Requires `metadata.version` 8.
+    /// The messages that a queue of the catalog has discarded, by the broker's number of the
+    /// reason. Requires `metadata.version` 8.
     pub discarded: [u64; DISCARD_REASONS_MAX],
 }
 
@@ -110,7 +110,7 @@ pub struct StateCounts {
     pub available: u64,
     pub acquired: u64,
     pub dead: u64,
-    /// Finished, but preceded by unfinished records.
+    /// The records that are finished, but are preceded by unfinished records.
     pub done: u64,
 }
 
@@ -130,7 +130,7 @@ impl StateCounts {
         }
     }
 
-    /// Records that have been delivered and are not finished.
+    /// Returns the number of records that have been delivered and are not finished.
     pub fn in_flight(&self) -> u64 {
         self.available + self.acquired + self.dead
     }
@@ -141,9 +141,9 @@ impl StateCounts {
 /// writers never coincide, whichever changes are lost.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShareVersion {
-    /// Index of the Raft entry that took the group over, or 0 before the group starts.
+    /// The index of the Raft entry that took the group over, or 0 before the group starts.
     pub since: u64,
-    /// Number of changes since that entry.
+    /// The number of changes since that entry.
     pub changes: u64,
 }
 
@@ -167,14 +167,14 @@ pub struct ShareProgress {
     counts: StateCounts,
     pub totals: ShareTotals,
     pub queue: Option<QueueInfo>,
-    /// By key.
+    /// The sessions of an ordered queue, by key.
     pub sessions: BTreeMap<Bytes, SessionRecord>,
     /// The values of [`NamedRecord`]s, by key. Copies of the progress share them.
     pub named: Arc<BTreeMap<Vec<u8>, Vec<u8>>>,
 }
 
 impl ShareProgress {
-    /// The progress of a group that starts at `start`.
+    /// Returns the progress of a group that starts at `start`.
     pub fn begin(since: u64, start: Offset) -> ShareProgress {
         ShareProgress {
             version: ShareVersion { since, changes: 0 },
@@ -263,17 +263,17 @@ impl ShareProgress {
         }
     }
 
-    /// The state batches that are not [`ShareState::New`], from the start offset on.
+    /// Returns the state batches that are not [`ShareState::New`], from the start offset on.
     pub fn state_batches(&self) -> impl DoubleEndedIterator<Item = StateBatch> + '_ {
         self.state_batches.iter().map(state_batch)
     }
 
-    /// The state batches from the one that contains or follows `offset`.
+    /// Returns the state batches from the one that contains or follows `offset`.
     pub fn state_batches_from(&self, offset: Offset) -> impl Iterator<Item = StateBatch> + '_ {
         self.state_batches.from(offset).map(state_batch)
     }
 
-    /// The states of `[first, last]`, excluding [`ShareState::New`].
+    /// Returns the states of `[first, last]`, excluding [`ShareState::New`].
     pub fn within(
         &self,
         first: Offset,
@@ -282,7 +282,7 @@ impl ShareProgress {
         self.state_batches.within(first, last)
     }
 
-    /// The state of the record at `offset`.
+    /// Returns the state of the record at `offset`.
     pub fn state_of(&self, offset: Offset) -> ShareState {
         if offset < self.start {
             return ShareState::Done;
@@ -293,7 +293,7 @@ impl ShareProgress {
             .map_or(ShareState::New, |state_batch| state_batch.2.clone())
     }
 
-    /// The offset from which no record has been delivered.
+    /// Returns the offset from which no record has been delivered.
     pub fn first_undelivered(&self) -> Offset {
         let last = self.state_batches.iter().next_back();
         last.map_or(self.start, |(_, last, _)| last + 1)
@@ -303,7 +303,7 @@ impl ShareProgress {
         self.counts
     }
 
-    /// The number of state batches.
+    /// Returns the number of state batches.
     pub fn len(&self) -> usize {
         self.state_batches.len()
     }
@@ -331,7 +331,8 @@ pub struct Shares {
 impl Shares {
     /// Applies the change in Raft entry `index`. Returns the index of the group's last takeover, 0
     /// if the group was deleted, or `None` if the change was based on another version. For
-    /// [`ShareChange::DeleteRecords`], it returns the number of records that this change has deleted.
+    /// [`ShareChange::DeleteRecords`], it returns the number of records that this change has
+    /// deleted.
     pub fn apply(&mut self, index: u64, change: &ShareChange) -> Option<u64> {
         let (group, follows) = (change.group(), change.follows());
         let present = self.groups.get_mut(group);
@@ -373,7 +374,7 @@ impl Shares {
         self.groups.get(group)
     }
 
-    /// The groups that have started on this log.
+    /// Returns the groups that have started on this log.
     pub fn groups(&self) -> impl Iterator<Item = &str> {
         self.groups.keys().map(String::as_str)
     }

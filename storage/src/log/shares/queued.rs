@@ -1,4 +1,4 @@
-//! The state of a record in a queue of the catalog, which has more to remember than a share group.
+//! The state of a record in a queue of the catalog, which stores more than a share group does.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -6,21 +6,22 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuedState {
     pub deliveries: u16,
-    /// The deliveries that count towards the delivery limit.
+    /// The number of deliveries that count towards the delivery limit.
     pub failures: u16,
     pub phase: QueuedPhase,
     /// The start of the first timed lease in milliseconds since the Unix epoch, or 0.
     pub first_delivered_ms: i64,
-    /// The message is delivered only to a receive that names its offset.
+    /// Whether the message is delivered only to a receive that names its offset.
     pub is_deferred: bool,
     /// Properties that consumers have added. The broker defines their encoding.
     pub annotations: Option<Arc<Bytes>>,
-    /// The ids of the queues that a forwarded message has yet to reach. `None` if it has not been
-    /// routed. Requires `metadata.version` 8.
+    /// The ids of the queues that a forwarded message has yet to reach. It is `None` if the message
+    /// has not been routed. Requires `metadata.version` 8.
     pub pending_targets: Option<Arc<Vec<u64>>>,
 }
 
-/// Times are in milliseconds since the Unix epoch, and 0 means none.
+/// The phase of a queue's unfinished message. Times are in milliseconds since the Unix epoch, and 0
+/// means none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QueuedPhase {
     Returned {
@@ -52,7 +53,7 @@ impl DeadReason {
     ];
 }
 
-/// What a queue in the catalog replicates besides the states of its messages. Requires
+/// The state that a queue in the catalog replicates besides the states of its messages. Requires
 /// `metadata.version` 7, and the fields from `active_consumer` on require version 8. Times are in
 /// milliseconds since the Unix epoch, and 0 means none.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -63,7 +64,8 @@ pub struct QueueInfo {
     /// The number of seeks.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// Only set for a queue that is deleted when its last consumer leaves.
+    /// Whether the queue has had a consumer. It is set only for a queue that is deleted when its
+    /// last consumer leaves.
     #[prost(bool, tag = "3")]
     pub has_had_consumer: bool,
     #[prost(message, optional, tag = "4")]
@@ -74,7 +76,7 @@ pub struct QueueInfo {
     /// Whether the [`NamedRecord`]s list all subscribed consumers.
     #[prost(bool, tag = "6")]
     pub lists_consumers: bool,
-    /// The queue was not used after this time.
+    /// A time after which the queue is known not to have been used.
     #[prost(int64, tag = "7")]
     pub unused_after_ms: i64,
     /// The offset at which a subscription began.
@@ -88,7 +90,7 @@ pub struct QueueInfo {
 }
 
 impl QueueInfo {
-    /// Without the fields that require `metadata.version` 8.
+    /// Returns the state without the fields that require `metadata.version` 8.
     #[must_use]
     pub fn in_version_7(self) -> QueueInfo {
         QueueInfo {
@@ -118,7 +120,7 @@ pub struct ConsumerRecord {
 pub struct SessionRecord {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// 0 if the session is not locked.
+    /// The id of the lock, or 0 if the session is not locked.
     #[prost(uint64, tag = "2")]
     pub lock: u64,
     /// The end of the lock in milliseconds since the Unix epoch.
@@ -129,19 +131,19 @@ pub struct SessionRecord {
 }
 
 impl SessionRecord {
-    /// Whether there is nothing to store.
+    /// Returns whether there is nothing to store.
     pub fn is_vacant(&self) -> bool {
         self.lock == 0 && self.state.is_empty()
     }
 }
 
-/// A further part of a queue's state, such as a named lease. The broker defines both encodings.
-/// Requires `metadata.version` 7.
+/// A further part of a queue's state, such as a pending entry. The broker defines the encodings of
+/// the key and the value. Requires `metadata.version` 7.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NamedRecord {
     #[prost(bytes = "vec", tag = "1")]
     pub key: Vec<u8>,
-    /// `None` removes the key.
+    /// The new value. `None` removes the key.
     #[prost(bytes = "vec", optional, tag = "2")]
     pub value: Option<Vec<u8>>,
 }

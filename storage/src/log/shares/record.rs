@@ -35,22 +35,23 @@ pub enum ShareChange {
         group: String,
         follows: ShareVersion,
     },
-    /// Belongs to no group, and has no version. Requires `metadata.version` 8.
+    /// Deletes single records. The change belongs to no group, and has no version. Requires
+    /// `metadata.version` 8.
     DeleteRecords(Deletion),
 }
 
 /// State transitions for some records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareStep {
-    /// The new start offset. If it moves back, `state_batches` gives the states of the records up to the old
-    /// start offset.
+    /// The new start offset. If it moves back, `state_batches` gives the states of the records up
+    /// to the old start offset.
     pub start: Option<Offset>,
     pub state_batches: Vec<StateBatch>,
     /// Increments to the group's totals.
     pub totals: ShareTotals,
-    /// Replaces [`ShareProgress::queue`].
+    /// The new value of [`ShareProgress::queue`].
     pub queue: Option<QueueInfo>,
-    /// Each replaces the session with its key.
+    /// The changed sessions, each of which replaces the session with its key.
     pub sessions: Vec<SessionRecord>,
     pub named: Vec<NamedRecord>,
 }
@@ -124,7 +125,7 @@ impl ShareChange {
         record.encode_to_vec().into()
     }
 
-    /// Inverse of [`ShareChange::to_bytes`].
+    /// Decodes the result of [`ShareChange::to_bytes`].
     ///
     /// # Errors
     /// Returns a description of the invalid input.
@@ -218,14 +219,14 @@ pub struct ProgressRecord {
     sessions: Vec<SessionRecord>,
     #[prost(message, repeated, tag = "10")]
     named: Vec<NamedRecord>,
-    /// A record with this field has no other.
+    /// The deleted records of the log. A record with this field has no other field.
     #[prost(message, optional, tag = "11")]
     deleted: Option<Deletion>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct StateBatchesRecord {
-    /// Distinct member IDs, which state batches reference by index.
+    /// The distinct member IDs, which state batches reference by index.
     #[prost(string, repeated, tag = "1")]
     members: Vec<String>,
     #[prost(message, repeated, tag = "2")]
@@ -236,15 +237,15 @@ struct StateBatchesRecord {
 struct StateBatchRecord {
     #[prost(int64, tag = "1")]
     first: i64,
-    /// Number of records after the first.
+    /// The number of records after the first.
     #[prost(int64, tag = "2")]
     more: i64,
     #[prost(uint32, tag = "3")]
     state: u32,
     #[prost(uint32, tag = "4")]
     deliveries: u32,
-    /// Depends on the state: the earliest redelivery time in milliseconds since the Unix epoch, the
-    /// member index or the archive reason.
+    /// A value that depends on the state: the earliest redelivery time in milliseconds since the
+    /// Unix epoch, the member index or the archive reason.
     #[prost(int64, tag = "5")]
     detail: i64,
     #[prost(uint32, tag = "6")]
@@ -276,7 +277,7 @@ struct TotalsRecord {
     dead_letters: u64,
     #[prost(uint64, tag = "6")]
     redelivered: u64,
-    /// Without trailing zeros.
+    /// The numbers of discarded messages by reason, without trailing zeros.
     #[prost(uint64, repeated, tag = "7")]
     discarded: Vec<u64>,
 }
@@ -474,7 +475,7 @@ impl Shares {
         each.chain(deleted).collect()
     }
 
-    /// Inverse of [`Shares::to_records`].
+    /// Decodes the result of [`Shares::to_records`].
     ///
     /// # Errors
     /// Returns a description of the invalid input.

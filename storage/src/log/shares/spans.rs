@@ -34,14 +34,14 @@ impl<T: Clone + PartialEq> Spans<T> {
         self.0.first_key_value().map(span)
     }
 
-    /// The spans from the one that contains or follows `offset`.
+    /// Returns the spans from the one that contains or follows `offset`.
     pub fn from(&self, offset: Offset) -> impl Iterator<Item = Span<'_, T>> {
         let before = self.0.range(..offset).next_back();
         let within = before.filter(|(_, (last, _))| *last >= offset);
         within.into_iter().chain(self.0.range(offset..)).map(span)
     }
 
-    /// The spans within `[first, last]`, clipped to that range.
+    /// Returns the spans within `[first, last]`, clipped to that range.
     pub fn within(&self, first: Offset, last: Offset) -> impl Iterator<Item = Span<'_, T>> {
         let spans = self
             .from(first)
