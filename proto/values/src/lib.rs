@@ -1,7 +1,8 @@
 //! Parses the values that people write in settings, flags and forms: addresses, sizes, durations,
 //! times, positions in a partition and quotas. Brokers, the client, commands and the console share
 //! these parsers, so a value means the same everywhere. [`text`] reads the files that people write,
-//! however their editors have saved them.
+//! however their editors have saved them. [`clock`] and [`backoff`] are the times that all of them
+//! use.
 //!
 //! This crate depends on no other crate of the workspace. The feature `date-time` adds the modules
 //! that need a calendar.
@@ -9,6 +10,7 @@
 #![warn(missing_docs)]
 
 pub mod address;
+pub mod backoff;
 pub mod clock;
 #[cfg(feature = "date-time")]
 pub mod date_time;

@@ -9,6 +9,7 @@ use crate::group::engine::Input;
 use crate::raft::LEASE;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_values::backoff::Backoff;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -48,7 +49,7 @@ impl RaftGroup {
         };
         let leads = || self.is_leader() && !self.inspect(|raft| raft.is_transferring());
         let wakeup = Arc::new(Notify::new());
-        let mut pause = RETRY_DELAY;
+        let mut backoff = Backoff::new(RETRY_DELAY, RETRY_DELAY_MAX);
         while leads() {
             if is_confirmed() {
                 return true;
@@ -71,8 +72,7 @@ impl RaftGroup {
                     wakeup.notified().await;
                 }
             };
-            let _ = timeout(pause.min(remaining), responded).await;
-            pause = (pause * 2).min(RETRY_DELAY_MAX);
+            let _ = timeout(backoff.next_delay().min(remaining), responded).await;
         }
         false
     }

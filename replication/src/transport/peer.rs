@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidelog_proto_peer::peer::peer_client::PeerClient;
 use tidelog_proto_peer::peer::{self as wire, Message, message::Body};
+use tidelog_values::backoff::Backoff;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
@@ -415,7 +416,7 @@ impl Peer {
 
 /// Maintains one stream to the peer until the transport is closed or dropped.
 async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Arc<dyn Handler>) {
-    let mut pause = RECONNECT_MIN;
+    let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
     while !peer.closed.load(Ordering::Acquire) {
         let Some(transport) = transport.upgrade() else {
             return;
@@ -425,7 +426,7 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
         peer.is_refusing.store(is_refusing, Ordering::Release);
         let error = match ended {
             Ok(()) => {
-                pause = RECONNECT_MIN;
+                backoff.reset();
                 "the stream ended".to_owned()
             }
             Err(error) => {
@@ -445,10 +446,9 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
             *peer.last_error.lock() = error;
         }
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(backoff.next_delay()) => {}
             () = peer.interrupt.notified() => {}
         }
-        pause = (pause * 2).min(RECONNECT_MAX);
     }
 }
 

@@ -23,6 +23,7 @@ use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, ProposeError};
 use tidelog_storage::batch::EndTxnMarker;
 use tidelog_storage::log::ProducerRejection;
+use tidelog_values::backoff::Backoff;
 use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -105,7 +106,7 @@ async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
         bumped: ended.bumped,
     };
     let mut remaining = ended.partitions;
-    let mut backoff = RETRY_MIN;
+    let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     while !remaining.is_empty() {
         remaining = match send_once(&writer, marker, remaining).await {
             SendResult::Remaining(remaining) => remaining,
@@ -123,8 +124,7 @@ async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
                 ?remaining,
                 "retrying transaction markers"
             );
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
     let marked = Request::Marked {

@@ -10,6 +10,7 @@ use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::{self, AddPartitions, Outcome, PeerCall, TopicIndex};
 use tidelog_broker_metadata::topic_name::TRANSACTION_STATE;
 use tidelog_replication::BrokerId;
+use tidelog_values::backoff::Backoff;
 use tokio::time::Instant;
 
 /// Timeout for one call to another broker.
@@ -20,14 +21,14 @@ const RETRY_MAX: Duration = Duration::from_millis(50);
 /// Backoff between requests to a coordinator that is moving or is still completing the previous
 /// transaction.
 pub struct Retry {
-    backoff: Duration,
+    backoff: Backoff,
     deadline: Instant,
 }
 
 impl Retry {
     pub fn until(deadline: Instant) -> Retry {
         Retry {
-            backoff: RETRY_MIN,
+            backoff: Backoff::new(RETRY_MIN, RETRY_MAX),
             deadline,
         }
     }
@@ -35,11 +36,10 @@ impl Retry {
     /// Sleeps before a retry if `error` is transient. Returns `false` if it is not, or if the
     /// deadline would pass.
     pub async fn after(&mut self, error: ResponseError) -> bool {
-        if !is_transient(error) || Instant::now() + self.backoff >= self.deadline {
+        if !is_transient(error) || Instant::now() + self.backoff.peek() >= self.deadline {
             return false;
         }
-        tokio::time::sleep(self.backoff).await;
-        self.backoff = (self.backoff * 2).min(RETRY_MAX);
+        tokio::time::sleep(self.backoff.next_delay()).await;
         true
     }
 }

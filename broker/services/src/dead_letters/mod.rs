@@ -29,6 +29,7 @@ use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{PartitionLog, ShareState, Slice};
+use tidelog_values::backoff::Backoff;
 use tidelog_values::clock::now_ms;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -181,12 +182,12 @@ impl Writer {
     async fn run(mut self, mut changes: watch::Receiver<u64>) {
         let appender = self.appender.clone();
         let dead_letters = &appender.shares.dead_letters;
-        let mut backoff = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             changes.borrow_and_update();
             match self.write_batch().await {
                 Ok(Outcome::Written) => {
-                    backoff = RETRY_MIN;
+                    backoff.reset();
                     if self.too_large.is_empty() {
                         dead_letters.mark_unblocked(&self.source);
                     }
@@ -198,15 +199,14 @@ impl Writer {
             }
             tokio::time::sleep(RETRY_MIN).await;
             // Retry on a metadata change, so that creating the topic takes effect at once.
-            let changed = tokio::time::timeout(backoff, changes.changed()).await;
+            let changed = tokio::time::timeout(backoff.next_delay(), changes.changed()).await;
             if changed.is_ok() {
                 self.too_large.clear();
             }
-            backoff = match self.too_large.is_empty() {
-                true => (backoff * 2).min(RETRY_MAX),
+            if !self.too_large.is_empty() {
                 // New dead letters that fit may have arrived by then.
-                false => RETRY_MIN,
-            };
+                backoff.reset();
+            }
         }
     }
 

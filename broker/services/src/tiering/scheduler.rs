@@ -20,6 +20,7 @@ use tidelog_broker_cluster::remote::{Activity, Bucket, RemoteError, RemoteStorag
 use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, RateLimiter, Role};
 use tidelog_storage::log::RemoteRange;
+use tidelog_values::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -50,7 +51,7 @@ struct LaneState {
     is_running: bool,
     /// No task starts before this time.
     next: Instant,
-    backoff: Duration,
+    backoff: Backoff,
     leader: LeaderState,
 }
 
@@ -190,7 +191,7 @@ impl Scheduler {
         let state = lanes.entry(lane).or_insert_with(|| LaneState {
             is_running: false,
             next: now + delay,
-            backoff: BACKOFF_MIN,
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
             leader: LeaderState::default(),
         });
         (!state.is_running && state.next <= now).then_some(state)
@@ -350,13 +351,15 @@ impl Scheduler {
             Lane::Purge(_) | Lane::Leader(_) => Duration::ZERO,
         };
         if let Some(state) = self.lanes.get_mut(&lane) {
-            let (pause, backoff) = match finished.result {
-                Ok(()) => (pause, BACKOFF_MIN),
-                Err(_) => (state.backoff, (state.backoff * 2).min(BACKOFF_MAX)),
+            let pause = match finished.result {
+                Ok(()) => {
+                    state.backoff.reset();
+                    pause
+                }
+                Err(_) => state.backoff.next_delay(),
             };
             state.is_running = false;
             state.next = Instant::now() + pause;
-            state.backoff = backoff;
         }
     }
 }

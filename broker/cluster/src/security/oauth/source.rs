@@ -9,6 +9,7 @@ use std::time::Duration;
 use tidelog_broker_metadata::config::oauth::{KeyLocation, KeySettings};
 use tidelog_http_client::{FetchError, Fetcher, check};
 use tidelog_replication::tasks;
+use tidelog_values::backoff::Backoff;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -146,17 +147,16 @@ impl KeySource {
 impl Refresher {
     async fn run(self) {
         let (first, longest) = self.settings.retry;
-        let mut retry = first;
+        let mut backoff = Backoff::new(first, longest);
         loop {
             self.state.send_modify(|state| state.refreshes_started += 1);
             let read = read(&self.settings.source).await;
             let delay = match &read {
-                Ok(_) => self.settings.refresh,
-                Err(_) => retry,
-            };
-            retry = match &read {
-                Ok(_) => first,
-                Err(_) => (retry * 2).min(longest),
+                Ok(_) => {
+                    backoff.reset();
+                    self.settings.refresh
+                }
+                Err(_) => backoff.next_delay(),
             };
             self.publish(read);
             let unknown_key = async {
