@@ -189,8 +189,24 @@ fn authorization(headers: &HeaderMap) -> Option<(Scheme, &str)> {
         .ok()?
         .split_once(' ')?;
     match &*scheme.to_ascii_lowercase() {
-        "basic" => Some((Scheme::Basic, secret)),
-        "bearer" => Some((Scheme::Bearer, secret)),
+        "basic" => Some((Scheme::Basic, secret.trim())),
+        "bearer" => Some((Scheme::Bearer, secret.trim())),
+        _ => None,
+    }
+}
+
+/// Returns the user's name and password from a header of HTTP Basic authentication (RFC 7617).
+pub fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
+    match authorization(headers)? {
+        (Scheme::Basic, encoded) => pair(encoded),
+        _ => None,
+    }
+}
+
+/// Returns the token from a header of Bearer authentication (RFC 6750).
+pub fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    match authorization(headers)? {
+        (Scheme::Bearer, token) => Some(token),
         _ => None,
     }
 }

@@ -3,8 +3,7 @@
 use super::accept::Caller;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use tidelog_broker_api::authentication::basic_credentials;
 use tidelog_broker_cluster::security::sasl::credential::constant_time_eq;
 use tidelog_broker_metadata::config::ports::HttpCertificates;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Secret};
@@ -76,28 +75,13 @@ impl Access {
         }
         let (user, password) = basic_credentials(headers).ok_or(Denied::Password(None))?;
         if user == self.user
-            && constant_time_eq(
-                password.reveal().as_bytes(),
-                self.password.reveal().as_bytes(),
-            )
+            && constant_time_eq(password.as_bytes(), self.password.reveal().as_bytes())
         {
             Ok(())
         } else {
             Err(Denied::Password(Some(user)))
         }
     }
-}
-
-/// Parses the user name and password of HTTP Basic authentication (RFC 7617).
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, Secret)> {
-    let authorization = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, encoded) = authorization.split_once(' ')?;
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
-    let text = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
-    let (user, password) = text.split_once(':')?;
-    Some((user.to_owned(), password.into()))
 }
 
 impl IntoResponse for Denied {
@@ -124,6 +108,8 @@ impl IntoResponse for Denied {
 mod tests {
     use super::*;
     use axum::http::HeaderValue;
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
 
     fn access(set: &[&str]) -> Access {
         let stores = ["ssl.keystore.location=/a", "ssl.truststore.location=/b"];

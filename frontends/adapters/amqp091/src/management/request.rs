@@ -6,13 +6,12 @@ use crate::error::Exception;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Query, Request};
 use axum::http::{HeaderMap, Method, StatusCode, header};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::Arc;
+use tidelog_broker_api::authentication::{basic_credentials, bearer_token};
 use tidelog_messaging::budget::{Account, Upload};
 use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
 use tidelog_messaging::json::tree_bytes;
@@ -52,7 +51,7 @@ impl Call {
         check_origin(&parts.headers)?;
         let session = parts.extensions.get::<Arc<dyn Session>>().cloned();
         let session = session.ok_or_else(ApiError::unauthenticated)?;
-        let credentials = basic_credentials(&parts.headers);
+        let credentials = credentials(&parts.headers);
         let (name, password) = credentials.ok_or_else(ApiError::unauthenticated)?;
         let user = session.authenticate_as(&name, &password);
         let user = user.await.ok_or_else(ApiError::unauthenticated)?;
@@ -203,21 +202,16 @@ fn check_origin(headers: &HeaderMap) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
-    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, rest) = value.split_once(' ')?;
-    if scheme.eq_ignore_ascii_case("bearer") {
-        return Some((String::new(), rest.trim().to_owned()));
-    }
-    let encoded = scheme.eq_ignore_ascii_case("basic").then(|| rest.trim())?;
-    let decoded = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;
-    let (name, password) = decoded.split_once(':')?;
-    Some((name.to_owned(), password.to_owned()))
+fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
+    let token = bearer_token(headers).map(|token| (String::new(), token.to_owned()));
+    token.or_else(|| basic_credentials(headers))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
 
     #[test]
     fn segments_are_decoded_and_may_be_empty() {
@@ -232,6 +226,6 @@ mod tests {
         let value = format!("basic {}", STANDARD.encode("ann:a:b"));
         let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())]);
         let expected = ("ann".to_owned(), "a:b".to_owned());
-        assert_eq!(basic_credentials(&headers), Some(expected));
+        assert_eq!(credentials(&headers), Some(expected));
     }
 }
