@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::Path;
 
 pub const FILE_NAME: &str = "peers.json";
@@ -102,6 +103,12 @@ impl Roster {
 pub fn write_json(data_dir: &Path, name: &str, contents: &impl Serialize) -> io::Result<()> {
     let temporary = data_dir.join(format!("{name}.tmp"));
     let mut file = File::create(&temporary)?;
+    // An operator may run `force-recover` as root, and the broker's user must read the result.
+    let directory = std::fs::metadata(data_dir)?;
+    if file.metadata()?.uid() == 0 && directory.uid() != 0 {
+        // Root lacks this privilege in some containers, where the broker itself is root.
+        let _ = fchown(&file, Some(directory.uid()), Some(directory.gid()));
+    }
     file.write_all(&serde_json::to_vec_pretty(contents)?)?;
     file.sync_all()?;
     std::fs::rename(&temporary, data_dir.join(name))?;
@@ -125,6 +132,16 @@ mod hexadecimal {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_file_belongs_to_the_owner_of_the_data_directory() {
+        let dir = tempfile::tempdir().expect("a directory");
+        // Only root can give the directory away. For other users, the owners are equal anyway.
+        let _ = std::os::unix::fs::chown(dir.path(), Some(4_242), None);
+        write_json(dir.path(), "order.json", &1).expect("written");
+        let owner = |path: &Path| std::fs::metadata(path).expect("metadata").uid();
+        assert_eq!(owner(&dir.path().join("order.json")), owner(dir.path()));
+    }
 
     fn incarnation() -> impl Strategy<Value = Incarnation> {
         any::<(u128, u64)>().prop_map(|(id, generation)| Incarnation { id, generation })
