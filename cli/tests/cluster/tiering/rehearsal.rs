@@ -44,6 +44,8 @@ async fn a_read_only_topic_never_changes_the_store() -> Result<()> {
     let batch = Batch::of(&[b"new"]).encode();
     let refused = produce(&mut drill.leader_wire(TOPIC).await?, TOPIC, 0, batch).await?;
     ensure!(refused.error_code == POLICY_VIOLATION, "{refused:?}");
+    let refused = cluster.failing_command(&["topic", "alter", TOPIC, "--partitions", "2"])?;
+    has(&refused, &["recovered as read-only"])?;
 
     command(cluster, "topic delete-records events --before 10")?;
     wait_for_remote_bytes(cluster, 11 * RECORD_BYTES).await?;
