@@ -403,5 +403,21 @@ async fn without_a_majority_a_missing_topic_may_exist() -> Result<()> {
         )
         .await?;
     }
+    let dir = tempfile::tempdir()?;
+    let backup = ["cluster", "backup", &dir.path().to_string_lossy()];
+    for command in [
+        &backup[..],
+        &[&backup[..], &["--topic", "recent"]].concat(),
+        &["topic", "list", "recent"],
+    ] {
+        let error = cluster.failing_command(command)?;
+        ensure!(
+            error.contains("the metadata quorum has no leader"),
+            "{error}"
+        );
+    }
+    let listed = dev::run(&["topic", "list", "--bootstrap", &cluster.bootstrap()])?;
+    let warning = String::from_utf8(listed.stderr)?;
+    ensure!(warning.contains("may be incomplete"), "{warning}");
     Ok(())
 }

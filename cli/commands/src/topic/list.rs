@@ -1,6 +1,6 @@
 //! `tidelog topic list`: all topics, or those that match names or patterns.
 
-use super::names::unknown;
+use super::names::{doubt, lacks_controller, unknown};
 use super::replication_factor;
 use crate::output::{Table, topic_id};
 use crate::partitions::pattern::{is_pattern, matches};
@@ -35,10 +35,18 @@ impl List {
         for pattern in patterns {
             eprintln!("tidelog: no topic matches {pattern:?}");
         }
-        if !names.is_empty() {
+        if let Some(name) = names.first() {
+            if let Some(doubt) = doubt(admin, name).await {
+                return Err(doubt);
+            }
             let known: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
             let messages = names.iter().map(|name| not_listed(name, &known));
             bail!("{}", messages.collect::<Vec<_>>().join("; "));
+        }
+        if lacks_controller(admin).await {
+            eprintln!(
+                "tidelog: the list may be incomplete, because the metadata quorum has no leader"
+            );
         }
         Ok(())
     }

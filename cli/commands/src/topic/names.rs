@@ -6,14 +6,16 @@ use anyhow::{Error, Result, anyhow, bail};
 use tidelog_client::{Admin, Error as ClientError};
 use tokio::time::timeout;
 
+/// Whether a broker reports that the metadata quorum has no leader.
+pub async fn lacks_controller(admin: &Admin) -> bool {
+    let cluster = timeout(REQUEST_TIMEOUT, admin.describe_cluster()).await;
+    matches!(cluster, Ok(Ok(cluster)) if cluster.controller.is_none())
+}
+
 /// The error to report instead of a missing topic or pattern while the metadata quorum has no leader. A
 /// broker then responds from its own copy, which may lack the latest topics.
 pub async fn doubt(admin: &Admin, name: &str) -> Option<Error> {
-    let cluster = timeout(REQUEST_TIMEOUT, admin.describe_cluster())
-        .await
-        .ok()?
-        .ok()?;
-    cluster.controller.is_none().then(|| {
+    lacks_controller(admin).await.then(|| {
         anyhow!(
             "cannot determine whether topic {name:?} exists, because the metadata quorum has no \
              leader; `tidelog cluster status` shows which brokers are down"

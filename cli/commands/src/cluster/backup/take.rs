@@ -6,7 +6,8 @@ use super::records::RecordsWriter;
 use super::{catalog, private, queues};
 use crate::output::Target;
 use crate::progress::ProgressLine;
-use anyhow::{Context, Result, bail, ensure};
+use crate::topic::names::doubt;
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
@@ -14,7 +15,7 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tidelog_client::{
     Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Error, Isolation,
     OffsetReset, StartPosition, TopicInfo,
@@ -35,9 +36,28 @@ pub struct Backup {
 /// The range of a partition to copy: offsets in `[start, end)`.
 type OffsetRange = std::ops::Range<i64>;
 
+/// Waits for an election to end. Without a metadata leader, a broker responds from its own copy of
+/// the metadata, so that a backup could lack topics and still look complete.
+async fn wait_for_controller(admin: &Admin) -> Result<()> {
+    const ELECTION_WAIT: Duration = Duration::from_secs(5);
+    let deadline = Instant::now() + ELECTION_WAIT;
+    while admin.describe_cluster().await?.controller.is_none() {
+        ensure!(
+            Instant::now() < deadline,
+            "cannot determine which topics exist, because the metadata quorum has no leader; \
+             `tidelog cluster status` shows which brokers are down, and --topic backs up single topics"
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
 impl Backup {
     pub async fn run(&self, target: &Target, admin: &Admin) -> Result<()> {
         create_empty_dir(&self.dir)?;
+        if self.topic.is_empty() {
+            wait_for_controller(admin).await?;
+        }
         let taken_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
         let cluster = admin.describe_cluster().await?;
         let mut manifest = Manifest::new(taken_ms, cluster.id.clone());
@@ -85,10 +105,10 @@ impl Backup {
             return Ok(topics);
         }
         for name in &self.topic {
-            ensure!(
-                topics.iter().any(|t| t.name == *name),
-                "topic {name:?} does not exist"
-            );
+            if !topics.iter().any(|t| t.name == *name) {
+                let doubt = doubt(admin, name).await;
+                return Err(doubt.unwrap_or_else(|| anyhow!("topic {name:?} does not exist")));
+            }
         }
         topics.retain(|topic| self.topic.contains(&topic.name));
         Ok(topics)
