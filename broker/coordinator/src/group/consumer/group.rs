@@ -6,39 +6,19 @@ use super::member::Member;
 use super::partitions::{Partitions, contains_partition};
 use super::records::{Change, ResolvedRegex};
 use super::visibility::Visibility;
+use crate::group::modern::membership::unknown_member;
+use crate::group::modern::state::GroupState;
 use crate::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
+use tidelog_broker_metadata::api_error::ApiError;
 use uuid::Uuid;
-
-/// Kafka's states of a consumer group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GroupState {
-    Empty,
-    /// The target assignment is older than the group epoch.
-    Assigning,
-    /// At least one member has not reached its target assignment.
-    Reconciling,
-    Stable,
-}
-
-impl GroupState {
-    /// The state's name in Kafka.
-    pub fn name(self) -> &'static str {
-        match self {
-            GroupState::Empty => "Empty",
-            GroupState::Assigning => "Assigning",
-            GroupState::Reconciling => "Reconciling",
-            GroupState::Stable => "Stable",
-        }
-    }
-}
 
 /// A consumer group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerGroup {
     /// Incremented by every change that requires a new target assignment.
     pub(super) epoch: i32,
-    /// See [`super::subscription::metadata_hash`].
+    /// See [`crate::group::modern::epoch::metadata_hash`].
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<String, Member>,
     /// Member id by instance id.
@@ -148,12 +128,18 @@ impl ConsumerGroup {
         } else if self
             .members
             .values()
-            .all(|m| m.is_reconciled_to(self.target_epoch))
+            .all(|m| m.current.is_reconciled_to(self.target_epoch))
         {
             GroupState::Stable
         } else {
             GroupState::Reconciling
         }
+    }
+
+    /// # Errors
+    /// `UNKNOWN_MEMBER_ID`.
+    pub(super) fn member(&self, id: &str) -> Result<&Member, ApiError> {
+        self.members.get(id).ok_or_else(|| unknown_member(id))
     }
 
     pub fn is_empty(&self) -> bool {

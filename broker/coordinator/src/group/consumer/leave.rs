@@ -1,12 +1,13 @@
 //! Removes members that leave or are fenced.
 
 use super::group::ConsumerGroup;
-use super::heartbeat::{Context, Heartbeat, check_instance};
-use super::member::{CurrentAssignment, LEAVING_STATIC};
+use super::heartbeat::{Context, Heartbeat};
+use super::member::CurrentAssignment;
 use super::partitions::PartitionEpochs;
 use super::records::Change;
 use crate::Turn;
-use kafka_protocol::error::ResponseError;
+use crate::group::modern::epoch::LEAVING_STATIC;
+use crate::group::modern::membership::check_instance;
 use kafka_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use tidelog_broker_metadata::api_error::ApiError;
 
@@ -23,18 +24,8 @@ impl ConsumerGroup {
     ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         let request = &heartbeat.request;
         let id = request.member_id.to_string();
-        if let Some(instance) = request.instance_id.as_deref() {
-            let Some(owner) = self.static_member(instance) else {
-                return Err(ApiError::new(
-                    ResponseError::UnknownMemberId,
-                    format!("Instance id {instance} is unknown."),
-                ));
-            };
-            check_instance(owner, &id, instance)?;
-        }
-        let Some(member) = self.members.get(&id) else {
-            return Err(self.unknown_member(&id));
-        };
+        check_instance(&self.static_members, &id, request.instance_id.as_deref())?;
+        let member = self.member(&id)?;
         if request.member_epoch == LEAVING_STATIC {
             // The member keeps its partitions until its session expires.
             let current = CurrentAssignment {

@@ -1,49 +1,10 @@
 //! The stored state of a consumer group member.
 
 use super::partitions::{PartitionEpochs, Partitions};
+use crate::group::modern::epoch::{JOINING, LEAVING};
+use crate::group::modern::state::{self, MemberState};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-
-/// The epoch of a member that joins or rejoins.
-pub const JOINING: i32 = 0;
-/// Epoch in a heartbeat of a member that leaves.
-pub const LEAVING: i32 = -1;
-/// The epoch of a static member that leaves temporarily.
-pub const LEAVING_STATIC: i32 = -2;
-
-/// The reconciliation state of a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberState {
-    /// The member owns the target assignment of its epoch.
-    Stable,
-    /// The member has been asked to revoke partitions and still owns some of them.
-    UnrevokedPartitions,
-    /// The member waits for partitions that other members still own.
-    UnreleasedPartitions,
-    /// Written by a newer version.
-    Unknown,
-}
-
-impl MemberState {
-    /// Kafka's `MemberState` ids.
-    pub fn code(self) -> i8 {
-        match self {
-            MemberState::Stable => 0,
-            MemberState::UnrevokedPartitions => 1,
-            MemberState::UnreleasedPartitions => 2,
-            MemberState::Unknown => 127,
-        }
-    }
-
-    pub fn from_code(code: i8) -> MemberState {
-        match code {
-            0 => MemberState::Stable,
-            1 => MemberState::UnrevokedPartitions,
-            2 => MemberState::UnreleasedPartitions,
-            _ => MemberState::Unknown,
-        }
-    }
-}
 
 /// Additional metadata of a member that uses the classic protocol (KIP-848, online migration).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,17 +56,7 @@ impl MemberMetadata {
 }
 
 /// A member's current assignment and epoch.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CurrentAssignment {
-    pub epoch: i32,
-    /// Heartbeats with this epoch are also accepted, because the response that raised the epoch may
-    /// have been lost.
-    pub previous_epoch: i32,
-    pub state: MemberState,
-    pub assigned: PartitionEpochs,
-    /// Partitions pending revocation, which cannot be assigned to another member yet.
-    pub revoking: PartitionEpochs,
-}
+pub type CurrentAssignment = state::CurrentAssignment<PartitionEpochs>;
 
 impl Default for CurrentAssignment {
     fn default() -> Self {
@@ -145,10 +96,4 @@ impl CurrentAssignment {
 pub struct Member {
     pub metadata: MemberMetadata,
     pub current: CurrentAssignment,
-}
-
-impl Member {
-    pub fn is_reconciled_to(&self, epoch: i32) -> bool {
-        self.current.state == MemberState::Stable && self.current.epoch == epoch
-    }
 }

@@ -36,10 +36,7 @@ impl ConsumerGroup {
             // An admin client, or a consumer with manually assigned partitions.
             return Ok(());
         }
-        let member = self
-            .members
-            .get(committer.member_id)
-            .ok_or_else(|| self.unknown_member(committer.member_id))?;
+        let member = self.member(committer.member_id)?;
         let uses_consumer_protocol = member.metadata.classic.is_none();
         if uses_consumer_protocol && committer.version.is_some_and(|v| v < FIRST_COMMIT_VERSION) {
             return Err(ApiError::new(
@@ -73,8 +70,7 @@ impl ConsumerGroup {
         let Some(id) = member_id.filter(|_| epoch >= 0) else {
             return Ok(());
         };
-        let member = self.members.get(id);
-        check_epoch(member.ok_or_else(|| self.unknown_member(id))?, epoch)
+        check_epoch(self.member(id)?, epoch)
     }
 }
 

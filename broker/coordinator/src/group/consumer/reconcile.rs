@@ -5,8 +5,9 @@
 //! Partitions that other members still own follow later. A member that is slow to revoke a
 //! partition therefore delays only the member that waits for that partition.
 
-use super::member::{CurrentAssignment, Member, MemberState};
+use super::member::{CurrentAssignment, Member};
 use super::partitions::{PartitionEpochs, Partitions, contains_partition};
+use crate::group::modern::state::MemberState;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use tidelog_broker_metadata::api_error::ApiError;
@@ -43,7 +44,7 @@ impl Reconciler<'_> {
                     current.clone()
                 })
             }
-            MemberState::UnrevokedPartitions if self.still_owns(&current.revoking) => {
+            MemberState::Unrevoked if self.still_owns(&current.revoking) => {
                 Ok(if self.subscription_changed {
                     self.without_unsubscribed(current)
                 } else {
@@ -96,14 +97,7 @@ impl Reconciler<'_> {
             }
         }
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            // The member stays in its epoch until it has revoked the partitions.
-            return CurrentAssignment {
-                epoch: current.epoch,
-                previous_epoch: current.previous_epoch,
-                state: MemberState::UnrevokedPartitions,
-                assigned: kept,
-                revoking,
-            };
+            return current.revoke(kept, revoking);
         }
         let mut has_unreleased = false;
         for (topic, partitions) in self.target {
@@ -123,23 +117,7 @@ impl Reconciler<'_> {
                     .insert(*partition, self.target_epoch);
             }
         }
-        CurrentAssignment {
-            epoch: self.target_epoch,
-            // The previous epoch changes only when the epoch does, so the member may use either,
-            // however many responses are lost.
-            previous_epoch: if current.epoch == self.target_epoch {
-                current.previous_epoch
-            } else {
-                current.epoch
-            },
-            state: if has_unreleased {
-                MemberState::UnreleasedPartitions
-            } else {
-                MemberState::Stable
-            },
-            assigned: kept,
-            revoking: PartitionEpochs::new(),
-        }
+        current.advance(self.target_epoch, kept, has_unreleased)
     }
 
     /// Revokes the topics that the member no longer subscribes to.
@@ -156,7 +134,7 @@ impl Reconciler<'_> {
             }
         }
         if self.still_owns(&next.revoking) {
-            next.state = MemberState::UnrevokedPartitions;
+            next.state = MemberState::Unrevoked;
         } else {
             next.revoking.clear();
         }

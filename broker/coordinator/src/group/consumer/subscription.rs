@@ -4,11 +4,11 @@ use super::group::ConsumerGroup;
 use super::records::{Change, GroupMetadata, ResolvedRegex};
 use super::visibility::Visibility;
 use crate::Turn;
+use crate::group::modern::epoch::metadata_hash;
 use kafka_protocol::error::ResponseError;
 use regex::Regex;
 use std::collections::BTreeSet;
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::re2::{self, Names};
 use tidelog_broker_metadata::topic_name::is_internal;
 
@@ -51,33 +51,6 @@ fn resolve(regex: &Regex, visibilities: &[&Visibility], turn: &Turn) -> Resolved
         version: turn.image.change_id() as i64,
         timestamp_ms: turn.now_ms,
     }
-}
-
-/// A hash that changes whenever one of the topics is created, deleted, recreated or gains
-/// partitions. It is 0 if none of them exists.
-///
-/// Kafka also hashes the partitions' racks. Tidelog's assignors ignore racks, so a rebalance for a
-/// rack change would have no effect.
-pub fn metadata_hash<'a>(
-    topics: impl IntoIterator<Item = &'a String>,
-    image: &MetadataImage,
-) -> i64 {
-    let topics: BTreeSet<&String> = topics.into_iter().collect();
-    let mut hash: u64 = 0;
-    for topic in topics.into_iter().filter_map(|t| image.topic(t)) {
-        // FNV-1a, over the topic's id, name and size.
-        let count = (topic.partitions.len() as u64).to_be_bytes();
-        let bytes = topic.id.as_bytes().iter().chain(topic.name.as_bytes());
-        for byte in bytes.chain(&count) {
-            let seed = if hash == 0 {
-                0xcbf2_9ce4_8422_2325
-            } else {
-                hash
-            };
-            hash = (seed ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    }
-    hash as i64
 }
 
 impl ConsumerGroup {

@@ -1,8 +1,9 @@
 //! Sets the deadlines of the members of a consumer group.
 
 use super::group::ConsumerGroup;
-use super::member::{Member, MemberState};
+use super::member::Member;
 use super::settings::ConsumerGroupSettings;
+use crate::group::modern::state::MemberState;
 
 impl ConsumerGroup {
     /// Starts the timers of all members after a replay.
@@ -42,7 +43,7 @@ fn session_timeout(member: &Member, settings: &ConsumerGroupSettings) -> i64 {
 
 /// Classic members use the `join` and `sync` timers instead.
 fn rebalance_deadline(member: &Member, clock_ms: i64) -> Option<i64> {
-    let revoking = member.current.state == MemberState::UnrevokedPartitions;
+    let revoking = member.current.state == MemberState::Unrevoked;
     (revoking && member.metadata.classic.is_none())
         .then(|| clock_ms + i64::from(member.metadata.rebalance_timeout_ms))
 }

@@ -57,4 +57,14 @@ impl MemberTimers {
         });
         expired.collect()
     }
+
+    /// Returns the ids of the members that the group must remove, and logs the reason for each.
+    pub fn report_expired(&self, group: &str, clock_ms: i64) -> Vec<String> {
+        let mut ids = Vec::new();
+        for (member, reason) in self.expired(clock_ms) {
+            tracing::info!(group, member, "removed from the group: {reason}");
+            ids.push(member);
+        }
+        ids
+    }
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct ShareGroup {
     /// Incremented by every change that requires a new target assignment.
     pub(super) epoch: i32,
-    /// See [`crate::group::consumer::subscription::metadata_hash`].
+    /// See [`crate::group::modern::epoch::metadata_hash`].
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<String, Member>,
     /// The group epoch that the target assignment was computed for.

@@ -7,12 +7,16 @@
 //! 3. The member receives its part of the target immediately.
 
 use super::group::ShareGroup;
-use super::member::{CurrentAssignment, JOINING, LEAVING, Member, MemberMetadata};
+use super::member::{CurrentAssignment, Member, MemberMetadata};
 use super::records::Change;
 use super::settings::ShareGroupSettings;
 use crate::Turn;
 use crate::group::consumer::partitions::Partitions;
-use crate::group::consumer::subscription::metadata_hash;
+use crate::group::modern::GroupType;
+use crate::group::modern::epoch::{
+    JOINING, LEAVING, check_member_epoch, metadata_hash, previous_epoch_at,
+};
+use crate::group::modern::membership::check_capacity;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use tidelog_broker_metadata::api_error::ApiError;
@@ -192,33 +196,11 @@ impl ShareGroup {
     fn admit(&self, cx: Context<'_>, heartbeat: &Heartbeat) -> Result<(), ApiError> {
         let (id, epoch) = (&heartbeat.member_id, heartbeat.epoch);
         if heartbeat.is_joining() {
-            let max_size = cx.settings.max_size;
-            if self.members.len() < max_size || self.members.contains_key(id) {
-                return Ok(());
-            }
-            return Err(ApiError::new(
-                ResponseError::GroupMaxSizeReached,
-                format!("The share group has reached its maximum capacity of {max_size} members."),
-            ));
+            return check_capacity(GroupType::Share, &self.members, id, cx.settings.max_size);
         }
         let current = &self.member(&heartbeat.group, id)?.current;
-        let is_previous = epoch == current.previous_epoch && epoch < current.epoch;
-        if epoch == current.epoch || is_previous {
-            return Ok(());
-        }
-        let comparison = if epoch > current.epoch {
-            "greater"
-        } else {
-            "smaller"
-        };
-        Err(ApiError::new(
-            ResponseError::FencedMemberEpoch,
-            format!(
-                "The share group member has a {comparison} member epoch ({epoch}) than the one known by \
-                 the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-                current.epoch
-            ),
-        ))
+        let is_previous = epoch == current.previous_epoch;
+        check_member_epoch(GroupType::Share, epoch, current.epoch, is_previous)
     }
 
     /// Increments the group epoch if `needed`, or if the subscribed topics have changed.
@@ -253,14 +235,11 @@ impl ShareGroup {
             topic.is_some_and(|topic| member.metadata.topics.contains(&topic.name))
         });
         let current = &member.current;
-        if current.epoch != self.target_epoch || current.partitions != partitions {
+        let epoch = self.target_epoch;
+        if current.epoch != epoch || current.partitions != partitions {
             let next = CurrentAssignment {
-                epoch: self.target_epoch,
-                previous_epoch: if current.epoch == self.target_epoch {
-                    current.previous_epoch
-                } else {
-                    current.epoch
-                },
+                epoch,
+                previous_epoch: previous_epoch_at(epoch, current.epoch, current.previous_epoch),
                 partitions,
             };
             self.change(changes, Change::Current(id.to_owned(), Some(next)));

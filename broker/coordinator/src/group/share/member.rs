@@ -1,12 +1,8 @@
 //! The stored state of a share group member.
 
 use crate::group::consumer::partitions::Partitions;
+use crate::group::modern::epoch::{JOINING, LEAVING};
 use std::collections::BTreeSet;
-
-/// The epoch of a member that joins or rejoins.
-pub const JOINING: i32 = 0;
-/// Epoch in a heartbeat of a member that leaves.
-pub const LEAVING: i32 = -1;
 
 /// The metadata that a member reports about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -86,12 +86,8 @@ impl GroupShard {
         let Some(group) = self.share(id) else {
             return;
         };
-        let expired = group.timers.expired(turn.clock_ms);
+        let expired = group.timers.report_expired(id, turn.clock_ms);
         if !expired.is_empty() {
-            for (member, reason) in &expired {
-                tracing::info!(group = id, member, "removed from the group: {reason}");
-            }
-            let expired: Vec<String> = expired.into_iter().map(|(member, _)| member).collect();
             let mut changes = Vec::new();
             group.fence(turn, &expired, &mut changes);
             write(id, &changes, effects);

@@ -6,37 +6,14 @@ use super::records::{Change, TargetEpoch};
 use super::tasks::{Assignment, TaskId};
 use super::topics::ConfiguredTopology;
 use super::topology::Topology;
+use crate::group::modern::membership::unknown_member;
+use crate::group::modern::state::GroupState;
 use crate::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
+use tidelog_broker_metadata::api_error::ApiError;
 
 /// The epoch of a new group and of its empty target assignment. Epoch 0 is reserved for joining.
 const FIRST_EPOCH: i32 = 1;
-
-/// Kafka's states of a streams group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GroupState {
-    Empty,
-    /// Topics are missing or do not match the topology.
-    NotReady,
-    /// The target assignment is older than the group epoch.
-    Assigning,
-    /// At least one member has not reached its target assignment.
-    Reconciling,
-    Stable,
-}
-
-impl GroupState {
-    /// The state's name in Kafka.
-    pub fn name(self) -> &'static str {
-        match self {
-            GroupState::Empty => "Empty",
-            GroupState::NotReady => "NotReady",
-            GroupState::Assigning => "Assigning",
-            GroupState::Reconciling => "Reconciling",
-            GroupState::Stable => "Stable",
-        }
-    }
-}
 
 /// The offsets that a member reports for its task state, summed over each task's changelogs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,7 +27,7 @@ pub struct Progress {
 pub struct StreamsGroup {
     /// Incremented by every change that requires a new target assignment.
     pub(super) epoch: i32,
-    /// See [`crate::group::consumer::subscription::metadata_hash`].
+    /// See [`crate::group::modern::epoch::metadata_hash`].
     pub(super) metadata_hash: i64,
     /// The epoch of the topology for which all topics existed.
     pub(super) validated_topology: Option<i32>,
@@ -206,12 +183,18 @@ impl StreamsGroup {
         } else if self
             .members
             .values()
-            .all(|m| m.is_reconciled_to(self.target_epoch))
+            .all(|m| m.current.is_reconciled_to(self.target_epoch))
         {
             GroupState::Stable
         } else {
             GroupState::Reconciling
         }
+    }
+
+    /// # Errors
+    /// `UNKNOWN_MEMBER_ID`.
+    pub(super) fn member(&self, id: &str) -> Result<&Member, ApiError> {
+        self.members.get(id).ok_or_else(|| unknown_member(id))
     }
 
     pub fn is_empty(&self) -> bool {

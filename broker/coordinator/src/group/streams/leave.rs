@@ -2,9 +2,12 @@
 
 use super::group::StreamsGroup;
 use super::heartbeat::{Heartbeat, Reply};
-use super::member::{CurrentAssignment, LEAVING_STATIC, MemberState};
+use super::member::CurrentAssignment;
 use super::records::{Change, GroupMetadata, TargetEpoch};
 use super::tasks::OwnedTasks;
+use crate::group::modern::epoch::LEAVING_STATIC;
+use crate::group::modern::membership::check_instance;
+use crate::group::modern::state::MemberState;
 use tidelog_broker_metadata::api_error::ApiError;
 
 impl StreamsGroup {
@@ -18,9 +21,7 @@ impl StreamsGroup {
         changes: &mut Vec<Change>,
     ) -> Result<Reply, ApiError> {
         let id = &heartbeat.member_id;
-        if let Some(instance) = &heartbeat.instance_id {
-            self.check_instance(instance, id)?;
-        }
+        check_instance(&self.static_members, id, heartbeat.instance_id.as_deref())?;
         let member = self.member(id)?;
         if heartbeat.epoch == LEAVING_STATIC {
             // The member keeps its tasks until its session expires.

@@ -6,8 +6,9 @@
 //! member keeps a task's state when the task changes role: an active task becomes a standby
 //! immediately, and a standby stays with the member until it can become active.
 
-use super::member::{CurrentAssignment, Member, MemberState};
+use super::member::{CurrentAssignment, Member};
 use super::tasks::{Assignment, OwnedTasks, TaskId};
+use crate::group::modern::state::MemberState;
 
 /// The other members of the group, each with whether it is in the same process.
 pub struct OtherMembers<'a> {
@@ -60,7 +61,7 @@ impl Reconciler<'_> {
     pub fn step(&self, current: &CurrentAssignment) -> CurrentAssignment {
         match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => current.clone(),
-            MemberState::UnrevokedTasks if self.still_owns(&current.revoking) => current.clone(),
+            MemberState::Unrevoked if self.still_owns(&current.revoking) => current.clone(),
             _ => self.next(current),
         }
     }
@@ -73,33 +74,10 @@ impl Reconciler<'_> {
     fn next(&self, current: &CurrentAssignment) -> CurrentAssignment {
         let (kept, revoking) = self.split(&current.assigned);
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            // The member stays in its epoch until it has revoked the tasks.
-            return CurrentAssignment {
-                epoch: current.epoch,
-                previous_epoch: current.previous_epoch,
-                state: MemberState::UnrevokedTasks,
-                assigned: kept,
-                revoking,
-            };
+            return current.revoke(kept, revoking);
         }
         let (assigned, has_unreleased) = self.fill(kept);
-        CurrentAssignment {
-            epoch: self.target_epoch,
-            // The previous epoch changes only when the epoch does, so the member may use either,
-            // however many responses are lost.
-            previous_epoch: if current.epoch == self.target_epoch {
-                current.previous_epoch
-            } else {
-                current.epoch
-            },
-            state: if has_unreleased {
-                MemberState::UnreleasedTasks
-            } else {
-                MemberState::Stable
-            },
-            assigned,
-            revoking: OwnedTasks::default(),
-        }
+        current.advance(self.target_epoch, assigned, has_unreleased)
     }
 
     /// Splits the tasks into those that the member keeps for now, possibly in another role, and

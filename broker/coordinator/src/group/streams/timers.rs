@@ -1,8 +1,9 @@
 //! Sets the deadlines of the members of a streams group.
 
 use super::group::StreamsGroup;
-use super::member::{Member, MemberState};
+use super::member::Member;
 use super::settings::StreamsGroupSettings;
+use crate::group::modern::state::MemberState;
 
 /// How long topic metadata may take to reach a new coordinator.
 const CATCH_UP_MS: i64 = 10_000;
@@ -40,6 +41,6 @@ impl StreamsGroup {
 }
 
 fn rebalance_deadline(member: &Member, clock_ms: i64) -> Option<i64> {
-    let revoking = member.current.state == MemberState::UnrevokedTasks;
+    let revoking = member.current.state == MemberState::Unrevoked;
     revoking.then(|| clock_ms + i64::from(member.metadata.rebalance_timeout_ms))
 }

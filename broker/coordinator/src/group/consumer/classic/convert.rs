@@ -3,11 +3,10 @@
 use super::embedded::{self, Subscription};
 use crate::Malformed;
 use crate::group::consumer::group::ConsumerGroup;
-use crate::group::consumer::member::{
-    ClassicMember, CurrentAssignment, MemberMetadata, MemberState,
-};
+use crate::group::consumer::member::{ClassicMember, CurrentAssignment, MemberMetadata};
 use crate::group::consumer::partitions::{PartitionEpochs, Partitions};
 use crate::group::consumer::records::{Change, GroupMetadata};
+use crate::group::modern::state::MemberState;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use tidelog_broker_metadata::metadata::MetadataImage;

@@ -3,9 +3,11 @@
 use super::embedded::Subscription;
 use super::{Identity, PROTOCOL_TYPE};
 use crate::group::consumer::group::ConsumerGroup;
-use crate::group::consumer::heartbeat::{Context, Update, check_instance};
+use crate::group::consumer::heartbeat::{Context, Update};
 use crate::group::consumer::member::{ClassicMember, MemberMetadata};
 use crate::group::consumer::records::Change;
+use crate::group::modern::GroupType;
+use crate::group::modern::membership::{check_capacity, check_owner, unknown_member};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use tidelog_broker_metadata::api_error::ApiError;
@@ -53,7 +55,8 @@ impl ConsumerGroup {
         changes: &mut Vec<Change>,
     ) -> Result<Joined, ApiError> {
         let requested_id = join.identity.member_id;
-        self.check_capacity(requested_id, cx.settings.max_size)?;
+        let max_size = cx.settings.max_size;
+        check_capacity(GroupType::Consumer, &self.members, requested_id, max_size)?;
         let (protocol, subscription) = self.check_protocols(join)?;
         let id = if requested_id.is_empty() {
             join.new_member_id.to_owned()
@@ -147,9 +150,9 @@ impl ConsumerGroup {
                 self.replace_static(&former, id, changes);
                 Ok(())
             }
-            Some(former) => check_instance(&former, id, instance),
+            Some(former) => check_owner(&former, id, instance),
             None if identity.member_id.is_empty() => Ok(()),
-            None => Err(self.unknown_member(id)),
+            None => Err(unknown_member(id)),
         }
     }
 }

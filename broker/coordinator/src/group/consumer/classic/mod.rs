@@ -12,10 +12,12 @@ mod join;
 mod tests;
 
 use super::group::ConsumerGroup;
-use super::heartbeat::{Context, check_instance};
-use super::member::{ClassicMember, Member, MemberState};
+use super::heartbeat::Context;
+use super::member::{ClassicMember, Member};
 use super::partitions::contains_partition;
 use super::records::Change;
+use crate::group::modern::membership::{check_owner, unknown_member};
+use crate::group::modern::state::MemberState;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use tidelog_broker_metadata::api_error::ApiError;
@@ -55,7 +57,7 @@ impl ConsumerGroup {
         let (id, member, classic) = self.classic_member(identity)?;
         check_generation(member, generation)?;
         let first = classic.protocols.first();
-        let (name, metadata) = first.ok_or_else(|| self.unknown_member(&id))?;
+        let (name, metadata) = first.ok_or_else(|| unknown_member(&id))?;
         if protocol.0.is_some_and(|t| t != PROTOCOL_TYPE) || protocol.1.is_some_and(|p| p != name) {
             return Err(ApiError::new(
                 ResponseError::InconsistentGroupProtocol,
@@ -65,7 +67,7 @@ impl ConsumerGroup {
                 ),
             ));
         }
-        let is_revoking = member.current.state == MemberState::UnrevokedPartitions;
+        let is_revoking = member.current.state == MemberState::Unrevoked;
         if self.has_newer_target(cx, member) && !is_revoking {
             let timeout_ms = member.metadata.rebalance_timeout_ms;
             self.await_join(&id, cx, timeout_ms);
@@ -95,8 +97,8 @@ impl ConsumerGroup {
         let timeout_ms = member.metadata.rebalance_timeout_ms;
         let rejoins = match member.current.state {
             _ if self.has_newer_target(cx, member) => true,
-            MemberState::UnrevokedPartitions => true,
-            MemberState::UnreleasedPartitions => !self.waits_for_unreleased(&id, member),
+            MemberState::Unrevoked => true,
+            MemberState::Unreleased => !self.waits_for_unreleased(&id, member),
             _ => false,
         };
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
@@ -130,10 +132,10 @@ impl ConsumerGroup {
     ) -> Result<(String, &Member, &ClassicMember), ApiError> {
         if let Some(instance) = identity.instance_id {
             let owner = self.static_member(instance);
-            let owner = owner.ok_or_else(|| self.unknown_member(identity.member_id))?;
-            check_instance(owner, identity.member_id, instance)?;
+            let owner = owner.ok_or_else(|| unknown_member(identity.member_id))?;
+            check_owner(owner, identity.member_id, instance)?;
         }
-        let unknown = || self.unknown_member(identity.member_id);
+        let unknown = || unknown_member(identity.member_id);
         let member = self.members.get(identity.member_id).ok_or_else(unknown)?;
         let classic = member.metadata.classic.as_ref().ok_or_else(unknown)?;
         Ok((identity.member_id.to_owned(), member, classic))

@@ -10,13 +10,14 @@ mod join;
 mod validate;
 
 use super::group::ConsumerGroup;
-use super::member::{JOINING, LEAVING, LEAVING_STATIC, Member, MemberMetadata};
+use super::member::{Member, MemberMetadata};
 use super::partitions::Partitions;
 use super::reconcile::Reconciler;
 use super::records::Change;
 use super::settings::ConsumerGroupSettings;
 use super::visibility::Visibility;
 use crate::Turn;
+use crate::group::modern::epoch::{JOINING, LEAVING, LEAVING_STATIC};
 use kafka_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{
     Assignment, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -26,7 +27,6 @@ use std::collections::BTreeSet;
 use tidelog_broker_metadata::api_error::ApiError;
 use uuid::Uuid;
 
-pub(super) use join::check_instance;
 pub use validate::validate;
 
 /// A heartbeat request and its sender.
@@ -179,7 +179,7 @@ impl ConsumerGroup {
         let Some(member) = self.members.get(update.id) else {
             return Ok(());
         };
-        if member.is_reconciled_to(self.target_epoch) && !update.subscription_changed {
+        if member.current.is_reconciled_to(self.target_epoch) && !update.subscription_changed {
             return Ok(());
         }
         let subscribed: BTreeSet<Uuid> = self

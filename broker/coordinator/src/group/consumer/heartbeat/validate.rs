@@ -2,8 +2,8 @@
 
 use super::Heartbeat;
 use crate::group::consumer::assignor::Assignor;
-use crate::group::consumer::member::{JOINING, LEAVING_STATIC};
 use crate::group::consumer::settings::ConsumerGroupSettings;
+use crate::group::modern::epoch::{JOINING, LEAVING_STATIC};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use tidelog_broker_metadata::api_error::ApiError;

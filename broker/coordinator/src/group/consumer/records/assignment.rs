@@ -1,11 +1,14 @@
 //! ConsumerGroupTargetAssignmentMemberValue and ConsumerGroupCurrentMemberAssignmentValue.
 
-use crate::group::consumer::member::{CurrentAssignment, MemberState};
+use crate::group::consumer::member::CurrentAssignment;
 use crate::group::consumer::partitions::{PartitionEpochs, Partitions};
+use crate::group::modern::state::MemberState;
 use crate::{Malformed, Reader, Writer};
 
 /// Tag of the epochs at which partitions were assigned (KIP-1251).
 const EPOCHS: u32 = 0;
+/// Kafka's id of the first member state in consumer groups.
+const STABLE: i8 = 0;
 
 pub fn encode_target(w: &mut Writer, v: &Partitions) {
     w.array_of(true, v, |w, (topic, partitions)| {
@@ -29,7 +32,9 @@ pub fn decode_target(r: &mut Reader<'_>) -> Result<Partitions, Malformed> {
 }
 
 pub fn encode_current(w: &mut Writer, v: &CurrentAssignment) {
-    w.i32(v.epoch).i32(v.previous_epoch).i8(v.state.code());
+    w.i32(v.epoch)
+        .i32(v.previous_epoch)
+        .i8(v.state.code(STABLE));
     encode_partition_epochs(w, &v.assigned);
     encode_partition_epochs(w, &v.revoking);
     w.no_tags();
@@ -58,7 +63,7 @@ pub fn decode_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed
     Ok(CurrentAssignment {
         epoch,
         previous_epoch: r.i32()?,
-        state: MemberState::from_code(r.i8()?),
+        state: MemberState::from_code(r.i8()?, STABLE),
         assigned: decode_partition_epochs(r, epoch)?,
         revoking: decode_partition_epochs(r, epoch)?,
     })

@@ -1,6 +1,7 @@
 use super::*;
-use crate::group::consumer::member::{ClassicMember, MemberState};
+use crate::group::consumer::member::ClassicMember;
 use crate::group::consumer::partitions::PartitionEpochs;
+use crate::group::modern::state::MemberState;
 use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
@@ -69,7 +70,7 @@ fn arb_change() -> impl Strategy<Value = Change> {
             |(epoch, previous_epoch, state, assigned, revoking)| CurrentAssignment {
                 epoch,
                 previous_epoch,
-                state: MemberState::from_code(state),
+                state: MemberState::from_code(state, 0),
                 assigned,
                 revoking,
             },
@@ -136,7 +137,7 @@ fn encoding_matches_kafka() {
     let current = CurrentAssignment {
         epoch: 3,
         previous_epoch: 2,
-        state: MemberState::UnreleasedPartitions,
+        state: MemberState::Unreleased,
         assigned: [(topic, [(9, 3)].into())].into(),
         revoking: PartitionEpochs::new(),
     };

@@ -5,11 +5,12 @@
 pub(in crate::group) mod tests;
 
 use super::classic::{Identity, Join, Joined, PROTOCOL_TYPE};
-use super::group::{ConsumerGroup, GroupState};
+use super::group::ConsumerGroup;
 use super::heartbeat::{Context, Heartbeat, validate};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ConsumerGroupSettings;
 use crate::group::classic::{self, ClassicGroup};
+use crate::group::modern::state::GroupState;
 use crate::group::protocol::Group;
 use crate::group::{
     Effects, GroupResponse, GroupShard, JoinRequest, LeavingMember, SyncRequest, migrate,
@@ -329,14 +330,10 @@ impl GroupShard {
         let Some(group) = self.consumer(id) else {
             return;
         };
-        let expired = group.timers.expired(turn.clock_ms);
+        let expired = group.timers.report_expired(id, turn.clock_ms);
         if !expired.is_empty() {
-            for (member, why) in &expired {
-                tracing::info!(group = id, member, "removed from the group: {why}");
-            }
-            let ids: Vec<String> = expired.into_iter().map(|(member, _)| member).collect();
             let mut changes = Vec::new();
-            group.fence(turn, &ids, &mut changes);
+            group.fence(turn, &expired, &mut changes);
             write(id, &changes, effects);
         }
         self.reschedule_member_timer(id);

@@ -2,7 +2,7 @@
 //! the same state. Once the events stop, every partition gets assigned.
 
 use super::*;
-use crate::group::consumer::group::GroupState;
+use crate::group::modern::state::GroupState;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 use super::*;
-use crate::group::consumer::group::GroupState;
+use crate::group::modern::state::GroupState;
 
 #[test]
 fn a_second_member_gets_the_partitions_that_the_first_revokes() {

@@ -1,7 +1,7 @@
 //! A pattern matches only topics that its members may describe.
 
 use super::*;
-use crate::group::consumer::member::LEAVING;
+use crate::group::modern::epoch::LEAVING;
 use tidelog_broker_cluster::security::Authorizer;
 use tidelog_broker_metadata::acl::{AclBinding, Operation, Pattern, Principal, ResourceType};
 use tidelog_broker_metadata::config::{BrokerConfig, Source};

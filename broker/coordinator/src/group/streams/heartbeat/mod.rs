@@ -12,7 +12,7 @@ mod validate;
 
 use super::endpoints::EndpointTasks;
 use super::group::{Progress, StreamsGroup};
-use super::member::{Endpoint, JOINING, LEAVING, LEAVING_STATIC, Member, MemberMetadata};
+use super::member::{Endpoint, Member, MemberMetadata};
 use super::reconcile::{OtherMembers, Reconciler};
 use super::records::{Change, GroupMetadata};
 use super::settings::StreamsGroupSettings;
@@ -20,7 +20,7 @@ use super::tasks::{Assignment, TaskId};
 use super::topics::{ConfiguredTopology, TopicProblem, configure};
 use super::topology::{InternalTopic, Topology};
 use crate::Turn;
-use crate::group::consumer::subscription::metadata_hash;
+use crate::group::modern::epoch::{JOINING, LEAVING, LEAVING_STATIC, metadata_hash};
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use tidelog_broker_metadata::api_error::ApiError;
@@ -123,10 +123,6 @@ pub(super) fn invalid(message: impl Into<String>) -> ApiError {
 
 pub(super) fn invalid_topology(message: impl Into<String>) -> ApiError {
     ApiError::new(ResponseError::StreamsInvalidTopology, message)
-}
-
-pub(super) fn fenced(message: impl Into<String>) -> ApiError {
-    ApiError::new(ResponseError::FencedMemberEpoch, message)
 }
 
 /// The result of checking a heartbeat's topology, before any state changes.
@@ -345,7 +341,7 @@ impl StreamsGroup {
     fn reconcile(&mut self, cx: Context<'_>, heartbeat: &Heartbeat, changes: &mut Vec<Change>) {
         let id = heartbeat.member_id.as_str();
         let member = self.members.get(id);
-        let Some(member) = member.filter(|m| !m.is_reconciled_to(self.target_epoch)) else {
+        let Some(member) = member.filter(|m| !m.current.is_reconciled_to(self.target_epoch)) else {
             return;
         };
         let empty = Assignment::default();

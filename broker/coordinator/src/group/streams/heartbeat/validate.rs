@@ -1,7 +1,7 @@
 //! Heartbeat validation that does not depend on the group's state.
 
 use super::{Heartbeat, invalid};
-use crate::group::streams::member::{JOINING, LEAVING_STATIC};
+use crate::group::modern::epoch::{JOINING, LEAVING_STATIC};
 use tidelog_broker_metadata::api_error::ApiError;
 
 /// Validates the fields of a heartbeat.

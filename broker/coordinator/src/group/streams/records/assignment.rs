@@ -1,6 +1,7 @@
 //! StreamsGroupTargetAssignmentMemberValue and StreamsGroupCurrentMemberAssignmentValue.
 
-use crate::group::streams::member::{CurrentAssignment, MemberState};
+use crate::group::modern::state::MemberState;
+use crate::group::streams::member::CurrentAssignment;
 use crate::group::streams::tasks::{
     Assignment, OwnedTasks, TaskId, Tasks, by_subtopology, of_subtopology,
 };
@@ -9,6 +10,8 @@ use std::collections::BTreeMap;
 
 /// Tag of the epochs at which active tasks were assigned (KIP-1251).
 const EPOCHS: u32 = 0;
+/// Kafka's id of the first member state in streams groups.
+const STABLE: i8 = 1;
 
 pub fn encode_target(w: &mut Writer, v: &Assignment) {
     for role in [&v.active, &v.standby, &v.warmup] {
@@ -26,7 +29,9 @@ pub fn decode_target(r: &mut Reader<'_>) -> Result<Assignment, Malformed> {
 }
 
 pub fn encode_current(w: &mut Writer, v: &CurrentAssignment) {
-    w.i32(v.epoch).i32(v.previous_epoch).i8(v.state.code());
+    w.i32(v.epoch)
+        .i32(v.previous_epoch)
+        .i8(v.state.code(STABLE));
     for owned in [&v.assigned, &v.revoking] {
         encode_active(w, &owned.active);
         encode_tasks(w, &owned.standby);
@@ -37,7 +42,7 @@ pub fn encode_current(w: &mut Writer, v: &CurrentAssignment) {
 
 pub fn decode_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed> {
     let epoch = r.i32()?;
-    let (previous_epoch, state) = (r.i32()?, MemberState::from_code(r.i8()?));
+    let (previous_epoch, state) = (r.i32()?, MemberState::from_code(r.i8()?, STABLE));
     let mut owned = || -> Result<OwnedTasks, Malformed> {
         Ok(OwnedTasks {
             active: decode_active(r, epoch)?,

@@ -1,5 +1,6 @@
 use super::*;
-use crate::group::streams::member::{Endpoint, MemberState};
+use crate::group::modern::state::MemberState;
+use crate::group::streams::member::Endpoint;
 use crate::group::streams::tasks::{OwnedTasks, TaskId, Tasks, of_subtopology};
 use crate::group::streams::tests::word_count;
 use crate::group::streams::topology::{Copartitioned, InternalTopic, Subtopology};
@@ -70,7 +71,7 @@ fn arb_change() -> impl Strategy<Value = Change> {
             |(epoch, previous_epoch, state, assigned, revoking)| CurrentAssignment {
                 epoch,
                 previous_epoch,
-                state: MemberState::from_code(state),
+                state: MemberState::from_code(state, 1),
                 assigned,
                 revoking,
             },
@@ -197,7 +198,7 @@ fn member_encoding_matches_kafka() {
     let current = CurrentAssignment {
         epoch: 3,
         previous_epoch: 2,
-        state: MemberState::UnrevokedTasks,
+        state: MemberState::Unrevoked,
         assigned: OwnedTasks {
             active: tasks("0", &[1, 2]).into_iter().zip([2, 3]).collect(),
             standby: tasks("1", &[4]),

@@ -81,14 +81,10 @@ impl GroupShard {
         let Some(group) = self.streams(id) else {
             return;
         };
-        let expired = group.timers.expired(turn.clock_ms);
+        let expired = group.timers.report_expired(id, turn.clock_ms);
         if !expired.is_empty() {
-            for (member, why) in &expired {
-                tracing::info!(group = id, member, "removed from the group: {why}");
-            }
-            let ids: Vec<String> = expired.into_iter().map(|(member, _)| member).collect();
             let mut changes = Vec::new();
-            group.fence(&ids, &mut changes);
+            group.fence(&expired, &mut changes);
             write(id, &changes, effects);
         }
         self.reschedule_member_timer(id);

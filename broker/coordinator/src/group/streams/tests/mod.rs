@@ -6,12 +6,12 @@ mod topics;
 
 use super::group::StreamsGroup;
 use super::heartbeat::{Context, Heartbeat, Reply, validate};
-use super::member::JOINING;
 use super::records::{Change, GroupRecord, decode};
 use super::settings::StreamsGroupSettings;
 use super::tasks::Assignment;
 use super::topology::{InternalTopic, Subtopology, Topology};
 use crate::Turn;
+use crate::group::modern::epoch::JOINING;
 use std::sync::Arc;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::image::PartitionMeta;

@@ -3,7 +3,7 @@
 //! exactly one active owner.
 
 use super::*;
-use crate::group::streams::group::GroupState;
+use crate::group::modern::state::GroupState;
 use crate::group::streams::tasks::TaskId;
 use proptest::prelude::*;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Step-by-step scenarios.
 
 use super::*;
-use crate::group::streams::group::GroupState;
+use crate::group::modern::state::GroupState;
 use crate::group::streams::heartbeat::Status;
 use crate::group::streams::member::Endpoint;
 use crate::group::{CommitOffset, CommitRequest};
