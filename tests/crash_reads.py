@@ -16,7 +16,6 @@ import argparse
 import contextlib
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -24,20 +23,16 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
+from bench.measure import processes
+from bench.measure.clusters import HTTP_PORT, tidelog_command
+
 CHECKOUT = Path(__file__).resolve().parent.parent
 BROKERS = (1, 2, 3)
 TOPIC = "numbers"
-# From a broker's client port to its other ports.
-PEER_PORT_OFFSET, HTTP_PORT_OFFSET = 100, 200
 
 
 class Failure(Exception):
     """A run could not be completed."""
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 class Cluster:
@@ -56,44 +51,28 @@ class Cluster:
 
     def start(self, brokers: Iterable[int]) -> None:
         """Returns as soon as the brokers listen, which is before they have recovered."""
-        seeds = (f"{seed}@{self.address(seed, PEER_PORT_OFFSET)}" for seed in BROKERS)
-        shared = {"seed.brokers": ",".join(seeds)}
+        binary, data = self.options.binary, self.directory / "data"
         for broker in brokers:
-            if is_listening(self.port(broker)):
+            if processes.listens(self.port(broker)):
                 raise Failure(f"{self.address(broker)} is in use; see --base-port")
-            settings = shared | {
-                "broker.id": str(broker),
-                "listeners": self.address(broker),
-                "peer.listener": self.address(broker, PEER_PORT_OFFSET),
-                "http.listener": self.address(broker, HTTP_PORT_OFFSET),
-                "data.dir": str(self.directory / "data" / str(broker)),
-            }
-            command = [self.options.binary, "start"]
-            for name, value in settings.items():
-                command += ["--set", f"{name}={value}"]
-            with (self.directory / f"broker-{broker}.log").open("a") as log:
-                self.processes[broker] = subprocess.Popen(
-                    command, stdout=log, stderr=log
-                )
+            command = tidelog_command(binary, broker, data, self.port(1), {})
+            log = self.directory / f"broker-{broker}.log"
+            self.processes[broker] = processes.start(command, log, own_session=False)
         deadline = time.monotonic() + self.options.timeout
         for broker, process in self.processes.items():
-            while not is_listening(self.port(broker)):
+            while not processes.listens(self.port(broker)):
                 if process.poll() is not None or time.monotonic() > deadline:
                     raise Failure(f"broker {broker} did not start")
                 time.sleep(0.02)
 
     def kill(self, brokers: Iterable[int]) -> None:
-        victims = [self.processes.pop(broker) for broker in list(brokers)]
-        for process in victims:
-            process.kill()
-        for process in victims:
-            process.wait()
+        processes.kill([self.processes.pop(broker) for broker in list(brokers)])
 
     def create_topic(self) -> None:
         binary, timeout = self.options.binary, str(self.options.timeout)
         commands = [
             [binary, "health", "--ready", "--wait", timeout]
-            + ["--set", f"http.listener={self.address(broker, HTTP_PORT_OFFSET)}"]
+            + ["--set", f"http.listener={self.address(broker, HTTP_PORT)}"]
             for broker in BROKERS
         ]
         commands.append(

@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from measure import load
+from measure import clusters, load, processes
 
 BROKERS = (1, 2, 3)
 PEER_PORT_OFFSET, HTTP_PORT_OFFSET, AMQP_PORT_OFFSET = 10, 20, 30
@@ -67,37 +67,23 @@ class Cluster:
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.has_amqp = False
 
-    def address(self, broker: int, offset: int = 0) -> str:
+    def address(self, broker: int, offset: int) -> str:
         return f"127.0.0.1:{self.base_port + offset + broker}"
 
     def start(self, broker: int) -> None:
-        settings = {
-            "broker.id": broker,
-            "listeners": self.address(broker),
-            "peer.listener": self.address(broker, PEER_PORT_OFFSET),
-            "http.listener": self.address(broker, HTTP_PORT_OFFSET),
-            "data.dir": self.directory / str(broker),
-            "seed.brokers": ",".join(
-                f"{b}@{self.address(b, PEER_PORT_OFFSET)}" for b in BROKERS
-            ),
-        }
+        settings: dict[str, object] = {}
         if self.has_amqp:
             settings["amqp.listeners"] = self.address(broker, AMQP_PORT_OFFSET)
             settings["default.replication.factor"] = len(BROKERS)
-        command = [
-            str(self.binary),
-            "start",
-            *(f"--set={name}={value}" for name, value in settings.items()),
-        ]
-        with (self.directory / f"{broker}.log").open("ab") as log:
-            self.processes[broker] = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        first_port, offsets = self.base_port + 1, (PEER_PORT_OFFSET, HTTP_PORT_OFFSET)
+        command = clusters.tidelog_command(
+            self.binary, broker, self.directory, first_port, settings, offsets=offsets
+        )
+        log = self.directory / f"{broker}.log"
+        self.processes[broker] = processes.start(command, log, own_session=False)
 
     def kill(self, broker: int) -> None:
-        process = self.processes.pop(broker)
-        process.kill()
-        process.wait()
+        processes.kill([self.processes.pop(broker)])
 
     def request(self, broker: int, key: int, version: int, body: bytes) -> Response:
         """Returns the response after its correlation id and throttle time."""
@@ -316,8 +302,7 @@ def run(binary: Path, options: argparse.Namespace) -> dict[str, float]:
                 return measure_temporary_queues(cluster)
             return measure(cluster, options.idle_seconds)
         finally:
-            for broker in list(cluster.processes):
-                cluster.kill(broker)
+            processes.kill(cluster.processes.values())
 
 
 def cell(values: list[float]) -> str:

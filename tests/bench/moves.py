@@ -12,6 +12,8 @@ import subprocess
 import tempfile
 import time
 
+from measure import clusters, processes
+
 REPO = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("TIDELOG_BIN", str(REPO / "target/release/tidelog"))
 BASE = int(os.environ.get("BASE_PORT", 23092))
@@ -24,17 +26,11 @@ BOOTSTRAP = ",".join(f"127.0.0.1:{BASE + i}" for i in (2, 3, 4))
 
 
 def start(folder, broker):
-    seeds = ",".join(f"{i}@127.0.0.1:{BASE + 100 + i}" for i in (1, 2, 3))
-    settings = {
-        "broker.id": broker, "listeners": f"127.0.0.1:{BASE + broker}",
-        "peer.listener": f"127.0.0.1:{BASE + 100 + broker}", "http.listener": f"127.0.0.1:{BASE + 200 + broker}",
-        "data.dir": f"{folder}/{broker}", "seed.brokers": seeds, "default.replication.factor": 3,
-    }
+    settings = {"default.replication.factor": 3}
     if "RATE_LIMIT" in os.environ:
         settings["replication.throttled.rate"] = os.environ["RATE_LIMIT"]
-    words = [word for name, value in settings.items() for word in ("--set", f"{name}={value}")]
-    log = open(f"{folder}/{broker}.log", "w")
-    return subprocess.Popen([BINARY, "start", *words], stdout=log, stderr=log)
+    command = clusters.tidelog_command(BINARY, broker, folder, BASE + 1, settings)
+    return processes.start(command, f"{folder}/{broker}.log", own_session=False)
 
 
 def tidelog(*words):
@@ -102,10 +98,7 @@ def main():
             row("brokers 1 and 2 are emptied", running, time.monotonic() - began)
             row("three new brokers", load())
         finally:
-            for broker in brokers.values():
-                broker.terminate()
-            for broker in brokers.values():
-                broker.wait()
+            processes.stop(brokers.values())
 
 
 main()

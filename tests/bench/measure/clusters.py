@@ -116,22 +116,16 @@ class Tidelog(Cluster):
     properties = {}
 
     def command(self, broker):
-        port = self.port(broker)
         settings = {
-            "broker.id": broker,
             "listeners": self.listeners(broker),
-            "peer.listener": f"127.0.0.1:{port + PEER_PORT}",
-            "http.listener": f"127.0.0.1:{port + HTTP_PORT}",
-            "data.dir": self.folder / str(broker),
-            "seed.brokers": ",".join(f"{i}@127.0.0.1:{self.port(i) + PEER_PORT}" for i in self.brokers()),
             "default.replication.factor": self.nodes,
             **({"first.user": f"{USER}:{PASSWORD}"} if self.tls == "SASL_SSL" else {}),
             **self.tls_settings(),
             **self.options.broker_settings,
             **self.properties,
         }
-        words = [self.options.tidelog, "start"]
-        for setting in [f"{name}={value}" for name, value in settings.items()] + self.options.tidelog_set:
+        words = tidelog_command(self.options.tidelog, broker, self.folder, self.port(1), settings, self.nodes)
+        for setting in self.options.tidelog_set:
             words += ["--set", setting]
         return words
 
@@ -216,6 +210,27 @@ class KafkaFsync(Kafka):
 SYSTEMS = {system.name: system for system in (Tidelog, Kafka, KafkaFsync)}
 # Any will do for a cluster that lives for minutes.
 CLUSTER_ID = "dGlkZWxvZy1iZW5jaC0wMQ"
+
+
+def tidelog_command(binary, broker, folder, first_port, settings, seeds=3, offsets=(PEER_PORT, HTTP_PORT)):
+    """The command that starts a broker, whose seeds are the brokers 1 to `seeds`.
+
+    Broker 1 has the client port `first_port`, and `offsets` lead from a client port to the peer and HTTP ports.
+    """
+    def address(number, offset=0):
+        return f"127.0.0.1:{first_port + number - 1 + offset}"
+
+    peer, http = offsets
+    own = {
+        "broker.id": broker,
+        "listeners": address(broker),
+        "peer.listener": address(broker, peer),
+        "http.listener": address(broker, http),
+        "data.dir": f"{folder}/{broker}",
+        "seed.brokers": ",".join(f"{seed}@{address(seed, peer)}" for seed in range(1, seeds + 1)),
+    }
+    flags = (word for name, value in (own | settings).items() for word in ("--set", f"{name}={value}"))
+    return [binary, "start", *flags]
 
 
 def certify(path):

@@ -12,12 +12,12 @@ TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 STOP_SECONDS = 30
 
 
-def start(words, log):
+def start(words, log, own_session=True):
     """The output goes to the file `log`."""
     with open(log, "a") as out:
         # In a session of its own, Ctrl-C reaches this program only, which then ends what it started.
         return subprocess.Popen([str(word) for word in words], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                                start_new_session=True)
+                                start_new_session=own_session)
 
 
 def stop(processes):
