@@ -2,21 +2,17 @@
 
 use crate::RECOVERY_TIMEOUT;
 use anyhow::{Context, Result, bail, ensure};
-use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use tidelog_amqp091::arguments::find;
+use tidelog_amqp091::codec::Properties;
 use tidelog_amqp091::codec::method::*;
-use tidelog_amqp091::codec::{
-    ContentHeader, Frame, FrameKind, Frames, PROTOCOL_HEADER, Properties,
-};
+use tidelog_jepsen::run::amqp::framing::{Content, Decoder, encode, encode_publish, handshake};
 use tidelog_messaging::{Table, Value};
 use tidelog_tests::wait;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-pub const FRAME_BYTES_MAX: usize = 4096;
 
 /// Values that look like numbers or booleans get that type.
 pub fn table(entries: &[(&str, &str)]) -> Table {
@@ -57,7 +53,7 @@ impl Received {
 
 pub struct Client {
     socket: TcpStream,
-    buffer: BytesMut,
+    decoder: Decoder,
     /// Deliveries and returns that have arrived.
     pub received: VecDeque<Received>,
 }
@@ -68,7 +64,7 @@ impl Client {
         socket.set_nodelay(true)?;
         Ok(Client {
             socket,
-            buffer: BytesMut::new(),
+            decoder: Decoder::default(),
             received: VecDeque::new(),
         })
     }
@@ -85,33 +81,17 @@ impl Client {
         heartbeat: u16,
     ) -> Result<Client> {
         let mut client = Client::raw(address).await?;
-        client.write(PROTOCOL_HEADER).await?;
-        client.next().await?;
         let capabilities = [
             "consumer_cancel_notify",
             "authentication_failure_close",
             "connection.blocked",
         ];
         let capabilities = Value::Table(table(&capabilities.map(|name| (name, "true"))));
-        let start = ConnectionStartOk {
-            properties: vec![("capabilities".to_owned(), capabilities)],
-            mechanism: "PLAIN".to_owned(),
-            response: format!("\0{login}").into(),
-            locale: "en_US".to_owned(),
-        };
-        client.call(start).await?;
-        let tuned = ConnectionTuneOk {
-            channel_max: 9,
-            frame_max: FRAME_BYTES_MAX as u32,
-            heartbeat,
-        };
-        client.send(tuned).await?;
-        let open = ConnectionOpen {
-            virtual_host: vhost.to_owned(),
-            ..Default::default()
-        };
-        client.call(open).await?;
-        client.call(ChannelOpen {}).await?;
+        let properties = vec![("capabilities".to_owned(), capabilities)];
+        for request in handshake(login, vhost, heartbeat, properties) {
+            client.write(&request).await?;
+            client.response().await?;
+        }
         Ok(client)
     }
 
@@ -120,26 +100,23 @@ impl Client {
     }
 
     pub async fn send(&mut self, method: impl Into<Method>) -> Result<()> {
-        let method = method.into();
-        let channel = u16::from(method.id().0 != ConnectionOpen::ID.0);
-        self.write(&Frames::of(channel, method).into_chunks().concat())
-            .await
+        self.write(&encode(method)).await
     }
 
     pub async fn read_to_end(&mut self) -> Result<Vec<u8>> {
-        let mut rest = self.buffer.split().to_vec();
+        let mut rest = self.decoder.buffer.split().to_vec();
         timeout(RECOVERY_TIMEOUT, self.socket.read_to_end(&mut rest)).await??;
         Ok(rest)
     }
 
-    async fn frame(&mut self) -> Result<Frame> {
+    async fn receive(&mut self) -> Result<(Method, Content)> {
         loop {
-            match Frame::split(&mut self.buffer, FRAME_BYTES_MAX - 8)? {
-                Some(frame) if frame.kind == FrameKind::Heartbeat => continue,
-                Some(frame) => return Ok(frame),
-                None => self.buffer.reserve(1 << 16),
+            if let Some(decoded) = self.decoder.decode()? {
+                return Ok(decoded);
             }
-            let read = timeout(RECOVERY_TIMEOUT, self.socket.read_buf(&mut self.buffer));
+            let buffer = &mut self.decoder.buffer;
+            buffer.reserve(1 << 16);
+            let read = timeout(RECOVERY_TIMEOUT, self.socket.read_buf(buffer));
             ensure!(
                 read.await.context("no frame")?? > 0,
                 "the broker closed the socket"
@@ -150,7 +127,7 @@ impl Client {
     /// The next method. Its content goes to `received`. A close is an error, which begins with the
     /// reply code, and a closed channel is opened again.
     pub async fn next(&mut self) -> Result<Method> {
-        let method = Method::decode(&self.frame().await?.payload)?;
+        let (method, content) = self.receive().await?;
         let (tag, is_redelivered, routing_key) = match &method {
             Method::BasicDeliver(m) => (m.delivery_tag, m.redelivered, m.routing_key.clone()),
             Method::BasicGetOk(m) => (m.delivery_tag, m.redelivered, m.routing_key.clone()),
@@ -158,7 +135,7 @@ impl Client {
             Method::ChannelClose(close) => {
                 self.send(ChannelCloseOk {}).await?;
                 self.send(ChannelOpen {}).await?;
-                self.frame().await?;
+                self.receive().await?;
                 bail!("{} {}", close.code, String::from_utf8_lossy(&close.text));
             }
             Method::ConnectionClose(close) => {
@@ -167,17 +144,12 @@ impl Client {
             }
             _ => return Ok(method),
         };
-        let header = self.frame().await?.payload;
-        let (header, mut body) = (ContentHeader::decode(&header)?, Vec::new());
-        while (body.len() as u64) < header.body_bytes {
-            body.extend_from_slice(&self.frame().await?.payload);
-        }
         self.received.push_back(Received {
             tag,
             is_redelivered,
             routing_key,
-            properties: Properties::decode(header.properties)?,
-            body: String::from_utf8(body)?,
+            properties: Properties::decode(&content.properties)?,
+            body: String::from_utf8(content.body)?,
         });
         Ok(method)
     }
@@ -301,14 +273,8 @@ impl Client {
             mandatory: true,
             immediate: false,
         };
-        let mut frames = Frames::of(1, publish);
-        frames.content(
-            1,
-            properties,
-            &Bytes::from(body.to_owned()),
-            FRAME_BYTES_MAX,
-        );
-        self.write(&frames.into_chunks().concat()).await
+        let frames = encode_publish(publish, properties, body.to_owned());
+        self.write(&frames).await
     }
 
     pub async fn publish(&mut self, queue: &str, bodies: &[impl AsRef<str>]) -> Result<()> {

@@ -1,11 +1,12 @@
 //! The handshake, heartbeats, malformed frames and a full disk.
 
-use super::client::{Client, FRAME_BYTES_MAX, refused};
+use super::client::{Client, refused};
 use super::{cluster, connect, same, scenarios};
 use anyhow::{Result, ensure};
 use std::net::SocketAddr;
 use tidelog_amqp091::codec::method::*;
 use tidelog_amqp091::codec::{Frames, PROTOCOL_HEADER};
+use tidelog_jepsen::run::amqp::framing::FRAME_BYTES_MAX;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::{Cluster, ClusterOptions};
 

@@ -4,25 +4,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use bytes::{Bytes, BytesMut};
 use tidelog_amqp091::codec::method::{
     BasicAck, BasicConsume, BasicGet, BasicNack, BasicPublish, BasicQos, BasicReject, ChannelClose,
-    ChannelOpen, ConfirmSelect, ConnectionOpen, ConnectionStartOk, ConnectionTuneOk, QueueDeclare,
-    TxCommit,
+    ConfirmSelect, QueueDeclare, TxCommit,
 };
-use tidelog_amqp091::codec::{
-    ContentHeader, Frame, FrameKind, Frames, Method, PROTOCOL_HEADER, Properties,
-};
+use tidelog_amqp091::codec::{Frames, Method, Properties};
 use tidelog_client::ByteStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::framing::{Decoder, encode, encode_publish, handshake};
 use crate::history::{AckType, Kind, Op, Value};
 use crate::run::clients::Client;
 
-const CHANNEL: u16 = 1;
-const FRAME_BYTES_MAX: usize = 4096;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The broker closes a connection after twice this many seconds of silence.
 const HEARTBEAT_SECONDS: u16 = 15;
@@ -48,18 +43,10 @@ pub struct Held {
     value: Value,
 }
 
-/// A method whose content is arriving.
-struct Partial {
-    method: Method,
-    body_bytes: u64,
-    body: Vec<u8>,
-}
-
 pub struct Connection {
     client: Client,
     socket: Box<dyn ByteStream>,
-    buffer: BytesMut,
-    partial: Option<Partial>,
+    decoder: Decoder,
     /// How long the client waits for a response.
     patience: Duration,
     last_write: Instant,
@@ -100,8 +87,7 @@ impl Connection {
         let mut connection = Connection {
             client: client.clone(),
             socket: socket.context("no connection")??,
-            buffer: BytesMut::new(),
-            partial: None,
+            decoder: Decoder::default(),
             patience,
             last_write: Instant::now(),
             queue: String::new(),
@@ -111,32 +97,11 @@ impl Connection {
             unconfirmed: BTreeMap::new(),
             confirmed: 0,
         };
-        connection.handshake().await?;
+        for request in handshake("guest\0guest", "/", HEARTBEAT_SECONDS, Vec::new()) {
+            connection.write(&request).await?;
+            connection.response().await?;
+        }
         Ok(connection)
-    }
-
-    async fn handshake(&mut self) -> Result<()> {
-        self.write(PROTOCOL_HEADER).await?;
-        self.response().await?;
-        self.call(ConnectionStartOk {
-            properties: Vec::new(),
-            mechanism: "PLAIN".to_owned(),
-            response: Bytes::from_static(b"\0guest\0guest"),
-            locale: "en_US".to_owned(),
-        })
-        .await?;
-        self.send(ConnectionTuneOk {
-            channel_max: CHANNEL,
-            frame_max: FRAME_BYTES_MAX as u32,
-            heartbeat: HEARTBEAT_SECONDS,
-        })
-        .await?;
-        self.call(ConnectionOpen {
-            virtual_host: "/".to_owned(),
-            ..Default::default()
-        })
-        .await?;
-        self.call(ChannelOpen {}).await.map(drop)
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<()> {
@@ -145,16 +110,9 @@ impl Connection {
         Ok(written.context("the broker does not read")??)
     }
 
-    async fn send(&mut self, method: impl Into<Method>) -> Result<()> {
-        let method = method.into();
-        let is_of_connection = method.id().0 == ConnectionOpen::ID.0;
-        let frames = Frames::of(if is_of_connection { 0 } else { CHANNEL }, method);
-        self.write(&frames.into_chunks().concat()).await
-    }
-
     /// Sends a synchronous method, and returns its response.
     pub async fn call(&mut self, method: impl Into<Method>) -> Result<Method> {
-        self.send(method).await?;
+        self.write(&encode(method)).await?;
         self.response().await
     }
 
@@ -185,9 +143,9 @@ impl Connection {
 
     /// Returns false once the deadline has passed.
     async fn read_unsolicited(&mut self, deadline: Instant) -> Result<bool> {
-        let buffered = self.buffer.len();
+        let buffered = self.decoder.buffer.len();
         let mut response = self.process_frames()?;
-        let has_time = self.buffer.len() < buffered || self.read(deadline).await?;
+        let has_time = self.decoder.buffer.len() < buffered || self.read(deadline).await?;
         if response.is_none() {
             response = self.process_frames()?;
         }
@@ -202,9 +160,9 @@ impl Connection {
             frames.heartbeat();
             self.write(&frames.into_chunks().concat()).await?;
         }
-        self.buffer.reserve(1 << 16);
+        self.decoder.buffer.reserve(1 << 16);
         let until = deadline.min(self.last_write + HEARTBEAT_PAUSE);
-        if let Ok(read) = timeout_at(until, self.socket.read_buf(&mut self.buffer)).await {
+        if let Ok(read) = timeout_at(until, self.socket.read_buf(&mut self.decoder.buffer)).await {
             ensure!(read? > 0, "the broker closed the socket");
         }
         Ok(Instant::now() < deadline)
@@ -212,30 +170,32 @@ impl Connection {
 
     /// Handles the buffered frames, up to the first response.
     fn process_frames(&mut self) -> Result<Option<Method>> {
-        while let Some(frame) = Frame::split(&mut self.buffer, FRAME_BYTES_MAX)? {
-            let response = match frame.kind {
-                FrameKind::Heartbeat => None,
-                FrameKind::Method => self.on_method(Method::decode(&frame.payload)?)?,
-                FrameKind::Header | FrameKind::Body => self.on_content(&frame)?,
-            };
-            if response.is_some() {
-                return Ok(response);
+        while let Some((method, content)) = self.decoder.decode()? {
+            if let Some(response) = self.on_method(method, &content.body)? {
+                return Ok(Some(response));
             }
         }
         Ok(None)
     }
 
-    fn on_method(&mut self, method: Method) -> Result<Option<Method>> {
+    fn on_method(&mut self, method: Method, body: &[u8]) -> Result<Option<Method>> {
+        // No publisher uses the value 0, so the checkers report a corrupt body.
+        let text = String::from_utf8_lossy(body);
+        let value: Value = text.trim_end().parse().unwrap_or(0);
         match method {
             Method::BasicAck(ack) => self.resolve(ack.delivery_tag, ack.multiple, Kind::Ok),
             // A refused message may have reached some of its queues.
             Method::BasicNack(nack) => self.resolve(nack.delivery_tag, nack.multiple, Kind::Info),
-            Method::BasicDeliver(_) | Method::BasicGetOk(_) | Method::BasicReturn(_) => {
-                self.partial = Some(Partial {
-                    method,
-                    body_bytes: 0,
-                    body: Vec::new(),
-                });
+            Method::BasicDeliver(m) => self.hold(m.delivery_tag, value, m.redelivered),
+            Method::BasicGetOk(m) => {
+                self.hold(m.delivery_tag, value, m.redelivered);
+                return Ok(Some(m.into()));
+            }
+            Method::BasicReturn(_) => {
+                let is_returned = |_: &u64, (sent, _): &mut (Value, Op)| *sent == value;
+                for (_, (_, op)) in self.unconfirmed.extract_if(.., is_returned) {
+                    self.client.event(Kind::Fail, op);
+                }
             }
             Method::ChannelClose(close) => bail!("{}", String::from_utf8_lossy(&close.text)),
             Method::ConnectionClose(close) => bail!("{}", String::from_utf8_lossy(&close.text)),
@@ -250,37 +210,6 @@ impl Connection {
             self.confirmed += usize::from(kind == Kind::Ok);
             self.client.event(kind, op);
         }
-    }
-
-    fn on_content(&mut self, frame: &Frame) -> Result<Option<Method>> {
-        let mut partial = self.partial.take().context("content without a method")?;
-        match frame.kind {
-            FrameKind::Header => {
-                partial.body_bytes = ContentHeader::decode(&frame.payload)?.body_bytes;
-            }
-            _ => partial.body.extend_from_slice(&frame.payload),
-        }
-        if (partial.body.len() as u64) < partial.body_bytes {
-            self.partial = Some(partial);
-            return Ok(None);
-        }
-        // No publisher uses the value 0, so the checkers report a corrupt body.
-        let text = String::from_utf8_lossy(&partial.body);
-        let value: Value = text.trim_end().parse().unwrap_or(0);
-        match &partial.method {
-            Method::BasicDeliver(m) => self.hold(m.delivery_tag, value, m.redelivered),
-            Method::BasicGetOk(m) => {
-                self.hold(m.delivery_tag, value, m.redelivered);
-                return Ok(Some(partial.method));
-            }
-            _ => {
-                let is_returned = |_: &u64, (sent, _): &mut (Value, Op)| *sent == value;
-                for (_, (_, op)) in self.unconfirmed.extract_if(.., is_returned) {
-                    self.client.event(Kind::Fail, op);
-                }
-            }
-        }
-        Ok(None)
     }
 
     fn hold(&mut self, tag: u64, value: Value, is_redelivered: bool) {
@@ -309,10 +238,9 @@ impl Connection {
             mandatory: message.is_mandatory,
             immediate: false,
         };
-        let body = Bytes::from(format!("{value:<width$}", width = message.body_bytes));
-        let mut frames = Frames::of(CHANNEL, publish);
-        frames.content(CHANNEL, &message.properties, &body, FRAME_BYTES_MAX);
-        self.write(&frames.into_chunks().concat()).await
+        let body = format!("{value:<width$}", width = message.body_bytes);
+        let frames = encode_publish(publish, &message.properties, body);
+        self.write(&frames).await
     }
 
     fn ask(&mut self, queue: &str) -> String {
@@ -348,9 +276,8 @@ impl Connection {
                 routing_key: (*queue).to_owned(),
                 ..Default::default()
             };
-            let (mut frames, body) = (Frames::of(CHANNEL, publish), value.to_string().into());
-            frames.content(CHANNEL, &Properties::default(), &body, FRAME_BYTES_MAX);
-            self.write(&frames.into_chunks().concat()).await?;
+            let frames = encode_publish(publish, &Properties::default(), value.to_string());
+            self.write(&frames).await?;
         }
         self.call(TxCommit {}).await?;
         self.client.event(Kind::Ok, op);
@@ -391,7 +318,7 @@ impl Connection {
             }
             .into(),
         };
-        self.send(method).await
+        self.write(&encode(method)).await
     }
 
     pub async fn accept_all(&mut self) -> Result<()> {

@@ -6,6 +6,7 @@
 
 mod actor;
 pub(super) mod connection;
+pub mod framing;
 mod topology;
 
 use std::sync::Arc;
