@@ -207,7 +207,7 @@ impl RunningBroker {
         let metrics = Arc::new(Metrics::new());
         let counted = metrics.clone();
         let count_discards = Box::new(move |discards| counted.messaging.count_discards(discards));
-        let (queues, forward_jobs) = QueueManager::new(
+        let (queues, republish_jobs) = QueueManager::new(
             &cluster,
             (count_discards, own_account.clone()),
             stopped.clone(),
@@ -279,7 +279,7 @@ impl RunningBroker {
         let messaging = Core::new(broker.clone(), stopped.clone());
         messaging.share_until_stopped();
         messaging.follow_subscribers();
-        tasks::spawn(messaging::republish::run(messaging.clone(), forward_jobs));
+        tasks::spawn(messaging::republish::run(messaging.clone(), republish_jobs));
         tasks::spawn(queues::supervise(broker.queues.clone()));
         let handlers = PeerRequestHandler::new(&broker);
         cluster.node.set_rpc_handler(Arc::new(handlers));

@@ -43,8 +43,8 @@ pub mod windows;
 
 pub use actor::proposal_reply;
 pub use engine::{
-    ForwardBatch, ForwardOutcome, ForwardReport, Forwarded, Holder, Receive, TIMED_HOLDER_PREFIX,
-    needs_admission, session_holder_prefix,
+    Holder, OutboxMessage, Receive, RepublishBatch, RepublishOutcome, RepublishReport,
+    TIMED_HOLDER_PREFIX, needs_admission, session_holder_prefix,
 };
 pub use inboxes::{Inboxes, Notice};
 pub use outbox::Obstacle;
@@ -78,11 +78,11 @@ pub type QueuePartition = (QueueId, i32);
 pub type Engine = engine::Engine<LogSource>;
 
 /// Messages that the broker must publish to other queues.
-pub struct ForwardJob {
+pub struct RepublishJob {
     pub queue: Arc<Queue>,
-    pub batch: ForwardBatch,
+    pub batch: RepublishBatch,
     /// Receives the report. If the channel is closed, the job must be abandoned.
-    pub done: oneshot::Sender<ForwardReport>,
+    pub done: oneshot::Sender<RepublishReport>,
 }
 
 /// Adds committed discards to the broker's metric.
@@ -90,7 +90,7 @@ pub type CountDiscards = Box<dyn Fn(Discards) + Send + Sync>;
 
 /// The open queues of the partitions that this broker leads.
 pub struct QueueManager {
-    pub streams: streams::LedStreams,
+    pub streams: streams::StreamManager,
     cluster: Arc<Cluster>,
     count_discards: CountDiscards,
     /// The account that pays for the pushes to other brokers.
@@ -99,7 +99,7 @@ pub struct QueueManager {
     actors: Mutex<BTreeMap<QueuePartition, mpsc::UnboundedSender<Command>>>,
     /// One lock for each partition of the pool. The actor that may write to the partition holds it.
     pool_locks: Mutex<HashMap<i32, Arc<tokio::sync::Mutex<()>>>>,
-    forward_jobs: mpsc::UnboundedSender<ForwardJob>,
+    republish_jobs: mpsc::UnboundedSender<RepublishJob>,
     /// The number of messages that all engines keep in memory.
     indexed: Arc<AtomicUsize>,
     pub inboxes: Inboxes,
@@ -110,17 +110,17 @@ impl QueueManager {
         cluster: &Arc<Cluster>,
         (count_discards, account): (CountDiscards, Account),
         stop: watch::Receiver<bool>,
-    ) -> (Arc<QueueManager>, mpsc::UnboundedReceiver<ForwardJob>) {
-        let (forward_jobs, jobs) = mpsc::unbounded_channel();
+    ) -> (Arc<QueueManager>, mpsc::UnboundedReceiver<RepublishJob>) {
+        let (republish_jobs, jobs) = mpsc::unbounded_channel();
         let queues = QueueManager {
             cluster: cluster.clone(),
             count_discards,
             account,
             stop,
             actors: Mutex::default(),
-            streams: streams::LedStreams::default(),
+            streams: streams::StreamManager::default(),
             pool_locks: Mutex::default(),
-            forward_jobs,
+            republish_jobs,
             indexed: Arc::default(),
             inboxes: Inboxes::default(),
         };

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use uuid::Uuid;
 
 #[derive(Default)]
-pub struct LedStreams {
+pub struct StreamManager {
     /// The highest log start offset that the unfinished trims of a partition ask for.
     trims: Mutex<HashMap<(Uuid, i32), i64>>,
 }
 
-impl LedStreams {
+impl StreamManager {
     /// Records a request to trim up to `offset`. Returns the highest offset that was requested
     /// before, or 0.
     pub fn request_trim(&self, partition: (Uuid, i32), offset: i64) -> i64 {

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::acl::permissions::UserRules;
 use tidelog_broker_metadata::acl::{AclBinding, Pattern};
-use tidelog_broker_metadata::acl::{AclIndex, Acls, Verdict};
+use tidelog_broker_metadata::acl::{AclIndex, AclMatch, Acls};
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
@@ -133,10 +133,10 @@ impl Authorizer {
             .index()
             .evaluate((principal, address), operation, (resource, name))
         {
-            Verdict::Allowed(acl) => Decision::allowed(Reason::Acl(acl)),
-            Verdict::Denied(acl) => Decision::denied(Reason::Acl(acl)),
-            Verdict::NotAllowed => Decision::denied(Reason::NotAllowed),
-            Verdict::NoAcls => self.default_decision(),
+            AclMatch::Allowed(acl) => Decision::allowed(Reason::Acl(acl)),
+            AclMatch::Denied(acl) => Decision::denied(Reason::Acl(acl)),
+            AclMatch::NotAllowed => Decision::denied(Reason::NotAllowed),
+            AclMatch::NoAcls => self.default_decision(),
         }
     }
 

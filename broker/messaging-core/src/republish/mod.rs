@@ -12,7 +12,9 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_queues::{ForwardBatch, ForwardJob, ForwardOutcome, ForwardReport, Obstacle};
+use tidelog_broker_queues::{
+    Obstacle, RepublishBatch, RepublishJob, RepublishOutcome, RepublishReport,
+};
 use tidelog_messaging::catalog::{Overflow, Queue, QueueKind};
 use tidelog_messaging::{DiscardReason, Error, Result, record};
 use tokio::sync::mpsc;
@@ -21,7 +23,7 @@ use tokio::time::sleep;
 const METADATA_RETRY: Duration = Duration::from_millis(100);
 
 /// Runs the jobs of the queues that this broker leads, until it stops.
-pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<ForwardJob>) {
+pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<RepublishJob>) {
     let stop = core.stop.clone();
     let all = async move {
         while let Some(job) = jobs.recv().await {
@@ -34,14 +36,14 @@ pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<ForwardJob>) {
 /// A message's copy for one target, with its commit. The commit is `None` if the target is blocked.
 type Sent = (Arc<Queue>, Option<BoxFuture<'static, Result<()>>>);
 
-async fn run_job(core: Core, mut job: ForwardJob) {
+async fn run_job(core: Core, mut job: RepublishJob) {
     tokio::select! {
         report = attempt(&core, &job.queue, job.batch) => drop(job.done.send(report)),
         () = job.done.closed() => {}
     }
 }
 
-async fn attempt(core: &Core, source: &Queue, batch: ForwardBatch) -> ForwardReport {
+async fn attempt(core: &Core, source: &Queue, batch: RepublishBatch) -> RepublishReport {
     let image = loop {
         match core.image().await {
             Ok(image) => break image,
@@ -72,7 +74,7 @@ async fn attempt(core: &Core, source: &Queue, batch: ForwardBatch) -> ForwardRep
         }
         all.push(targets.map(|_| (copies, message.body.len() as u64)));
     }
-    let (mut report, mut failure) = (ForwardReport::default(), None);
+    let (mut report, mut failure) = (RepublishReport::default(), None);
     for copies in all {
         report.outcomes.push(match copies {
             Ok(copies) => outcome_of(source, copies, &mut failure).await,
@@ -101,9 +103,9 @@ async fn outcome_of(
     source: &Queue,
     (copies, body_bytes): (Vec<Sent>, u64),
     failure: &mut Option<Error>,
-) -> ForwardOutcome {
+) -> RepublishOutcome {
     let (mut pending, mut is_blocked) = (Vec::new(), false);
-    let mut outcome = ForwardOutcome::Committed;
+    let mut outcome = RepublishOutcome::Committed;
     for (target, committed) in copies {
         let Some(committed) = committed else {
             is_blocked = true;
@@ -120,7 +122,7 @@ async fn outcome_of(
             Err(Error::Overflow(_))
                 if matches!(source.definition.kind, QueueKind::Forwarder { .. }) =>
             {
-                outcome = ForwardOutcome::Discarded(DiscardReason::TargetFull);
+                outcome = RepublishOutcome::Discarded(DiscardReason::TargetFull);
             }
             Err(error) => {
                 let can_fit =
@@ -140,7 +142,7 @@ async fn outcome_of(
     pending.sort_unstable();
     match (pending.is_empty(), is_blocked) {
         (true, _) => outcome,
-        (false, true) => ForwardOutcome::Waiting(Obstacle::Blocked(pending)),
-        (false, false) => ForwardOutcome::Waiting(Obstacle::Rejected(pending)),
+        (false, true) => RepublishOutcome::Waiting(Obstacle::Blocked(pending)),
+        (false, false) => RepublishOutcome::Waiting(Obstacle::Rejected(pending)),
     }
 }

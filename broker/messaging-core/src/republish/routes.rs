@@ -6,7 +6,7 @@ use super::deaths::{
 use crate::{Core, route};
 use std::sync::Arc;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
-use tidelog_broker_queues::{ForwardOutcome, Forwarded, Obstacle};
+use tidelog_broker_queues::{Obstacle, OutboxMessage, RepublishOutcome};
 use tidelog_messaging::catalog::{NAME_BYTES_MAX, PARKING_QUEUE, Queue, QueueId, QueueKind};
 use tidelog_messaging::routing::{Origin, end_delay};
 use tidelog_messaging::{DiscardReason, Message, record};
@@ -14,14 +14,14 @@ use tidelog_storage::log::DeadReason;
 use tidelog_values::clock::now_ms;
 
 /// The targets, of which there is at least one, or else the message's outcome.
-pub type Targets = Result<Vec<Arc<Queue>>, ForwardOutcome>;
+pub type Targets = Result<Vec<Arc<Queue>>, RepublishOutcome>;
 
 /// Returns the message as its targets get it, and those targets. `pending` has the targets that an
 /// earlier attempt has not reached.
 pub async fn address(
     (core, catalog): (&Core, &Catalog),
     source: &Queue,
-    forwarded: Forwarded,
+    forwarded: OutboxMessage,
     pending: Option<&[QueueId]>,
 ) -> (Message, Targets) {
     let mut message = record::decode(forwarded.record.fields);
@@ -49,7 +49,7 @@ pub async fn address(
             if targets.is_empty() {
                 return (
                     message,
-                    Err(ForwardOutcome::Discarded(DiscardReason::QueueDeleted)),
+                    Err(RepublishOutcome::Discarded(DiscardReason::QueueDeleted)),
                 );
             }
         }
@@ -63,11 +63,11 @@ pub async fn address(
         limit_copies(&mut message, &mut targets);
     }
     let outcome = match targets.len() {
-        0 if routed > 0 => ForwardOutcome::Discarded(DiscardReason::Cycle),
+        0 if routed > 0 => RepublishOutcome::Discarded(DiscardReason::Cycle),
         0 if is_dead_letter && waits_for_route(source) => {
-            return (message, Err(ForwardOutcome::Waiting(Obstacle::Unrouted)));
+            return (message, Err(RepublishOutcome::Waiting(Obstacle::Unrouted)));
         }
-        0 => ForwardOutcome::Discarded(DiscardReason::Unroutable),
+        0 => RepublishOutcome::Discarded(DiscardReason::Unroutable),
         left => {
             if left < routed && is_dead_letter {
                 core.broker.metrics.messaging.dropped_dead_letters.inc();

@@ -85,7 +85,7 @@ fn field_matches<T: PartialEq>(expected: Option<&T>, actual: &T) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::index::{AclIndex, Verdict, strategies::acl};
+    use super::super::index::{AclIndex, AclMatch, strategies::acl};
     use super::*;
     use crate::acl::Principal;
     use proptest::prelude::*;
@@ -166,7 +166,7 @@ mod tests {
                 let client = (&Principal::named("ann"), [127, 0, 0, 1].into());
                 AclIndex::of(acls).evaluate(client, Operation::Read, (ResourceType::Topic, &name))
             };
-            prop_assert_eq!(evaluate(&rest), Verdict::NoAcls);
+            prop_assert_eq!(evaluate(&rest), AclMatch::NoAcls);
             let all: Vec<_> = acls.iter().cloned().collect();
             prop_assert_eq!(evaluate(&found), evaluate(&all));
         }

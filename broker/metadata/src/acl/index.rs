@@ -60,7 +60,7 @@ fn hash_both(names: u64, principal: u64) -> u64 {
 
 /// The result of evaluating the ACLs for a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AclMatch {
     Allowed(Arc<AclBinding>),
     Denied(Arc<AclBinding>),
     /// The resource has ACLs, but none applies to this request.
@@ -122,12 +122,12 @@ impl AclIndex {
         (principal, address): (&Principal, IpAddr),
         operation: Operation,
         (resource, name): (ResourceType, &str),
-    ) -> Verdict {
+    ) -> AclMatch {
         let principals = [principal.as_text(), EVERYONE].map(|text| (text, hash(BASIS, text)));
-        let mut verdict = Verdict::NoAcls;
+        let mut outcome = AclMatch::NoAcls;
         for (names, pattern) in self.covering(resource, name) {
-            if verdict == Verdict::NoAcls {
-                verdict = Verdict::NotAllowed;
+            if outcome == AclMatch::NoAcls {
+                outcome = AclMatch::NotAllowed;
             }
             for (principal, hash) in principals {
                 let own = self.acls.get(hash_both(pattern, hash));
@@ -140,13 +140,13 @@ impl AclIndex {
                 };
                 for acl in own.into_iter().flatten().filter(applies) {
                     if acl.denies {
-                        return Verdict::Denied(acl.clone());
+                        return AclMatch::Denied(acl.clone());
                     }
-                    verdict = Verdict::Allowed(acl.clone());
+                    outcome = AclMatch::Allowed(acl.clone());
                 }
             }
         }
-        verdict
+        outcome
     }
 
     /// The ACL patterns that match `name`, with their hashes.
@@ -238,10 +238,10 @@ mod tests {
             let address: IpAddr = if is_local { [127, 0, 0, 1] } else { [10, 0, 0, 1] }.into();
             let ann = Principal::named("ann");
             let (client, resource) = ((&ann, address), (ResourceType::Topic, &*name));
-            let verdict = |index: &AclIndex| match index.evaluate(client, operation, resource) {
-                Verdict::Allowed(_) => Some(true),
-                Verdict::Denied(_) | Verdict::NotAllowed => Some(false),
-                Verdict::NoAcls => None,
+            let outcome = |index: &AclIndex| match index.evaluate(client, operation, resource) {
+                AclMatch::Allowed(_) => Some(true),
+                AclMatch::Denied(_) | AclMatch::NotAllowed => Some(false),
+                AclMatch::NoAcls => None,
             };
             // Check both the incrementally updated index and a rebuilt one.
             let (mut index, mut known) = (AclIndex::default(), Acls::default());
@@ -255,8 +255,8 @@ mod tests {
                 index = index.updated(&before, &known);
                 let all: Vec<_> = known.iter().cloned().collect();
                 let scanned = evaluate_by_scan(&all, client, operation, resource);
-                prop_assert_eq!(verdict(&index), scanned);
-                prop_assert_eq!(verdict(&AclIndex::of(known.iter())), scanned);
+                prop_assert_eq!(outcome(&index), scanned);
+                prop_assert_eq!(outcome(&AclIndex::of(known.iter())), scanned);
             }
         }
     }

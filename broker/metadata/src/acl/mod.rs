@@ -12,6 +12,6 @@ mod shared_set;
 
 pub use binding::{ANY, AclBinding, EVERYONE, Pattern};
 pub use filter::{AclBindingFilter, PatternFilter};
-pub use index::{AclIndex, Acls, Verdict};
+pub use index::{AclIndex, AclMatch, Acls};
 pub use operation::{CLUSTER, Operation, Permission, ResourceType};
 pub use principal::Principal;

@@ -1,9 +1,9 @@
 //! Appends published batches to a queue's own or borrowed partition.
 
 use super::{Actor, Event, Responder};
-use crate::engine::{AdmissionResult, AdmittedBatch, Forwarded};
+use crate::engine::{AdmissionResult, AdmittedBatch, OutboxMessage};
 use crate::source::{Record, Source as _, cut};
-use crate::{ForwardBatch, ForwardJob, ForwardReport, needs_admission};
+use crate::{RepublishBatch, RepublishJob, RepublishReport, needs_admission};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use std::time::Duration;
@@ -153,27 +153,27 @@ impl Actor {
     fn dead_letter<'a>(
         &self,
         refused: impl Iterator<Item = &'a Record>,
-    ) -> Option<oneshot::Receiver<ForwardReport>> {
+    ) -> Option<oneshot::Receiver<RepublishReport>> {
         let settings = &self.queue.settings;
         settings
             .overflow
             .filter(|overflow| *overflow == Overflow::RefuseAndDeadLetter)?;
         settings.dead_letter_exchange.as_ref()?;
-        let messages = refused.map(|record| Forwarded {
+        let messages = refused.map(|record| OutboxMessage {
             record: record.clone(),
             reason: Some(DeadReason::Overflow),
         });
         let messages = Some(Vec::from_iter(messages)).filter(|all| !all.is_empty())?;
         let (done, is_done) = oneshot::channel();
-        let job = ForwardJob {
+        let job = RepublishJob {
             queue: self.queue.clone(),
-            batch: ForwardBatch {
+            batch: RepublishBatch {
                 messages,
-                ..ForwardBatch::default()
+                ..RepublishBatch::default()
             },
             done,
         };
-        self.queues.forward_jobs.send(job).ok().map(|()| is_done)
+        self.queues.republish_jobs.send(job).ok().map(|()| is_done)
     }
 }
 

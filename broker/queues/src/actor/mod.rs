@@ -7,17 +7,19 @@
 mod append;
 mod calls;
 mod ending;
-mod forwarding;
 mod purges;
 mod pushes;
 mod receivers;
+mod republishing;
 
 pub use append::proposal_reply;
 
 use super::engine::Budget;
 use super::outbox::LaneId;
 use super::source::LogSource;
-use super::{Engine, ForwardJob, ForwardReport, QueueManager, QueuePartition, not_leader, open};
+use super::{
+    Engine, QueueManager, QueuePartition, RepublishJob, RepublishReport, not_leader, open,
+};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -71,7 +73,7 @@ pub enum Command {
 struct Effects {
     replies: Vec<Effect>,
     pushes: Vec<Push>,
-    jobs: Vec<ForwardJob>,
+    jobs: Vec<RepublishJob>,
     discards: Option<Box<Discards>>,
 }
 
@@ -85,7 +87,7 @@ enum Event {
     },
     /// The memory for the first of the unsent pushes has been granted.
     PushMemory(Charge),
-    Forwarded(LaneId, ForwardReport),
+    Republished(LaneId, RepublishReport),
     /// A batch that the engine has counted may not be in the log.
     AppendLost,
     /// A batch has been committed. The event has its deduplication ids with their indexes, and its
@@ -431,7 +433,7 @@ impl Actor {
             (self.queues.count_discards)(*discards);
         }
         for job in effects.jobs {
-            let _ = self.queues.forward_jobs.send(job);
+            let _ = self.queues.republish_jobs.send(job);
         }
         self.push_in_order(effects.pushes);
         effects.replies.into_iter().for_each(|reply| reply());
@@ -446,7 +448,7 @@ impl Actor {
                 is_gone,
             } => self.engine.push_failed(&holder, session, is_gone),
             Event::PushMemory(charge) => self.send_pushes(Some(charge)),
-            Event::Forwarded(lane, report) => self.engine.forwarded(&lane, report),
+            Event::Republished(lane, report) => self.engine.on_republished(&lane, report),
             Event::Appended(ids, base_offset) => self.engine.committed(&ids, base_offset),
             Event::AppendLost => self.end = self.end.or(Some(End::Reopen)),
         }

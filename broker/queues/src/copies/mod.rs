@@ -8,7 +8,7 @@
 mod tests;
 
 use super::engine::SUBSCRIBER;
-use super::named::RECEIPT;
+use super::named::ACK_RECORD;
 use bytes::Bytes;
 use tidelog_broker_cluster::rpc::CountsRecord;
 use tidelog_messaging::catalog::Queue;
@@ -66,7 +66,7 @@ fn portable(progress: &ShareProgress, is_subscription: bool) -> ShareStep {
         ..session.clone()
     });
     let named = progress.named.iter();
-    let named = named.filter(|(key, _)| !matches!(key.first(), Some(&(RECEIPT | SUBSCRIBER))));
+    let named = named.filter(|(key, _)| !matches!(key.first(), Some(&(ACK_RECORD | SUBSCRIBER))));
     ShareStep {
         start: Some(merged.start),
         state_batches: merged.state_batches().collect(),

@@ -4,7 +4,7 @@
 //! would look like the expired token of an earlier delivery. A message that was delivered only once
 //! needs no entry.
 
-use crate::named::RECEIPT;
+use crate::named::ACK_RECORD;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_storage::log::NamedRecord;
@@ -35,10 +35,12 @@ pub struct AckHistory {
 impl AckHistory {
     pub fn restore(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> AckHistory {
         let mut ack_history = AckHistory::default();
-        for (_, value) in records.range(vec![RECEIPT]..vec![RECEIPT + 1]) {
+        for (_, value) in records.range(vec![ACK_RECORD]..vec![ACK_RECORD + 1]) {
             match AckRecord::decode(&value[..]) {
                 Ok(ack) => ack_history.link(&ack),
-                Err(error) => tracing::error!("a queue skips a malformed receipt: {error}"),
+                Err(error) => tracing::error!(
+                    "a queue skips a malformed record of an acknowledgement: {error}"
+                ),
             }
         }
         ack_history
@@ -79,7 +81,7 @@ impl AckHistory {
     }
 
     fn replicate(&mut self, offset: i64, value: Option<Vec<u8>>) {
-        let key = [&[RECEIPT][..], &offset.to_be_bytes()].concat();
+        let key = [&[ACK_RECORD][..], &offset.to_be_bytes()].concat();
         self.changes.push(NamedRecord { key, value });
     }
 }

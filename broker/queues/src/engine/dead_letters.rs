@@ -18,34 +18,34 @@ const BATCH_BYTES: usize = 4 << 20;
 /// A message to republish. With a reason it is a dead letter, and without one it is a due message
 /// of a logged exchange.
 #[derive(Debug, Clone)]
-pub struct Forwarded {
+pub struct OutboxMessage {
     pub record: Record,
     pub reason: Option<DeadReason>,
 }
 
 /// Messages that the broker must publish to other queues.
 #[derive(Debug, Default)]
-pub struct ForwardBatch {
+pub struct RepublishBatch {
     /// The lane of the batch. If its obstacle names targets, the messages go only to those targets.
     /// Otherwise they are routed.
     pub lane: LaneId,
     /// No copy may be sent to these targets, because earlier messages wait for them.
     pub blocked: BTreeSet<QueueId>,
-    pub messages: Vec<Forwarded>,
+    pub messages: Vec<OutboxMessage>,
 }
 
 /// The outcome for one message of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ForwardOutcome {
+pub enum RepublishOutcome {
     Committed,
     Discarded(DiscardReason),
     Waiting(Obstacle),
 }
 
 #[derive(Debug, Default)]
-pub struct ForwardReport {
+pub struct RepublishReport {
     /// The outcome of each message of the batch.
-    pub outcomes: Vec<ForwardOutcome>,
+    pub outcomes: Vec<RepublishOutcome>,
     /// Whether a target was unavailable, rather than full.
     pub is_unavailable: bool,
 }
@@ -176,12 +176,12 @@ impl<S: Source> Engine<S> {
     }
 
     /// Advances the time for the outbox alone, instead of starting a full iteration.
-    pub fn begin_forwarding_iteration(&mut self, now_ms: i64) {
+    pub fn begin_republishing_iteration(&mut self, now_ms: i64) {
         (self.now_ms, self.is_unreadable) = (now_ms, false);
     }
 
-    /// Takes a batch that is due. Its messages stay in the queue until [`Engine::forwarded`].
-    pub fn take_batch(&mut self) -> Option<ForwardBatch> {
+    /// Takes a batch that is due. Its messages stay in the queue until [`Engine::on_republished`].
+    pub fn take_batch(&mut self) -> Option<RepublishBatch> {
         if self.is_recovering() {
             return None;
         }
@@ -200,7 +200,7 @@ impl<S: Source> Engine<S> {
                     None => self.outbox.blocked_targets(),
                     Some(_) => BTreeSet::new(),
                 };
-                return Some(ForwardBatch {
+                return Some(RepublishBatch {
                     lane,
                     blocked,
                     messages,
@@ -210,7 +210,7 @@ impl<S: Source> Engine<S> {
         None
     }
 
-    fn read_batch(&mut self, lane: &LaneId, size: usize) -> Vec<Forwarded> {
+    fn read_batch(&mut self, lane: &LaneId, size: usize) -> Vec<OutboxMessage> {
         let log_start = self.source.bounds().0;
         let (mut spans, mut messages, mut bytes) = (Vec::new(), Vec::new(), 0);
         while messages.len() < size
@@ -224,7 +224,7 @@ impl<S: Source> Engine<S> {
                     let record = annotated(record, span.annotations.as_deref());
                     bytes += record.fields.len();
                     let reason = span.reason;
-                    messages.push(Forwarded { record, reason });
+                    messages.push(OutboxMessage { record, reason });
                     spans.push(span);
                 }
                 None | Some(Ok(None)) => self.discard_span(&span, DiscardReason::Retention),
@@ -240,26 +240,26 @@ impl<S: Source> Engine<S> {
     }
 
     /// Finishes the messages of the lane's batch, or makes them wait for another attempt.
-    pub fn forwarded(&mut self, lane: &LaneId, report: ForwardReport) {
+    pub fn on_republished(&mut self, lane: &LaneId, report: RepublishReport) {
         let (spans, is_purged) = self.outbox.end(lane);
         let (count, mut failed) = (spans.len(), Vec::new());
         for (span, outcome) in spans.into_iter().zip(report.outcomes) {
             match outcome {
-                ForwardOutcome::Committed => {
+                RepublishOutcome::Committed => {
                     match span.reason {
                         None => self.index.totals().acknowledged += 1,
                         Some(_) => self.index.totals().dead_letters += 1,
                     }
                     self.index.skip(span.first, span.last + 1);
                 }
-                ForwardOutcome::Discarded(reason) => self.discard_span(&span, reason),
-                ForwardOutcome::Waiting(_) if is_purged => {
+                RepublishOutcome::Discarded(reason) => self.discard_span(&span, reason),
+                RepublishOutcome::Waiting(_) if is_purged => {
                     self.discard_span(&span, DiscardReason::Purged);
                 }
-                ForwardOutcome::Waiting(obstacle) if lane.as_ref() == Some(&obstacle) => {
+                RepublishOutcome::Waiting(obstacle) if lane.as_ref() == Some(&obstacle) => {
                     failed.push(span);
                 }
-                ForwardOutcome::Waiting(obstacle) => {
+                RepublishOutcome::Waiting(obstacle) => {
                     if self.has_version_8 {
                         // The remaining targets are replicated, so that the next leader repeats no
                         // copy that a target has committed.

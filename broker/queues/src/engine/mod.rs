@@ -28,7 +28,7 @@ mod timed;
 
 pub use admission::{AdmissionResult, AdmittedBatch, needs_admission};
 pub use consumers::{Holder, SUBSCRIBER};
-pub use dead_letters::{ForwardBatch, ForwardOutcome, ForwardReport, Forwarded};
+pub use dead_letters::{OutboxMessage, RepublishBatch, RepublishOutcome, RepublishReport};
 pub use forwarding::FORWARDER;
 pub use leases::Receive;
 pub use read_ahead::Budget;

@@ -13,7 +13,7 @@ const HOLDER: u8 = 1;
 const LEASE: u8 = 2;
 /// The first byte of the keys of the engine's acknowledgement history, which shares these records
 /// but is no part of the pending entries.
-pub const RECEIPT: u8 = 3;
+pub const ACK_RECORD: u8 = 3;
 /// The precision of the time at which a holder was last seen. Its empty polls cause one change in
 /// this time.
 const SEEN_PRECISION_MS: i64 = 10_000;
@@ -67,7 +67,7 @@ impl PendingEntries {
             }
         }
         records
-            .range(..vec![RECEIPT])
+            .range(..vec![ACK_RECORD])
             .next()
             .map(|_| pending_entries)
     }

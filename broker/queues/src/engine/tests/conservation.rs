@@ -18,7 +18,7 @@ enum Action {
     /// Starts a batch of dead letters.
     Forward,
     /// Ends a batch of dead letters, with these outcomes in rotation.
-    Report(Choice, Vec<ForwardOutcome>),
+    Report(Choice, Vec<RepublishOutcome>),
     Cancel(Choice),
     Purge,
     SkipAll,
@@ -34,13 +34,13 @@ fn any_action() -> impl Strategy<Value = Action> {
         select(vec![0, 0, 0, 60]),
     );
     let outcome = select(vec![
-        ForwardOutcome::Committed,
-        ForwardOutcome::Committed,
-        ForwardOutcome::Discarded(DiscardReason::Unroutable),
-        ForwardOutcome::Waiting(Obstacle::Blocked(vec![QueueId(2)])),
-        ForwardOutcome::Waiting(Obstacle::Blocked(vec![QueueId(2), QueueId(3)])),
-        ForwardOutcome::Waiting(Obstacle::Rejected(vec![QueueId(3)])),
-        ForwardOutcome::Waiting(Obstacle::Unrouted),
+        RepublishOutcome::Committed,
+        RepublishOutcome::Committed,
+        RepublishOutcome::Discarded(DiscardReason::Unroutable),
+        RepublishOutcome::Waiting(Obstacle::Blocked(vec![QueueId(2)])),
+        RepublishOutcome::Waiting(Obstacle::Blocked(vec![QueueId(2), QueueId(3)])),
+        RepublishOutcome::Waiting(Obstacle::Rejected(vec![QueueId(3)])),
+        RepublishOutcome::Waiting(Obstacle::Unrouted),
     ]);
     let disposition = select(vec![Accept, Fail, Reject, Reject, Release, Unsent]);
     prop_oneof![
@@ -85,7 +85,7 @@ struct Witness {
     requested: Discards,
     /// The reasons that the queue may find by itself.
     possible: Vec<DiscardReason>,
-    running: Vec<ForwardBatch>,
+    running: Vec<RepublishBatch>,
 }
 
 impl Witness {
@@ -155,15 +155,20 @@ impl Witness {
         }
     }
 
-    fn report(&mut self, leader: &mut Leader, batch: &ForwardBatch, outcomes: &[ForwardOutcome]) {
+    fn report(
+        &mut self,
+        leader: &mut Leader,
+        batch: &RepublishBatch,
+        outcomes: &[RepublishOutcome],
+    ) {
         let outcomes = Vec::from_iter(outcomes.iter().cycle().take(batch.messages.len()).cloned());
         for (message, outcome) in batch.messages.iter().zip(&outcomes) {
             match outcome {
-                ForwardOutcome::Committed => {
+                RepublishOutcome::Committed => {
                     assert!(self.dead_lettered.insert(message.record.offset))
                 }
-                ForwardOutcome::Discarded(reason) => self.requested.add(*reason, 1),
-                ForwardOutcome::Waiting(_) => {}
+                RepublishOutcome::Discarded(reason) => self.requested.add(*reason, 1),
+                RepublishOutcome::Waiting(_) => {}
             }
         }
         leader.report(&batch.lane, outcomes);
@@ -219,7 +224,7 @@ proptest! {
         loop {
             let batch = leader.take_batch();
             if !batch.messages.is_empty() {
-                witness.report(&mut leader, &batch, &[ForwardOutcome::Committed]);
+                witness.report(&mut leader, &batch, &[RepublishOutcome::Committed]);
             } else if let Some((offset, _)) = leader.receive() {
                 leader.iteration(|engine| engine.settle(offset, Disposition::Accept));
                 witness.acknowledged.insert(offset);

@@ -4,11 +4,11 @@ use super::*;
 
 const FULL: QueueId = QueueId(2);
 
-fn blocked() -> ForwardOutcome {
-    ForwardOutcome::Waiting(Obstacle::Blocked(vec![FULL]))
+fn blocked() -> RepublishOutcome {
+    RepublishOutcome::Waiting(Obstacle::Blocked(vec![FULL]))
 }
 
-fn offsets(batch: &ForwardBatch) -> Vec<i64> {
+fn offsets(batch: &RepublishBatch) -> Vec<i64> {
     batch.messages.iter().map(|m| m.record.offset).collect()
 }
 
@@ -51,7 +51,7 @@ fn a_full_target_holds_up_only_its_own_dead_letters_and_gets_them_in_order() {
     let first = leader.take_batch();
     leader.report(
         &first.lane,
-        vec![blocked(), ForwardOutcome::Committed, blocked()],
+        vec![blocked(), RepublishOutcome::Committed, blocked()],
     );
     leader.publish_keys(b"de");
     leader.iteration(|_| ());
@@ -60,7 +60,7 @@ fn a_full_target_holds_up_only_its_own_dead_letters_and_gets_them_in_order() {
         (offsets(&second), Vec::from_iter(second.blocked.clone())),
         (vec![3, 4], vec![FULL])
     );
-    leader.report(&second.lane, vec![ForwardOutcome::Committed, blocked()]);
+    leader.report(&second.lane, vec![RepublishOutcome::Committed, blocked()]);
 
     // The next leader sends no second copy to the other targets.
     leader.fail_over();
@@ -79,7 +79,10 @@ fn a_full_target_holds_up_only_its_own_dead_letters_and_gets_them_in_order() {
     for expected in [vec![0], vec![2, 4]] {
         let batch = leader.take_batch();
         assert_eq!(offsets(&batch), expected);
-        leader.report(&batch.lane, vec![ForwardOutcome::Committed; expected.len()]);
+        leader.report(
+            &batch.lane,
+            vec![RepublishOutcome::Committed; expected.len()],
+        );
     }
     assert_eq!(leader.progress.start, 5);
 }
@@ -102,7 +105,7 @@ fn waiting_dead_letters_count_towards_a_limit_that_refuses() {
     let batch = leader.take_batch();
     leader.report(
         &batch.lane,
-        vec![ForwardOutcome::Waiting(Obstacle::Unrouted)],
+        vec![RepublishOutcome::Waiting(Obstacle::Unrouted)],
     );
     let two = vec![leader.record(&Message::default()); 2];
     for (is_transaction, first) in [
@@ -111,7 +114,7 @@ fn waiting_dead_letters_count_towards_a_limit_that_refuses() {
     ] {
         let admitted = leader.iteration(|engine| engine.admit(two.clone(), is_transaction));
         assert_eq!(
-            admitted.expect("a verdict").results,
+            admitted.expect("an admitted batch").results,
             [first, AdmissionResult::Refused]
         );
     }
@@ -125,7 +128,7 @@ fn version_7_replicates_nothing_of_version_8() {
     leader.publish_keys(b"ab");
     leader.iteration(|_| ());
     let batch = leader.take_batch();
-    let discarded = ForwardOutcome::Discarded(DiscardReason::Cycle);
+    let discarded = RepublishOutcome::Discarded(DiscardReason::Cycle);
     leader.report(&batch.lane, vec![blocked(), discarded]);
     assert_eq!(leader.discards(), [(DiscardReason::Cycle, 1)]);
     let progress = &leader.progress;

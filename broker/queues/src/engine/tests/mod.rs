@@ -126,17 +126,17 @@ impl Leader {
     }
 
     /// The next batch of the outbox, which is empty if none is due.
-    fn take_batch(&mut self) -> ForwardBatch {
+    fn take_batch(&mut self) -> RepublishBatch {
         self.iteration(Engine::take_batch).unwrap_or_default()
     }
 
-    fn report(&mut self, lane: &LaneId, outcomes: Vec<ForwardOutcome>) {
+    fn report(&mut self, lane: &LaneId, outcomes: Vec<RepublishOutcome>) {
         let is_unavailable = false;
-        let report = ForwardReport {
+        let report = RepublishReport {
             outcomes,
             is_unavailable,
         };
-        self.iteration(|engine| engine.forwarded(lane, report));
+        self.iteration(|engine| engine.on_republished(lane, report));
     }
 
     fn discards(&mut self) -> Vec<(DiscardReason, u64)> {
@@ -470,7 +470,7 @@ fn a_silent_consumer_loses_its_messages() {
 }
 
 #[test]
-fn dead_letters_survive_a_leader_until_they_are_forwarded() {
+fn dead_letters_survive_a_leader_until_they_are_republished() {
     let mut leader = Leader::new(QueueSettings {
         max_length: Some(1),
         message_ttl_ms: Some(10),
@@ -487,7 +487,7 @@ fn dead_letters_survive_a_leader_until_they_are_forwarded() {
         let reasons: Vec<_> = taken.iter().filter_map(|dead| dead.reason).collect();
         assert_eq!(reasons, [DeadReason::Overflow, DeadReason::Expired]);
     }
-    leader.report(&None, vec![ForwardOutcome::Committed; 2]);
+    leader.report(&None, vec![RepublishOutcome::Committed; 2]);
     assert_eq!(leader.progress.start, 2);
 }
 
@@ -503,7 +503,7 @@ fn a_length_limit_counts_the_publishes_in_flight() {
     let mut results = || {
         leader
             .iteration(|engine| engine.admit(two.clone(), false))
-            .expect("a verdict")
+            .expect("an admitted batch")
             .results
     };
     assert_eq!(
@@ -537,7 +537,7 @@ fn a_new_leader_drops_duplicates_until_the_window_ends() {
         let twice = vec![leader.record(&message); 2];
         let admitted = leader
             .iteration(|engine| engine.admit(twice, false))
-            .expect("a verdict");
+            .expect("an admitted batch");
         assert_eq!(admitted.results, [expected; 2]);
     }
 }

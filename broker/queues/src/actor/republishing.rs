@@ -1,7 +1,7 @@
 //! Passes the batches of the outbox to the broker, and waits for them before the actor ends.
 
 use super::{Actor, End, Event};
-use crate::ForwardJob;
+use crate::RepublishJob;
 use futures_util::{FutureExt as _, StreamExt as _};
 use std::time::Duration;
 use tidelog_values::clock::now_ms;
@@ -18,12 +18,12 @@ impl Actor {
     pub(super) fn forward(&mut self) {
         while let Some(batch) = self.engine.take_batch() {
             let (lane, (done, report)) = (batch.lane.clone(), oneshot::channel());
-            self.effects.jobs.push(ForwardJob {
+            self.effects.jobs.push(RepublishJob {
                 queue: self.queue.clone(),
                 batch,
                 done,
             });
-            let ended = |report| Event::Forwarded(lane, report);
+            let ended = |report| Event::Republished(lane, report);
             let event = report.map(|report| report.map_or(Event::None, ended));
             self.events.push(event.boxed());
         }
@@ -40,7 +40,7 @@ impl Actor {
         self.engine.retry_dead_letters();
         let (mut left, mut deadline) = (self.engine.in_transit(), Instant::now() + PATIENCE);
         while left > 0 && self.end.is_none() && Instant::now() < deadline {
-            self.engine.begin_forwarding_iteration(now_ms());
+            self.engine.begin_republishing_iteration(now_ms());
             self.forward();
             self.propose();
             self.await_event(sleep(RETRY_CHECK)).await;
