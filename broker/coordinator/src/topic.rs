@@ -1,5 +1,6 @@
 //! The internal topics that store coordinator state.
 
+use async_recursion::async_recursion as boxed;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,6 +57,7 @@ fn layout(fixed: &FixedValues, name: &str) -> (i32, usize, u64) {
 /// # Errors
 /// `COORDINATOR_NOT_AVAILABLE` while the cluster is still forming; otherwise the error from
 /// creating the topic.
+#[boxed]
 pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiError> {
     if let Some(topic) = cluster.metadata.load().topic(name) {
         return Ok(topic.clone());
@@ -71,6 +73,7 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiErro
 ///
 /// # Errors
 /// As for [`ensure`].
+#[boxed]
 pub async fn create_compacted(
     cluster: &Cluster,
     name: &str,

@@ -12,6 +12,7 @@ use super::wire::response::EncodedResponse;
 use crate::api::records::produce::AcksZeroError;
 use crate::dispatch;
 use crate::dispatch::StartedRequest;
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use std::io;
@@ -52,6 +53,7 @@ pub struct Clients {
 }
 
 /// Serves one client until it disconnects, violates the protocol or the broker stops.
+#[boxed]
 pub async fn serve(
     stream: Stream,
     session: Session,

@@ -4,6 +4,7 @@
 use super::actor::Command;
 use super::open::{group_of, remove_leftovers};
 use super::{QueueManager, led_replica, partitions_of, until_stopped};
+use async_recursion::async_recursion as boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Queue, QueueKind, Storage};
@@ -21,6 +22,7 @@ const SWEEP_PAUSE: Duration = Duration::from_millis(500);
 const LEFTOVER_SWEEPS: u64 = 12;
 
 /// Supervises the queues and consumers of this broker until it stops.
+#[boxed]
 pub async fn supervise(queues: Arc<QueueManager>) {
     let all = async {
         tokio::join!(

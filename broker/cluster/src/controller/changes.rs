@@ -2,6 +2,7 @@
 
 use super::replication_factor::default_replication_factor;
 use crate::cluster::Cluster;
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use prost::Message as _;
@@ -80,6 +81,7 @@ fn depends_on_metadata(error: ResponseError) -> bool {
 }
 
 /// Proposes a command and converts a rejection into an error for the client.
+#[boxed]
 pub async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, ApiError> {
     // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     version::check(&cluster.metadata.load(), &command)
@@ -281,6 +283,7 @@ fn check_assignments(brokers: &[BrokerId], sets: &[Vec<BrokerId>]) -> Result<(),
 }
 
 /// Creates a topic and waits, up to `limit`, until its partitions have leaders.
+#[boxed]
 pub async fn create_topic(
     cluster: &Cluster,
     new: &NewTopic,
@@ -293,6 +296,7 @@ pub async fn create_topic(
 
 /// Creates a topic without waiting for leaders. The caller creates several at once and then
 /// [waits](wait_for_leaders) for all of them.
+#[boxed]
 pub async fn begin_topic(
     cluster: &Cluster,
     new: &NewTopic,
@@ -320,6 +324,7 @@ pub fn leader_wait_limit(timeout_ms: i32) -> Duration {
 /// Waits until the partitions from `first` on have leaders. The creation is committed regardless:
 /// clients retry on LEADER_NOT_AVAILABLE. A partition without a majority of live replicas cannot
 /// elect a leader and is skipped.
+#[boxed]
 pub async fn wait_for_leaders(cluster: &Cluster, topic: &Topic, first: usize, limit: Duration) {
     let deadline = Instant::now() + limit;
     let mut changes = cluster.node.watch_leaders();
@@ -411,6 +416,7 @@ pub(super) fn plan_partitions(
 }
 
 /// Grows a topic to `count` partitions. With `validate_only`, only validates the request.
+#[boxed]
 pub async fn create_partitions(
     cluster: &Cluster,
     name: &str,

@@ -2,6 +2,7 @@
 
 use super::changes::propose;
 use crate::cluster::Cluster;
+use async_recursion::async_recursion as boxed;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use tidelog_broker_metadata::metadata::command::{Command, Rejection, Reply};
 
 /// Commits the changes, then removes the delegation tokens of the users that they removed. A token
 /// would let a removed user connect again.
+#[boxed]
 pub async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, ApiError> {
     let names: Vec<String> = command.changes.iter().map(|c| c.user.clone()).collect();
     let reply = propose(&cluster, Command::AlterUsers(command)).await?;

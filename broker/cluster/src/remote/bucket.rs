@@ -8,6 +8,7 @@
 //! | `TOPIC_ID/PARTITION/BASE-END-EPOCH-RANDOM.seg` | a [`RemoteRange`] |
 
 use super::status::Status;
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use std::ops::Range;
@@ -159,6 +160,7 @@ impl Bucket {
             .await
     }
 
+    #[boxed]
     pub async fn list(&self, prefix: &str) -> Result<Listing, RemoteError> {
         // A long listing takes many requests.
         let allowance = 20 * CHUNK_BYTES;
@@ -188,6 +190,7 @@ impl Bucket {
     }
 
     /// Reads the last `count` bytes of an object that is known to have `size` bytes.
+    #[boxed]
     async fn get_tail(&self, key: &str, size: u64, count: u64) -> Result<Bytes, RemoteError> {
         let tail = match count {
             0 => Bytes::new(),
@@ -204,6 +207,7 @@ impl Bucket {
 
     /// Downloads the footer of an object that is known only from a listing, where `range.bytes` is
     /// the size of the whole object. Returns the completed range.
+    #[boxed]
     pub async fn inspect(
         &self,
         partition: PartitionKey,

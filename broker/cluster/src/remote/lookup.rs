@@ -3,6 +3,7 @@
 use super::RemoteStorage;
 use super::bucket::{PartitionKey, RemoteError};
 use super::cache::{ChunkCache, ReaderKind};
+use async_recursion::async_recursion as boxed;
 use std::sync::Arc;
 use tidelog_replication::Partition;
 use tidelog_replication::host::Host;
@@ -98,6 +99,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    #[boxed]
     async fn at_or_after(&self, timestamp: i64) -> Found {
         // Recovered ranges may overlap.
         let mut start = self.start;
@@ -121,6 +123,7 @@ impl Search<'_> {
         Ok(None)
     }
 
+    #[boxed]
     async fn with_max_timestamp(&self) -> Found {
         let start = self.start;
         let whole = self.ranges.iter().filter(|range| range.base >= start);

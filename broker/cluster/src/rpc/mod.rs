@@ -37,6 +37,7 @@ pub use stats::{
 };
 
 use crate::cluster::Cluster;
+use async_recursion::async_recursion as boxed;
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use prost::Message as _;
@@ -67,6 +68,7 @@ pub async fn call(
 ///
 /// # Errors
 /// `NETWORK_EXCEPTION` if there is no valid reply.
+#[boxed]
 pub async fn send(
     cluster: &Cluster,
     to: BrokerId,

@@ -9,6 +9,7 @@ mod shard;
 mod tests;
 
 use super::Coordinator;
+use async_recursion::async_recursion as boxed;
 use deletions::Deletions;
 pub use shard::copies::portable;
 use shard::{KeyedShard, Listeners};
@@ -58,6 +59,7 @@ impl KeyedCoordinator {
 
     /// Handles a request for a shard. Returns `None` if this broker does not have the shard, or has
     /// lost it meanwhile.
+    #[boxed]
     pub async fn handle(&self, request: KeyedRequest) -> Option<KeyedReply> {
         let call = (request.key.clone(), request.call?);
         self.shards.call(&request.key, call).await.ok()

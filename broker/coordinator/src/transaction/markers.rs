@@ -10,6 +10,7 @@ use super::{Ended, Request, Response};
 use crate::Coordinator;
 use crate::group::GroupShard;
 use crate::{Marker, group};
+use async_recursion::async_recursion as boxed;
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, HashMap};
@@ -97,6 +98,7 @@ async fn send_for_partition(writer: Arc<MarkerWriter>, partition: i32) {
 }
 
 /// Writes all markers of one transaction and reports completion to the shard.
+#[boxed]
 async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
     let marker = TxnMarker {
         producer_id: ended.identity.0,

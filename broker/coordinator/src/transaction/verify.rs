@@ -9,6 +9,7 @@
 use super::TransactionShard;
 use super::remote::{self, Retry};
 use crate::Coordinator;
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use parking_lot::Mutex;
@@ -259,6 +260,7 @@ pub fn propose_trusted(partition: &Partition, header: &BatchHeader, batch: Bytes
 }
 
 /// Verifies all partitions in `verification` with the coordinator. Returns within its timeout.
+#[boxed]
 pub async fn verify_with_coordinator(
     verifier: Arc<Verifier>,
     transactions: Arc<Coordinator<TransactionShard>>,

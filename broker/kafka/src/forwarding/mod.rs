@@ -13,6 +13,7 @@ use super::api::records::fetch_session::FetchSessions;
 use super::connection::Clients;
 use super::dispatch;
 use super::wire::response::codec_version;
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
@@ -224,6 +225,7 @@ impl ResponseParts<'_> {
 }
 
 /// Calls another broker and returns its reply.
+#[boxed]
 async fn call_broker(
     cluster: &Cluster,
     to: BrokerId,

@@ -8,6 +8,7 @@ mod routes;
 
 use super::Core;
 use super::publish::stored_in;
+use async_recursion::async_recursion as boxed;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use tokio::time::sleep;
 const METADATA_RETRY: Duration = Duration::from_millis(100);
 
 /// Runs the jobs of the queues that this broker leads, until it stops.
+#[boxed]
 pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<RepublishJob>) {
     let stop = core.stop.clone();
     let all = async move {

@@ -1,6 +1,7 @@
 //! Starts and commits a broker's own transactions at their coordinator, which may be another
 //! broker.
 
+use async_recursion::async_recursion as boxed;
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tidelog_broker_cluster::rpc::{self, PeerCall, TransactionCall, TransactionReply};
@@ -85,6 +86,7 @@ pub async fn handle(broker: &Broker, call: TransactionCall) -> TransactionReply 
     }
 }
 
+#[boxed]
 async fn execute(broker: &Broker, call: &TransactionCall) -> Outcome {
     let mut fresh_producer_id = None;
     loop {

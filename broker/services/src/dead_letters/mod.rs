@@ -13,6 +13,7 @@ use crate::dead_letters::record::{BatchParams, DeadLetterBatch, Origin};
 use crate::produce::Appender;
 use crate::shares::dead_letters::{DeadLetterError, Source, topic};
 use crate::shares::{DeadRecord, ShareError};
+use async_recursion::async_recursion as boxed;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -49,6 +50,7 @@ const MAX_BATCHES_IN_FLIGHT: usize = 32;
 
 /// Writes dead letters until `stop` is set. `changes` signals metadata changes, which may unblock a
 /// writer.
+#[boxed]
 pub async fn run(
     appender: Arc<Appender>,
     changes: watch::Receiver<u64>,

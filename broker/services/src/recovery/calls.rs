@@ -1,5 +1,6 @@
 //! Sends one step of a recovery to all brokers, and checks that none that it needs is missing.
 
+use async_recursion::async_recursion as boxed;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,6 +33,7 @@ pub fn call_of(image: &MetadataImage, step: RecoveryStep) -> RecoveryCall {
 }
 
 /// Calls all live brokers, including this one.
+#[boxed]
 pub async fn call_all(cluster: &Cluster, call: RecoveryCall) -> Replies {
     let timeout = match call.step() {
         RecoveryStep::Inspect => INSPECTION_TIMEOUT,

@@ -2,6 +2,7 @@
 
 use super::Shares;
 use crate::shares::{OffsetRange, ShareError, SharePartitionStatus};
+use async_recursion::async_recursion as boxed;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
@@ -145,6 +146,7 @@ fn decode_result(result: SharePartitionResponse) -> Result<LeaderResult, ApiErro
 }
 
 /// Handles the requests for the partitions that this broker leads.
+#[boxed]
 pub async fn handle(
     shares: &Arc<Shares>,
     request: SharePartitionsRequest,

@@ -33,6 +33,7 @@ pub mod sessions;
 #[cfg(test)]
 mod tests;
 
+use async_recursion::async_recursion as boxed;
 pub use cache::COMMIT_TIMEOUT;
 pub use partition::{
     AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Committed, DeadRecord, DeferredAck,
@@ -316,6 +317,7 @@ impl Shares {
     }
 
     /// The start offset for a group that reads a partition for the first time.
+    #[boxed]
     async fn initial_offset(
         &self,
         topic: &Topic,

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::rpc::{self, PeerCall, ProbeReply};
+use async_recursion::async_recursion as boxed;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,6 +22,7 @@ pub fn handle(cluster: &Cluster) -> ProbeReply {
 }
 
 /// The responses of all brokers that respond in time, including this one.
+#[boxed]
 pub async fn ask_all(cluster: &Cluster) -> BTreeMap<BrokerId, ProbeReply> {
     let ask = async |broker| {
         let reply = rpc::send(cluster, broker, PeerCall::Probe(()), TIMEOUT).await;

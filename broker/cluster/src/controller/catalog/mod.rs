@@ -13,6 +13,7 @@ pub mod storage;
 use super::changes::propose;
 use crate::cluster::Cluster;
 use crate::rpc::{self, PeerCall};
+use async_recursion::async_recursion as boxed;
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use std::sync::atomic::Ordering;
@@ -117,6 +118,7 @@ pub async fn change_as(
     alter(cluster, command).await
 }
 
+#[boxed]
 async fn alter(cluster: &Cluster, command: AlterCatalog) -> Result<Proposed> {
     let command = Command::AlterCatalog(Box::new(command));
     let deadline = deadline(cluster);
@@ -189,6 +191,7 @@ pub async fn wait_for_live_brokers(cluster: &Cluster, index: u64) {
         .fetch_max(index, Ordering::AcqRel);
 }
 
+#[boxed]
 async fn wait_for_broker(cluster: &Cluster, broker: BrokerId, index: u64) {
     // A broker that has not registered serves no clients.
     while cluster.metadata.load().brokers.contains_key(&broker)

@@ -10,6 +10,7 @@ mod stores;
 pub use stores::InvalidStore;
 
 use arc_swap::ArcSwap;
+use async_recursion::async_recursion as boxed;
 use parking_lot::Mutex;
 use reload::Reloader;
 use std::net::SocketAddr;
@@ -163,6 +164,7 @@ impl Tls {
     }
 
     /// Performs the handshake. Logs a failure and returns `None`.
+    #[boxed]
     pub async fn open(
         &self,
         stream: Stream,

@@ -10,6 +10,7 @@ mod source;
 mod tests;
 mod token;
 
+use async_recursion::async_recursion as boxed;
 use source::KeySource;
 use tidelog_broker_metadata::config::oauth::ClaimSettings;
 use tidelog_broker_metadata::config::{BrokerConfig, ConfigError};
@@ -60,6 +61,7 @@ impl TokenValidator {
     /// # Errors
     /// Returns the reason why the token is invalid. It is for the log and is not sent to the
     /// client.
+    #[boxed]
     pub async fn validate(&self, token: &str) -> Result<TokenIdentity, String> {
         let token = Token::read(token)?;
         self.source.verify(&token).await?;

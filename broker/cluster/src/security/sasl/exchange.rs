@@ -4,6 +4,7 @@ use super::scram::{Challenge, ClientFirst};
 use super::{Passwords, oauth, plain};
 use crate::security::oauth::{TokenIdentity, TokenValidator};
 use crate::security::tokens;
+use async_recursion::async_recursion as boxed;
 use std::sync::Arc;
 use tidelog_broker_metadata::config::Mechanism;
 use tidelog_broker_metadata::metadata::MetadataImage;
@@ -114,6 +115,7 @@ impl Exchange {
     }
 
     /// Processes the client's next message.
+    #[boxed]
     pub async fn next(&mut self, context: &AuthContext<'_>, message: &[u8]) -> Step {
         let access = &context.image.access;
         self.access.get_or_insert_with(|| access.clone());
