@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Times cold release builds of HEAD, with and without default features, beside that of a release.
+"""Times a cold release build of HEAD beside that of the latest release.
 
-The builds take turns of a few seconds, so that changes in the machine's speed affect all of them.
+The builds take turns of a few seconds, so that changes in the machine's speed affect both.
 Only one runs at a time, and its time is the sum of its turns. Downloads are not timed.
 """
 
@@ -64,13 +64,19 @@ class Build:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", default="e0906bd", metavar="COMMIT")
-    release = Build("release", parser.parse_args().release, [], 1)
-    builds = [
-        release,
-        Build("default", "HEAD", [], 1.6),
-        Build("no-default-features", "HEAD", ["--no-default-features"], 1.25),
-    ]
+    parser.add_argument("--release", default="6cb7a6d4", metavar="COMMIT")
+    parser.add_argument(
+        "--minimal",
+        action="store_true",
+        help="also time a build without default features",
+    )
+    arguments = parser.parse_args()
+    release = Build("release", arguments.release, [], 1)
+    builds = [release, Build("default", "HEAD", [], 1.15)]
+    if arguments.minimal:
+        builds.append(
+            Build("no-default-features", "HEAD", ["--no-default-features"], 1)
+        )
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit("stopped"))
     shutil.rmtree(WORK, ignore_errors=True)
