@@ -428,6 +428,12 @@ pub async fn create_partitions(
 ) -> Result<(), ApiError> {
     let attempt = || async {
         let (topic, sets) = plan_partitions(cluster, name, count, assignments.as_deref(), planned)?;
+        // The state machine must not check this: its log may have such a command, and replaying a
+        // command must always have the same result.
+        if topic.is_read_only() {
+            let reason = "The topic was recovered as read-only, so it cannot get more partitions.";
+            return Err(ApiError::new(ResponseError::PolicyViolation, reason));
+        }
         let current = topic.partitions.len();
         let command = Command::CreatePartitions(CreatePartitions {
             topic_id: topic.id.as_bytes().to_vec(),

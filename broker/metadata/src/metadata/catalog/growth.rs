@@ -8,11 +8,6 @@ use tidelog_messaging::catalog::{Queue, REDIS_STREAM, Storage};
 
 /// Checks that the topic's queues keep their guarantees with more partitions.
 pub fn check_growth(image: &MetadataImage, topic: &Topic) -> Result<(), String> {
-    if topic.is_read_only() {
-        return Err(
-            "the topic was recovered as read-only, so new partitions could get no records".into(),
-        );
-    }
     let queues = queues_of_topic(image, topic);
     if let Some(feature) = (queues.iter()).find_map(|queue| needs_one_partition(&queue.settings)) {
         return Err(format!(
