@@ -289,6 +289,8 @@ mod tests {
         let fetch = with_modules("tidelog_broker::kafka::fetch=debug");
         let this = "tidelog_broker_kafka::api::records::fetch=debug";
         assert!(fetch.split(',').any(|part| part == this), "{fetch}");
+        let members = with_modules("tidelog_broker::coordinator::group::share=info");
+        assert!(members.contains("tidelog_broker_coordinator::group::modern::timers=info"));
         let moved_twice = with_modules("tidelog_broker::peer_calls=debug");
         assert!(moved_twice.ends_with(",tidelog_broker_cluster::rpc=debug"));
     }

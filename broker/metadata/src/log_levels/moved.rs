@@ -3,7 +3,11 @@
 /// Each line has a former target and the current one.
 const MOVED: &str = "\
 tidelog_broker::controller::catalog::runs tidelog_broker::controller::catalog::broker_sessions
+tidelog_broker::controller::reconcile tidelog_broker::controller::removal
+tidelog_broker::coordinator::group::consumer::shard tidelog_broker::coordinator::group::modern::timers
 tidelog_broker::coordinator::group::share::leaders tidelog_broker::shares::leaders
+tidelog_broker::coordinator::group::share::shard tidelog_broker::coordinator::group::modern::timers
+tidelog_broker::coordinator::group::streams::shard tidelog_broker::coordinator::group::modern::timers
 tidelog_broker::front_end::inside tidelog_broker::frontend::loopback
 tidelog_broker::messaging::forward tidelog_broker::messaging::republish
 tidelog_broker::messaging::forwarders::verdict tidelog_broker::messaging::forwarders::forward_result
@@ -34,6 +38,8 @@ tidelog_replication::log_keeper tidelog_replication::registry::log_purge
 tidelog_replication::membership tidelog_replication::node::membership
 tidelog_replication::mend tidelog_replication::partition::repair
 tidelog_replication::metadata_group tidelog_replication::node::metadata_group
+tidelog_replication::node::membership tidelog_replication::group::events
+tidelog_replication::node::metadata_group tidelog_replication::node::formation
 tidelog_replication::node::shared tidelog_replication::registry
 tidelog_replication::raft::follower tidelog_replication::raft::progress
 tidelog_replication::rebuild::marker tidelog_replication::registry::rebuild_marker
