@@ -17,8 +17,14 @@ pub const UNSUPPORTED_DATA: u16 = 1003;
 
 /// Appends a final, unmasked frame.
 pub fn encode(opcode: u8, payload: &[u8], out: &mut Vec<u8>) {
+    encode_header(opcode, payload.len(), out);
+    out.extend_from_slice(payload);
+}
+
+/// Appends the header of a final, unmasked frame whose payload has `length` bytes.
+pub fn encode_header(opcode: u8, length: usize, out: &mut Vec<u8>) {
     out.push(FINAL | opcode);
-    match u16::try_from(payload.len()) {
+    match u16::try_from(length) {
         Ok(length @ ..126) => out.push(length as u8),
         Ok(length) => {
             out.push(126);
@@ -26,10 +32,9 @@ pub fn encode(opcode: u8, payload: &[u8], out: &mut Vec<u8>) {
         }
         Err(_) => {
             out.push(127);
-            out.extend((payload.len() as u64).to_be_bytes());
+            out.extend((length as u64).to_be_bytes());
         }
     }
-    out.extend_from_slice(payload);
 }
 
 #[derive(Default)]

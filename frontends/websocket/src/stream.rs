@@ -59,6 +59,7 @@ pub async fn accept(
         output,
         frame: Vec::new(),
         written: 0,
+        payload_left: 0,
         pong: None,
         is_writer_waiting: false,
         close_status: Some(frame::NORMAL_CLOSURE),
@@ -81,6 +82,9 @@ struct Sink {
     output: Output,
     frame: Vec<u8>,
     written: usize,
+    /// The bytes of the current frame's payload that the writer has yet to supply. No control frame
+    /// can be sent before them.
+    payload_left: usize,
     pong: Option<Vec<u8>>,
     /// The socket wakes only one task, so the reader leaves its pong to a writer that waits.
     is_writer_waiting: bool,
@@ -99,6 +103,9 @@ impl Sink {
                 }
             }
             (self.frame, self.written) = (Vec::new(), 0);
+            if self.payload_left > 0 {
+                return Pin::new(&mut self.output).poll_flush(context);
+            }
             match self.pong.take().filter(|_| self.close_status.is_some()) {
                 Some(payload) => frame::encode(frame::PONG, &payload, &mut self.frame),
                 None => return Pin::new(&mut self.output).poll_flush(context),
@@ -153,8 +160,14 @@ impl AsyncRead for Reader {
     }
 }
 
+/// The most bytes of a message that are copied at a time. The memory budget does not count this copy,
+/// and a client that never reads would hold it for as long as it is connected.
+const COPY_BYTES_MAX: usize = 32 << 10;
+
 /// Sends each write whole, as one message. The last write needs a flush. A shutdown sends the close
 /// frame.
+///
+/// After a partial write, the caller must write the rest of the same bytes, as `write_all` does.
 pub struct Writer {
     sink: Arc<Mutex<Sink>>,
     has_text: bool,
@@ -168,10 +181,16 @@ impl AsyncWrite for Writer {
     ) -> Poll<io::Result<usize>> {
         let mut sink = self.sink.lock();
         ready!(sink.poll_drain_for_writer(context))?;
-        let is_text = self.has_text && str::from_utf8(bytes).is_ok();
-        let opcode = if is_text { frame::TEXT } else { frame::BINARY };
-        frame::encode(opcode, bytes, &mut sink.frame);
-        Poll::Ready(Ok(bytes.len()))
+        if sink.payload_left == 0 {
+            let is_text = self.has_text && str::from_utf8(bytes).is_ok();
+            let opcode = if is_text { frame::TEXT } else { frame::BINARY };
+            frame::encode_header(opcode, bytes.len(), &mut sink.frame);
+            sink.payload_left = bytes.len();
+        }
+        let count = sink.payload_left.min(bytes.len()).min(COPY_BYTES_MAX);
+        sink.frame.extend_from_slice(&bytes[..count]);
+        sink.payload_left -= count;
+        Poll::Ready(Ok(count))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context) -> Poll<io::Result<()>> {
@@ -180,7 +199,9 @@ impl AsyncWrite for Writer {
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context) -> Poll<io::Result<()>> {
         let mut sink = self.sink.lock();
-        if let Some(status) = sink.close_status.take() {
+        if let Some(status) = sink.close_status.take()
+            && sink.payload_left == 0
+        {
             frame::encode(frame::CLOSE, &status.to_be_bytes(), &mut sink.frame);
         }
         ready!(sink.poll_drain_for_writer(context))?;

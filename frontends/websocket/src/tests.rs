@@ -62,6 +62,34 @@ async fn a_connection_carries_messages_and_responds_to_control_frames() {
     assert!(received.ends_with(b"\r\n\r\n\x8a\x01?\x81\x01a\x82\x01\xff\x88\x02\x03\xe8"));
 }
 
+#[tokio::test]
+async fn a_large_message_is_copied_in_pieces_and_arrives_as_one_frame() {
+    let (mut client, server) = tokio::io::duplex(4 << 20);
+    client.write_all(REQUEST.as_bytes()).await.unwrap();
+    let (input, output) = tokio::io::split(server);
+    let mut server = accept(Box::new(input), Box::new(output), &ENDPOINT)
+        .await
+        .unwrap();
+    let message = vec![b'm'; 1 << 20];
+    let copied = server.writer.write(&message).await.unwrap();
+    assert_eq!(copied, 32 << 10);
+
+    // The pong must wait for the end of the frame.
+    let sent = [masked(0x89, b"?"), masked(0x81, b"x")].concat();
+    client.write_all(&sent).await.unwrap();
+    assert_eq!(server.reader.read_u8().await.unwrap(), b'x');
+    server.writer.write_all(&message[copied..]).await.unwrap();
+    server.writer.flush().await.unwrap();
+    server.writer.shutdown().await.unwrap();
+
+    let mut expected = b"\r\n\r\n".to_vec();
+    frame::encode(frame::TEXT, &message, &mut expected);
+    expected.extend(b"\x8a\x01?\x88\x02\x03\xe8");
+    let mut received = Vec::new();
+    client.read_to_end(&mut received).await.unwrap();
+    assert!(received.ends_with(&expected));
+}
+
 #[test]
 fn other_requests_get_an_http_error() {
     for (from, to, status) in [
