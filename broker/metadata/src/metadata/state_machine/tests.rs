@@ -519,3 +519,35 @@ fn a_topic_that_was_ever_tiered_is_marked_until_it_is_purged() {
         (Rejection::None, 0)
     );
 }
+
+/// The broker refuses this command before it proposes it, but a log may have one. Rejecting it here
+/// would give the partitions of later topics other groups than they had.
+#[test]
+fn new_partitions_of_a_read_only_topic_are_replayed() {
+    use crate::metadata::remote::{ClaimStore, RemoteUse};
+    let mut image = MetadataImage::default();
+    apply(&mut image, at(version::NEWEST, Some(registration())));
+    let recovered = TopicRecord {
+        remote: Some(RemoteUse {
+            recovered_partitions: 1,
+            is_read_only: true,
+        }),
+        ..topic("recovered", 1)
+    };
+    let growth = CreatePartitions {
+        topic_id: recovered.id.clone(),
+        from_count: 1,
+        partitions: recovered.partitions.clone(),
+    };
+    for command in [
+        Command::ClaimStore(ClaimStore {}),
+        Command::CreateTopic(recovered),
+        Command::CreatePartitions(growth),
+    ] {
+        let reply = apply(&mut image, envelope(command));
+        assert_eq!(reply.refusal, 0, "{}", reply.message);
+    }
+    let grown = image.topic("recovered").expect("the topic");
+    assert!(grown.is_read_only());
+    assert_eq!(grown.partitions.len(), 2);
+}
