@@ -11,7 +11,7 @@
 //! | [`security`], [`audit`] | authenticate and authorize clients, and record what they do |
 //! | [`listeners`], [`connections`] | accept clients, and track their connections |
 //! | [`quotas`], [`budget`] | limit the traffic and the memory of clients |
-//! | [`health`] | tells whether the broker is live and ready |
+//! | [`health`] | reports whether the broker is live and ready |
 //!
 //! Of the broker's parts, this crate may use only `broker/metadata`.
 

@@ -1,4 +1,4 @@
-//! Tells queues and consumers about changes of the catalog and of leaders, and opens the queues
+//! Notifies queues and consumers of changes of the catalog and of leaders, and opens the queues
 //! that have work to do without a request.
 
 use super::actor::Command;

@@ -23,7 +23,7 @@ pub enum TopicCall {
     #[prost(message, tag = "4")]
     AppendOnce(AppendOnce),
     /// Returns the partition's offsets. The reply is the range from the first element of `offsets`
-    /// to `next_offset`. A second element, which older builds omit, is the high watermark.
+    /// to `next_offset`. An optional second element is the high watermark.
     #[prost(message, tag = "5")]
     Offsets(()),
     /// Scans a range of offsets. The reply has the examined range, as for `Offsets`.

@@ -120,7 +120,7 @@ async fn outcome_of(
             Err(Error::Overflow(_))
                 if target.settings.overflow == Some(Overflow::RefuseAndDeadLetter) => {}
             // As in RabbitMQ's plugin, the message is dropped, because no publisher is left that
-            // could be told of the refusal.
+            // could receive the rejection.
             Err(Error::Overflow(_))
                 if matches!(source.definition.kind, QueueKind::Forwarder { .. }) =>
             {

@@ -38,7 +38,7 @@ impl fmt::Display for Kind {
 pub struct QueueId(pub u64);
 
 /// Identifies a broker session, which lasts from its start until the broker restarts or the cluster
-/// gives up on the broker. A later session has a higher id.
+/// finds it unreachable. A later session has a higher id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerSessionId(pub u64);
 

@@ -136,7 +136,7 @@ impl Output {
     }
 
     /// Resolves when the budget has closed the account, unless so little is unwritten that the
-    /// client may still be told the reason.
+    /// client may still receive the reason.
     async fn reclaimed(&self) {
         self.account.closed().await;
         if *self.backlog_bytes.borrow() <= SMALL_BYTES_MAX {

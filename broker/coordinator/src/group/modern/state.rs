@@ -84,7 +84,7 @@ impl<A: Default> CurrentAssignment<A> {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// Asks the member to give up `revoking`. It stays in its epoch until it has done so.
+    /// Asks the member to revoke `revoking`. It stays in its epoch until it has done so.
     pub fn revoke(&self, kept: A, revoking: A) -> Self {
         CurrentAssignment {
             epoch: self.epoch,
