@@ -2,8 +2,11 @@
 
 use rustix::process::{Resource, getrlimit};
 use std::env;
+use std::ffi::CStr;
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use std::ptr::null_mut;
 
 /// jemalloc reads further options from this variable, and only when the process starts.
 const OPTIONS_VARIABLE: &str = "_RJEM_MALLOC_CONF";
@@ -37,4 +40,26 @@ pub fn adapt_to_data_limit() {
         Err(error) => error,
     };
     eprintln!("tidelog: cannot adapt the allocator to the limit of the data segment: {error}");
+}
+
+/// Returns the calling thread's cached allocations to their arenas.
+pub fn flush_thread_cache() -> io::Result<()> {
+    control(c"thread.tcache.flush")
+}
+
+/// Returns all unused pages to the system now, instead of within seconds.
+pub fn release_unused_pages() -> io::Result<()> {
+    // This index is `MALLCTL_ARENAS_ALL`.
+    control(c"arena.4096.purge")
+}
+
+/// Calls one of jemalloc's controls that neither reads nor writes a value.
+fn control(name: &CStr) -> io::Result<()> {
+    // SAFETY: the name is a C string, and jemalloc gets no pointer to a value.
+    match unsafe {
+        tikv_jemalloc_sys::mallctl(name.as_ptr(), null_mut(), null_mut(), null_mut(), 0)
+    } {
+        0 => Ok(()),
+        code => Err(io::Error::from_raw_os_error(code)),
+    }
 }

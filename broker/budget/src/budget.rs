@@ -72,6 +72,12 @@ impl Budget {
         self.0.ledger.is_short()
     }
 
+    /// Waits until clients have been charged a further 32 MiB, whether or not they still hold them. Clients
+    /// cannot make the process grow by much more than that between two returns. Only one task may wait.
+    pub async fn turnover(&self) {
+        self.0.ledger.turnover.notified().await;
+    }
+
     pub fn usage(&self) -> Usage {
         let (mut by_protocol, mut by_owner) = (BTreeMap::new(), BTreeMap::<Owner, usize>::new());
         for account in self.accounts() {

@@ -1,20 +1,27 @@
 //! The totals of a budget, and the signals that all its accounts share.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::thread::available_parallelism;
 use tokio::sync::{Notify, Semaphore};
+
+/// [`Ledger::turnover`] is signalled after each charged part of this size.
+const TURNOVER_BYTES: usize = 32 << 20;
 
 pub(crate) struct Ledger {
     pub limit_bytes: usize,
     used_bytes: AtomicUsize,
     /// The part of `used_bytes` that connections and consumers take while they exist.
     pub lasting_bytes: AtomicUsize,
+    /// The sum of all charges since the start, including those that are released. It wraps around.
+    charged_bytes: AtomicUsize,
     /// The charges that are waiting.
     pub waiters: AtomicUsize,
     /// Wakes the first waiter of each queue.
     pub released: Notify,
     /// Wakes the task that reclaims memory.
     pub shortage: Notify,
+    /// Wakes the task that waits in [`crate::Budget::turnover`].
+    pub turnover: Notify,
     pub processors: usize,
     pub workers: Semaphore,
     pub waits: AtomicU64,
@@ -29,9 +36,11 @@ impl Ledger {
             limit_bytes,
             used_bytes: AtomicUsize::new(0),
             lasting_bytes: AtomicUsize::new(0),
+            charged_bytes: AtomicUsize::new(0),
             waiters: AtomicUsize::new(0),
             released: Notify::new(),
             shortage: Notify::new(),
+            turnover: Notify::new(),
             processors,
             workers: Semaphore::new(processors.max(2)),
             waits: AtomicU64::new(0),
@@ -51,6 +60,9 @@ impl Ledger {
     pub fn add(&self, bytes: usize) {
         if self.used_bytes.fetch_add(bytes, SeqCst) + bytes > self.limit_bytes {
             self.shortage.notify_one();
+        }
+        if self.charged_bytes.fetch_add(bytes, Relaxed) % TURNOVER_BYTES + bytes >= TURNOVER_BYTES {
+            self.turnover.notify_one();
         }
     }
 

@@ -36,6 +36,17 @@ fn exhaust(account: &Account, bytes: usize) -> Vec<Charge> {
 }
 
 #[tokio::test]
+async fn released_charges_count_towards_the_turnover() {
+    let budget = budget(64 * MIB);
+    let ann = budget.open(user("ann"), TERMS);
+    for number in 1..=32 {
+        drop(take_now(&ann, 4 * MIB).unwrap());
+        let has_returned = budget.turnover().now_or_never().is_some();
+        assert_eq!(has_returned, number % 8 == 0, "after charge {number}");
+    }
+}
+
+#[tokio::test]
 async fn larger_charges_stop_before_smaller_ones() {
     let budget = budget(64 * MIB);
     let ann = budget.open(user("ann"), TERMS);

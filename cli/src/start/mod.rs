@@ -1,5 +1,6 @@
 //! `tidelog start`: runs one broker in this process.
 
+mod freed_memory;
 mod log_fields;
 mod panic_report;
 mod remedy;
@@ -100,6 +101,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
         _ = interrupt.recv(), if may_wait => return Ok(()),
     };
     let mut running = started.map_err(|error| remedy::explain(&error))?;
+    tokio::spawn(freed_memory::watch(running.broker.budget.clone()));
     frontends::serve_adapters(&mut running);
     tracing::info!(
         "broker {} listens for clients on {listener}",

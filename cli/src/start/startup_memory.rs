@@ -1,27 +1,19 @@
 //! Releases the memory that only the start of a broker needs.
 
+use crate::allocator::flush_thread_cache;
 use rustix::mm::{Advice, madvise};
 use std::io;
 use std::ops::Range;
-use std::ptr::{null_mut, with_exposed_provenance_mut};
+use std::ptr::with_exposed_provenance_mut;
 
 /// Must run on the main thread, once the broker has started.
 pub fn release() {
+    // jemalloc trims a thread's cache only while that thread allocates, and the main thread now waits
+    // for a signal.
     for result in [flush_thread_cache(), unmap_executable_pages()] {
         if let Err(error) = result {
             tracing::debug!("cannot release the memory of the startup: {error}");
         }
-    }
-}
-
-/// jemalloc trims a thread's cache only while that thread allocates, and the main thread now waits
-/// for a signal.
-fn flush_thread_cache() -> io::Result<()> {
-    let name = c"thread.tcache.flush".as_ptr();
-    // SAFETY: the name is a static C string, and this control neither reads nor writes a value.
-    match unsafe { tikv_jemalloc_sys::mallctl(name, null_mut(), null_mut(), null_mut(), 0) } {
-        0 => Ok(()),
-        code => Err(io::Error::from_raw_os_error(code)),
     }
 }
 
