@@ -362,7 +362,7 @@ impl RunningBroker {
         let slots = config.fixed.max_incremental_fetch_session_cache_slots;
         let clients = Clients {
             broker: broker.clone(),
-            fetch_sessions: Arc::new(FetchSessions::new(slots)),
+            fetch_sessions: Arc::new(FetchSessions::new(slots, broker.budget.limit_bytes())),
             is_forwarded: false,
         };
         let limits = broker.limits.clone();

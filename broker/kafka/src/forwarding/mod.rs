@@ -338,7 +338,7 @@ async fn execute(
     let clients = Clients {
         broker: broker.clone(),
         // Forwarded requests are independent, so there are no fetch sessions.
-        fetch_sessions: Arc::new(FetchSessions::new(0)),
+        fetch_sessions: Arc::new(FetchSessions::new(0, 0)),
         is_forwarded: true,
     };
     let limit = Duration::from_millis(forwarded.timeout_ms.into()).min(WAIT_MAX);

@@ -28,6 +28,11 @@ const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
 /// The limit on partitions in all sessions, weighted by [`Key::weight`]. It bounds memory, which
 /// Kafka does not. One session cannot have more partitions than one request can list.
 const PARTITIONS_MAX: usize = 1_000_000;
+/// The measured memory of one partition in a session.
+const PARTITION_BYTES: usize = 320;
+/// Sessions outlive their connections, so they are not charged to the budget of clients. Instead, they
+/// may take this fraction of its size in addition.
+const BUDGET_FRACTION: usize = 8;
 
 /// A partition to fetch, with its fetch position.
 #[derive(Debug, Clone, PartialEq)]
@@ -228,18 +233,23 @@ pub struct FetchSessions {
     cache: Mutex<Cache>,
 }
 
-#[derive(Default)]
 struct Cache {
     by_id: HashMap<i32, Slot>,
     partitions: usize,
+    partitions_max: usize,
 }
 
 impl FetchSessions {
-    /// `slots` is the maximum number of sessions.
-    pub fn new(slots: usize) -> Self {
+    /// `slots` is the maximum number of sessions, and `budget_bytes` is `client.memory.max.bytes`.
+    pub fn new(slots: usize, budget_bytes: usize) -> Self {
+        let cache = Cache {
+            by_id: HashMap::new(),
+            partitions: 0,
+            partitions_max: PARTITIONS_MAX.min(budget_bytes / BUDGET_FRACTION / PARTITION_BYTES),
+        };
         Self {
             slots,
-            cache: Mutex::default(),
+            cache: Mutex::new(cache),
         }
     }
 
@@ -302,7 +312,7 @@ impl FetchSessions {
         let before = std::mem::replace(&mut slot.partitions, session.weight);
         slot.used = now;
         cache.partitions = cache.partitions + session.weight - before;
-        if cache.partitions > PARTITIONS_MAX || session.order.len() > ELEMENTS_MAX {
+        if session.order.len() > ELEMENTS_MAX || !cache.make_room(0, now) {
             cache.remove(id);
             return Err(ResponseError::FetchSessionIdNotFound);
         }
@@ -402,10 +412,21 @@ impl Cache {
         }
     }
 
+    /// Returns whether this many further partitions fit, if necessary after the idle sessions are
+    /// evicted. Nothing else removes the session of a client that has crashed.
+    fn make_room(&mut self, partitions: usize, now: Instant) -> bool {
+        if self.partitions + partitions > self.partitions_max {
+            self.by_id
+                .retain(|_, slot| now.saturating_duration_since(slot.used) <= EVICTABLE_AFTER);
+            self.partitions = self.by_id.values().map(|slot| slot.partitions).sum();
+        }
+        self.partitions + partitions <= self.partitions_max
+    }
+
     /// Returns the new session's id, or 0 if the cache is full.
     fn add(&mut self, session: Session, slots: usize, now: Instant) -> i32 {
         let partitions = session.weight;
-        let fits = self.partitions + partitions <= PARTITIONS_MAX;
+        let fits = self.make_room(partitions, now);
         if !fits || slots == 0 || (self.by_id.len() >= slots && !self.evict(partitions, now)) {
             return 0;
         }

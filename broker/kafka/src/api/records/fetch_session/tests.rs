@@ -60,8 +60,12 @@ struct Client {
 
 impl Client {
     fn new(slots: usize) -> Self {
+        Self::with_budget(slots, usize::MAX)
+    }
+
+    fn with_budget(slots: usize, budget_bytes: usize) -> Self {
         Self {
-            sessions: FetchSessions::new(slots),
+            sessions: FetchSessions::new(slots, budget_bytes),
             now: Instant::now(),
         }
     }
@@ -321,8 +325,39 @@ fn a_full_cache_evicts_by_age_and_size() {
     let newest = client.create(1);
     assert!(newest > 0, "any idle session is evicted");
     assert_eq!(client.sessions.len(), 2);
-    assert_eq!(FetchSessions::new(0).cache.lock().by_id.len(), 0);
     assert_eq!(Client::new(0).create(1), 0, "no slots, no sessions");
+}
+
+/// This budget leaves room for 100 partitions.
+const SMALL_BUDGET_BYTES: usize = 256_000;
+
+#[test]
+fn sessions_take_an_eighth_of_the_size_of_the_budget() {
+    let client = Client::with_budget(10, SMALL_BUDGET_BYTES);
+    assert_eq!(client.create(101), 0);
+    assert!(client.create(100) > 0);
+    assert_eq!(client.create(1), 0);
+}
+
+#[test]
+fn abandoned_sessions_make_room_for_new_and_growing_ones() {
+    let mut client = Client::with_budget(10, SMALL_BUDGET_BYTES);
+    let fetch = |client: &Client, id, epoch, added: &[(&str, i32, i64)]| {
+        let response = client.fetch(&request(id, epoch, added), |a| at(a.partition, 0, false));
+        response.map(|response| response.session_id)
+    };
+    let (abandoned, active) = (client.create(90), client.create(10));
+    client.now += EVICTABLE_AFTER + Duration::from_secs(1);
+    assert_eq!(fetch(&client, active, 1, &[]), Ok(active));
+    assert!(client.create(90) > 0);
+    let evicted = Err(ResponseError::FetchSessionIdNotFound);
+    assert_eq!(fetch(&client, abandoned, 1, &[]), evicted);
+
+    client.now += EVICTABLE_AFTER + Duration::from_secs(1);
+    assert_eq!(fetch(&client, active, 2, &[("other", 0, 0)]), Ok(active));
+    assert_eq!(client.sessions.len(), 1);
+    assert!(client.create(89) > 0);
+    assert_eq!(fetch(&client, active, 3, &[("other", 1, 0)]), evicted);
 }
 
 #[test]
@@ -366,7 +401,7 @@ fn a_session_does_not_keep_the_frame_of_a_request_in_memory() {
 
 #[test]
 fn long_names_count_against_the_limit_of_all_sessions() {
-    let (sessions, long) = (FetchSessions::new(10), "x".repeat(32_000));
+    let (sessions, long) = (FetchSessions::new(10, usize::MAX), "x".repeat(32_000));
     let partitions: Vec<_> = (0..5_000).map(|index| (&*long, index, 0)).collect();
     let mut session = Session::new(false);
     requested_partitions(&request(0, 0, &partitions)).for_each(|requested| session.put(requested));
