@@ -5,30 +5,47 @@
 //! take it again would occupy it twice.
 
 use crate::allocator;
-use std::io;
 use tidelog_budget::Budget;
+
+/// The freed memory that a process may keep even if it is larger than the budget without it. Otherwise,
+/// a steady load would fault all its buffers in again and again.
+const KEPT_BYTES: usize = 96 << 20;
 
 /// Returns the allocator's unused pages to the system whenever clients take memory while the process is
 /// larger than their budget. Ends only if that is impossible.
 pub async fn watch(budget: Budget) {
+    let mut threshold = Threshold {
+        limit_bytes: budget.limit_bytes(),
+        needed_bytes: 0,
+    };
     loop {
         budget.turnover().await;
-        let limit_bytes = budget.limit_bytes();
+        // A lack of file descriptors must not end the watch, so an unknown size counts as too large.
+        if anonymous_bytes().is_some_and(|bytes| !threshold.is_exceeded_by(bytes)) {
+            continue;
+        }
         // The system needs tens of milliseconds to take back a gigabyte.
-        let released = tokio::task::spawn_blocking(move || release_above(limit_bytes)).await;
+        let released = tokio::task::spawn_blocking(allocator::release_unused_pages).await;
         if let Ok(Err(error)) = released {
             tracing::warn!("cannot return unused memory to the system early: {error}");
             return;
         }
+        threshold.needed_bytes = anonymous_bytes().unwrap_or(0);
     }
 }
 
-fn release_above(limit_bytes: usize) -> io::Result<()> {
-    // A lack of file descriptors must not end the watch, so an unknown size counts as too large.
-    if anonymous_bytes().is_some_and(|bytes| bytes <= limit_bytes) {
-        return Ok(());
+/// The size above which the process returns its unused pages.
+struct Threshold {
+    limit_bytes: usize,
+    /// The smallest size of the process since it last returned them.
+    needed_bytes: usize,
+}
+
+impl Threshold {
+    fn is_exceeded_by(&mut self, bytes: usize) -> bool {
+        self.needed_bytes = self.needed_bytes.min(bytes);
+        bytes > self.limit_bytes.max(self.needed_bytes + KEPT_BYTES)
     }
-    allocator::release_unused_pages()
 }
 
 /// The resident memory of this process, without mapped files.
@@ -44,13 +61,28 @@ mod tests {
     use super::*;
     use std::hint::black_box;
 
+    const MIB: usize = 1 << 20;
+
     #[test]
-    fn freed_pages_leave_a_process_that_exceeds_the_limit() {
-        let blocks: Vec<_> = (0..256).map(|_| vec![1_u8; 1 << 20]).collect();
+    fn freed_pages_leave_the_process_at_once() {
+        let blocks: Vec<_> = (0..256).map(|_| vec![1_u8; MIB]).collect();
         let before = anonymous_bytes().unwrap();
         drop(black_box(blocks));
-        release_above(64 << 20).unwrap();
+        allocator::release_unused_pages().unwrap();
         let after = anonymous_bytes().unwrap();
-        assert!(after + (128 << 20) < before, "{before}, and then {after}");
+        assert!(after + 128 * MIB < before, "{before}, and then {after}");
+    }
+
+    #[test]
+    fn the_threshold_follows_a_process_that_needs_more_than_the_budget() {
+        let mut threshold = Threshold {
+            limit_bytes: 256 * MIB,
+            needed_bytes: 500 * MIB,
+        };
+        let sizes = [590, 600, 400, 490, 500, 10, 256, 257];
+        let exceeded = sizes
+            .into_iter()
+            .filter(|mib| threshold.is_exceeded_by(mib * MIB));
+        assert_eq!(Vec::from_iter(exceeded), [600, 500, 257]);
     }
 }
