@@ -29,6 +29,8 @@ struct Follower {
 pub struct Sent {
     to: BrokerId,
     generation: u64,
+    /// What the follower had acknowledged by then.
+    matched: Option<LogId>,
     at: Instant,
 }
 
@@ -56,8 +58,17 @@ impl Acknowledgements {
     }
 
     pub fn on_send(&self, to: BrokerId, at: Instant) -> Sent {
-        let generation = self.follower(to).generation;
-        Sent { to, generation, at }
+        let Follower {
+            generation,
+            matched,
+            ..
+        } = self.follower(to);
+        Sent {
+            to,
+            generation,
+            matched,
+            at,
+        }
     }
 
     /// Records the response to a request. Returns false if the request was sent before the
@@ -70,7 +81,11 @@ impl Acknowledgements {
         follower.acked_at = follower.acked_at.max(Some(sent.at));
         match acknowledgement {
             Acknowledgement::Matched(last) => follower.matched = follower.matched.max(last),
-            Acknowledgement::Conflict(entry) if entry.index < end_of(follower.matched) => {
+            // Heartbeats and entries are sent by different tasks, so a conflict can be recorded after a
+            // later match. It proves a loss only if the match came before the request.
+            Acknowledgement::Conflict(entry)
+                if entry.index < end_of(sent.matched.min(follower.matched)) =>
+            {
                 tracing::error!("broker {} lost acknowledged log entries", sent.to);
                 follower.discarded = follower.discarded.max(follower.matched.take());
             }
@@ -128,6 +143,15 @@ mod tests {
         all.discard(FOLLOWER, 3, 8);
         assert!(!all.record(sent, Acknowledgement::Matched(Some(log_id(3, 9)))));
         assert!(!all.discard(FOLLOWER, 3, 8));
+    }
+
+    #[test]
+    fn a_conflict_that_a_later_match_has_overtaken_is_no_loss() {
+        let mut all = Acknowledgements::default();
+        let [heartbeat, entries] = [(); 2].map(|()| all.on_send(FOLLOWER, Instant::now()));
+        all.record(entries, Acknowledgement::Matched(Some(log_id(3, 7))));
+        all.record(heartbeat, Acknowledgement::Conflict(log_id(3, 7)));
+        assert_eq!(all.status_of(FOLLOWER).matched, 8);
     }
 
     #[test]
