@@ -50,6 +50,8 @@ pub struct Report {
 #[derive(Default)]
 pub struct Findings {
     pub missing: BTreeMap<Scope, Vec<Missing>>,
+    /// The selected topics that had a mirror when the missing topics were last listed.
+    pub mirrored: Vec<String>,
     pub contact_ms: i64,
     pub state_synced_ms: i64,
     pub kept_groups: Option<Vec<String>>,

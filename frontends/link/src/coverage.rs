@@ -3,7 +3,7 @@
 //! Each task of the controller replaces the findings of its [`Scope`]. They are stored when they change,
 //! so that another controller, and a failover without the source, still know them.
 
-use crate::context::{Context, mirrors_of};
+use crate::context::{Context, find_mirror, mirrors_of};
 use crate::error::{Error, Result};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -143,11 +143,34 @@ pub fn stopped(mirror: &Mirror) -> Option<Missing> {
     })
 }
 
+/// A selected topic whose mirror the link has yet to create.
+pub fn not_mirrored(topic: &str) -> Missing {
+    Missing::new(
+        Scope::Topics,
+        Missing::TOPIC,
+        topic,
+        "it is not mirrored yet",
+    )
+    .pending()
+}
+
+/// The mirrors that a resync or an operator has deleted since the last round.
+fn deleted_mirrors(context: &Context, view: &LinkView, link: &Link) -> Vec<Missing> {
+    let mut missing = Vec::new();
+    context.report(&link.name, |report| {
+        let names = report.findings.mirrored.iter();
+        let deleted = names.filter(|name| !link.has_ended && find_mirror(view, name).is_none());
+        missing.extend(deleted.map(|name| not_mirrored(name)));
+    });
+    missing
+}
+
 /// The coverage as responses show it, with what the metadata says itself.
 pub fn described(context: &Context, view: &LinkView, link: &Link) -> Coverage {
     let mut coverage = observed(context, link);
-    let mirrors = mirrors_of(view, link).into_iter();
-    for item in bounded(mirrors.filter_map(stopped).collect()) {
+    let mut found = deleted_mirrors(context, view, link);
+    found.extend(mirrors_of(view, link).into_iter().filter_map(stopped));
+    for item in bounded(found) {
         coverage.missing.retain(|old| !old.is_same_resource(&item));
         coverage.missing.push(item);
     }

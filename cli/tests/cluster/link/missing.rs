@@ -184,3 +184,23 @@ async fn records_that_a_former_source_has_deleted_are_missing_until_it_copies_th
     assert_eq!(wait_until_complete(&a).await?["equal_offsets"], 3);
     run(&a, "link promote l").map(drop)
 }
+
+/// A resync deletes a tiered mirror too, and the link's next round may be seconds away.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
+    let [a, b] = Cluster::start_linked([brokers(1), brokers(1)]).await?;
+    topics::create(&a, "t", 1, 1).await?;
+    run(&b, "link create l --source c0 --topics .*")?;
+    // The conflict shows that a round has ended since the mirror was created.
+    topics::create(&b, "both", 1, 1).await?;
+    topics::create(&a, "both", 1, 1).await?;
+    wait_for_link(&b, "the conflict", |link| {
+        missing_in(link) == ["topic both"]
+    })
+    .await?;
+    run(&b, "link pause l")?;
+    topics::delete(&b, 1, "t").await?;
+    let (_, link) = report(&b, "link describe l")?;
+    assert_eq!(missing_in(&link), ["topic both", "topic t"]);
+    Ok(())
+}

@@ -256,6 +256,10 @@ impl DefinitionSync {
                         topic = name,
                         "deleting a mirror, as its source was"
                     );
+                    // The source has no such topic, so its absence here is no gap.
+                    context.report(&link.name, |report| {
+                        report.findings.mirrored.retain(|known| known != name)
+                    });
                     context.host.delete_mirror(current.clone()).await?;
                 }
             }

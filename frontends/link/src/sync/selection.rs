@@ -2,6 +2,7 @@
 
 use super::pattern;
 use crate::context::{Context, find_mirror};
+use crate::coverage::not_mirrored;
 use crate::error::Result;
 use crate::peer::{EARLIEST, LATEST, Peer, PeerTopic, Topology, partitions};
 use tidelog_proto_link::{Link, Mirror, MirrorState, Missing, Scope};
@@ -17,6 +18,8 @@ pub struct Unmirrored {
     pub taken: Vec<String>,
     /// The mirrors that have fewer partitions than their sources.
     pub incomplete: Vec<String>,
+    /// The selected topics that do have a mirror.
+    pub mirrored: Vec<String>,
 }
 
 /// The record of a topic that begins to follow `source`.
@@ -51,6 +54,7 @@ pub fn unmirrored(context: &Context, link: &Link, topology: &Topology) -> Result
                 if is_following && (local.partitions as usize) < topic.leaders.len() {
                     found.incomplete.push(name.clone());
                 }
+                found.mirrored.extend(is_selected.then(|| name.clone()));
             }
             (None, Some(_)) if is_selected => found.taken.push(name.clone()),
             (None, None) if is_selected => found.new.push(new_mirror(link, name, topic)),
@@ -76,8 +80,7 @@ impl Unmirrored {
     pub fn missing(&self) -> Vec<Missing> {
         let pending =
             |kind, name: &str, reason| Missing::new(Scope::Topics, kind, name, reason).pending();
-        let new = (self.new.iter())
-            .map(|it| pending(Missing::TOPIC, &it.topic, "it is not mirrored yet"));
+        let new = self.new.iter().map(|it| not_mirrored(&it.topic));
         let incomplete = self.incomplete.iter();
         let incomplete =
             incomplete.map(|it| pending(Missing::PARTITIONS, it, "the source has more"));

@@ -76,6 +76,9 @@ impl TopicSync {
         count_offsets(context, (&source, &topology), &mut missing).await;
         missing.extend(deleted_records(context, link, (&source, &topology)).await?);
         set_missing(context, link, Scope::Topics, missing);
+        context.report(&link.name, |report| {
+            report.findings.mirrored = found.mirrored
+        });
         Ok(())
     }
 
