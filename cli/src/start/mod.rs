@@ -61,7 +61,8 @@ impl Start {
         crate::allocator::adapt_to_data_limit();
         let config = self.settings.load()?;
         frontends::check(&config)?;
-        start_logging();
+        panic_report::install();
+        let stop_logging = start_logging();
         log_ignored_kafka_settings(&config.kafka_lines);
         if self.stop_with_parent {
             stop_with_parent()?;
@@ -72,6 +73,8 @@ impl Start {
             .build()
             .context("start the runtime")?;
         let served = runtime.block_on(serve(config, self.temporary));
+        // The runtime now cancels the remaining work, which its tasks would report as errors.
+        stop_logging();
         // A thread may be stuck in the file system of remote storage.
         runtime.shutdown_timeout(EXIT_TIMEOUT);
         served
@@ -145,9 +148,9 @@ fn log_ignored_kafka_settings(lines: &[kafka::Line]) {
     }
 }
 
-/// `TIDELOG_LOG` accepts `tracing` filters, such as `debug` or `tidelog_broker=debug`.
-fn start_logging() {
-    panic_report::install();
+/// `TIDELOG_LOG` accepts `tracing` filters, such as `debug` or `tidelog_broker=debug`. Returns the
+/// function that turns the log off.
+fn start_logging() -> impl FnOnce() {
     let configured = std::env::var("TIDELOG_LOG").ok();
     let configured = configured.filter(|filter| EnvFilter::try_new(filter).is_ok());
     let filter = match configured.as_deref() {
@@ -162,12 +165,13 @@ fn start_logging() {
         .with_ansi(color::on(&std::io::stderr()))
         .with_writer(std::io::stderr)
         .with_filter_reloading();
-    let handle = log.reload_handle();
+    let (handle, last_handle) = (log.reload_handle(), log.reload_handle());
     log.init();
     log_levels::install(LogLevels::new(filter, move |filter| {
         let filter = EnvFilter::try_new(filter).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())
     }));
+    move || drop(last_handle.reload(EnvFilter::new("off")))
 }
 
 /// openraft logs every election step and every retry, so it is off unless `filter` sets its level. A
@@ -206,6 +210,12 @@ fn raise_file_limit() {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_error_is_logged_after_the_log_is_turned_off() {
+        start_logging()();
+        assert!(!tracing::enabled!(tracing::Level::ERROR));
+    }
 
     #[test]
     fn openraft_logs_only_what_a_filter_names() {
