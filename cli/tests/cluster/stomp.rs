@@ -157,7 +157,10 @@ async fn the_destinations_of_activemq_get_their_messages() -> Result<()> {
             "RECEIPT",
         )
         .await?;
-    billing.call("", "MESSAGE").await?;
+    same(
+        billing.call("", "MESSAGE").await?.get("destination"),
+        Some("/queue/Consumer.A.VirtualTopic.orders"),
+    )?;
     audit.call("", "MESSAGE").await?;
     same(
         topics.call("", "MESSAGE").await?.get("destination"),

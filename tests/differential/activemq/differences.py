@@ -43,13 +43,14 @@ def add_group_header(
 
 
 def name_real_destination(theirs: Message, ours: Message) -> Fields:
-    """ActiveMQ gives a copy its sender's kind of destination, with a name that has the other prefix."""
+    """ActiveMQ gives a JMS sender's copy its kind of destination, with a name that has the other prefix."""
     destination = str(theirs.fields["destination"])
-    for prefix, replacement in (
-        ("/queue/topic://", "/topic/"),
-        ("/topic/queue://Consumer.A.", "/topic/"),
-    ):
-        destination = destination.replace(prefix, replacement)
+    destination = destination.replace("/queue/topic://", "/topic/")
+    destination = destination.replace("/topic/queue://", "/queue/")
+    # Only a JMS consumer sees the virtual topic instead of its queue.
+    topic = destination.replace("/queue/Consumer.A.", "/topic/")
+    if "JMSXDeliveryCount" in ours.fields and ours.fields["destination"] == topic:
+        destination = topic
     return theirs.fields | {"destination": destination}
 
 

@@ -3,7 +3,8 @@
 use crate::destination;
 use crate::error::{Result, failure};
 use crate::frame::Frame;
-use tidelog_amqp_base::destination::check_user;
+use tidelog_amqp_base::activemq::virtual_topic;
+use tidelog_amqp_base::destination::{TOPIC_EXCHANGE, check_user};
 use tidelog_messaging::{Delivery, Message, User, Value};
 
 const KEY: &str = "JMSXGroupID";
@@ -69,18 +70,17 @@ pub fn from_frame(frame: &Frame, user: &User, now_ms: i64) -> Result<Message> {
 pub fn to_frame(mut frame: Frame, delivery: Delivery, queue: &str) -> Frame {
     let message = delivery.message;
     let exchange = message.exchange.as_deref().unwrap_or_default();
+    // As in ActiveMQ, a copy from a virtual topic names the queue, by which clients find their handler.
+    let destination = match exchange == TOPIC_EXCHANGE && virtual_topic(queue).is_some() {
+        true => destination::text("", queue),
+        false => destination::text(exchange, message.routing_key.as_deref().unwrap_or(queue)),
+    };
     let reply_to = message.reply_to.map(|to| match to.starts_with('/') {
         true => to,
         false => format!("/reply-queue/{to}"),
     });
     let standard = [
-        (
-            "destination",
-            Some(destination::text(
-                exchange,
-                message.routing_key.as_deref().unwrap_or(queue),
-            )),
-        ),
+        ("destination", Some(destination)),
         ("redelivered", Some((delivery.id.count > 1).to_string())),
         ("content-length", Some(message.body.len().to_string())),
         ("content-type", message.content_type),
