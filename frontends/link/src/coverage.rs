@@ -3,7 +3,7 @@
 //! Each task of the controller replaces the findings of its [`Scope`]. They are stored when they change,
 //! so that another controller, and a failover without the source, still know them.
 
-use crate::context::{Context, find_mirror, mirrors_of};
+use crate::context::{Context, Mirrored, find_mirror, mirrors_of};
 use crate::error::{Error, Result};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -154,15 +154,21 @@ pub fn not_mirrored(topic: &str) -> Missing {
     .pending()
 }
 
-/// The mirrors that a resync or an operator has deleted since the last round.
+/// The mirrors that a resync or an operator has deleted since the last round. A link that is paused, or
+/// cannot reach its source, has no rounds, so its selection may have changed since then.
 fn deleted_mirrors(context: &Context, view: &LinkView, link: &Link) -> Vec<Missing> {
-    let mut missing = Vec::new();
     context.report(&link.name, |report| {
-        let names = report.findings.mirrored.iter();
-        let deleted = names.filter(|name| !link.has_ended && find_mirror(view, name).is_none());
-        missing.extend(deleted.map(|name| not_mirrored(name)));
-    });
-    missing
+        let Mirrored { pattern, topics } = &report.findings.mirrored;
+        let is_selected = |id: &Vec<u8>| {
+            !link.has_ended
+                && *pattern == link.topics
+                && link.switched_topic_ids.binary_search(id).is_err()
+        };
+        let deleted = topics
+            .iter()
+            .filter(|(name, id)| find_mirror(view, name).is_none() && is_selected(id));
+        deleted.map(|(name, _)| not_mirrored(name)).collect()
+    })
 }
 
 /// The coverage as responses show it, with what the metadata says itself.

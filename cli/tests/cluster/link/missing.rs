@@ -189,7 +189,9 @@ async fn records_that_a_former_source_has_deleted_are_missing_until_it_copies_th
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
     let [a, b] = Cluster::start_linked([brokers(1), brokers(1)]).await?;
-    topics::create(&a, "t", 1, 1).await?;
+    for topic in ["t", "switched"] {
+        topics::create(&a, topic, 1, 1).await?;
+    }
     run(&b, "link create l --source c0 --topics .*")?;
     // The conflict shows that a round has ended since the mirror was created.
     topics::create(&b, "both", 1, 1).await?;
@@ -199,8 +201,14 @@ async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
     })
     .await?;
     run(&b, "link pause l")?;
-    topics::delete(&b, 1, "t").await?;
+    run(&b, "link failover l --topic switched")?;
+    for topic in ["t", "switched"] {
+        topics::delete(&b, 1, topic).await?;
+    }
     let (_, link) = report(&b, "link describe l")?;
     assert_eq!(missing_in(&link), ["topic both", "topic t"]);
+    assert_fails(&b, "link alter l --topics both", "the change is made")?;
+    let (_, link) = report(&b, "link describe l")?;
+    assert_eq!(missing_in(&link), ["topic both"]);
     Ok(())
 }

@@ -258,7 +258,7 @@ impl DefinitionSync {
                     );
                     // The source has no such topic, so its absence here is no gap.
                     context.report(&link.name, |report| {
-                        report.findings.mirrored.retain(|known| known != name)
+                        report.findings.mirrored.topics.remove(name)
                     });
                     context.host.delete_mirror(current.clone()).await?;
                 }

@@ -1,7 +1,7 @@
 //! Finds the topics and partitions that a link selects and does not mirror.
 
 use super::pattern;
-use crate::context::{Context, find_mirror};
+use crate::context::{Context, Mirrored, find_mirror};
 use crate::coverage::not_mirrored;
 use crate::error::Result;
 use crate::peer::{EARLIEST, LATEST, Peer, PeerTopic, Topology, partitions};
@@ -19,7 +19,7 @@ pub struct Unmirrored {
     /// The mirrors that have fewer partitions than their sources.
     pub incomplete: Vec<String>,
     /// The selected topics that do have a mirror.
-    pub mirrored: Vec<String>,
+    pub mirrored: Mirrored,
 }
 
 /// The record of a topic that begins to follow `source`.
@@ -38,6 +38,7 @@ pub fn new_mirror(link: &Link, name: &str, source: &PeerTopic) -> Mirror {
 pub fn unmirrored(context: &Context, link: &Link, topology: &Topology) -> Result<Unmirrored> {
     let (view, selection) = (context.host.view(), pattern(&link.topics)?);
     let mut found = Unmirrored::default();
+    found.mirrored.pattern.clone_from(&link.topics);
     for (name, topic) in topology.topics.iter().filter(|(_, it)| !it.is_internal) {
         // After a reversal, a writable topic is one that the source has not taken over.
         let own = find_mirror(&view, name).filter(|it| {
@@ -54,7 +55,9 @@ pub fn unmirrored(context: &Context, link: &Link, topology: &Topology) -> Result
                 if is_following && (local.partitions as usize) < topic.leaders.len() {
                     found.incomplete.push(name.clone());
                 }
-                found.mirrored.extend(is_selected.then(|| name.clone()));
+                if is_selected {
+                    found.mirrored.topics.insert(name.clone(), id);
+                }
             }
             (None, Some(_)) if is_selected => found.taken.push(name.clone()),
             (None, None) if is_selected => found.new.push(new_mirror(link, name, topic)),
