@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tidelog_broker_metadata::topic_name::TEMPORARY_QUEUES;
 use tidelog_jepsen::run::amqp::QUEUES;
 use tidelog_replication::{BrokerId, Node, Partition, Role};
 use tidelog_storage::batch::{BatchHeader, for_each_record};
@@ -136,7 +137,8 @@ pub fn observe(history: &mut History, broker: usize, node: &Node) {
 
 /// Whether the cleaner may remove batches from the log, which each replica does independently.
 pub fn is_cleaned(partition: &Partition) -> bool {
-    partition.log().is_compacted() || QUEUES.contains(&&*partition.spec().topic)
+    let topic = &*partition.spec().topic;
+    partition.log().is_compacted() || QUEUES.contains(&topic) || topic == TEMPORARY_QUEUES
 }
 
 /// A replica's local batches from `from` to `end`.
