@@ -15,6 +15,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// A setting that every Tidelog broker has and no Apache Kafka broker has.
 const ONLY_IN_TIDELOG: &str = "peer.listener";
+const LEADER_DOES_NOT_RESPOND: &str = "the metadata leader does not respond";
 
 /// Problems other than partitions without a leader.
 #[derive(Debug, Default)]
@@ -27,10 +28,21 @@ pub struct Diagnosis {
     pub recovery: Vec<ClusterFinding>,
 }
 
-/// Empty if the cluster is not Tidelog, is too old, or does not authorize the request.
-pub async fn recovery(no_retry: &Admin) -> Vec<ClusterFinding> {
-    let findings = timeout(REQUEST_TIMEOUT, no_retry.check_recovery()).await;
-    findings.ok().and_then(Result::ok).unwrap_or_default()
+/// Empty if the cluster is not Tidelog, is too old, or does not authorize the request. A missing
+/// response is an error, because an empty list would say that no recovery is in progress.
+pub async fn recovery(admin: &Admin) -> Result<Vec<ClusterFinding>, String> {
+    let response = timeout(REQUEST_TIMEOUT, admin.check_recovery()).await;
+    let findings = response.ok().and_then(reported_findings);
+    findings.ok_or_else(|| LEADER_DOES_NOT_RESPOND.to_owned())
+}
+
+/// `None` if the cluster has neither answered nor refused the request.
+fn reported_findings(response: Result<Vec<ClusterFinding>, Error>) -> Option<Vec<ClusterFinding>> {
+    match response {
+        Ok(findings) => Some(findings),
+        Err(Error::Timeout { .. }) => None,
+        Err(error) => (!error.is_transient()).then(Vec::new),
+    }
 }
 
 /// Why the metadata quorum has no leader. `None` if it has one, or if the cluster is too old for
@@ -40,7 +52,7 @@ pub async fn quorum_error(no_retry: &Admin) -> Option<String> {
     match timeout(REQUEST_TIMEOUT, no_retry.describe_quorum()).await {
         Ok(Err(error)) if error.is_transient() => Some(quorum_error_text(error)),
         Ok(_) => None,
-        Err(_) => Some("the metadata leader does not respond".to_owned()),
+        Err(_) => Some(LEADER_DOES_NOT_RESPOND.to_owned()),
     }
 }
 
@@ -160,6 +172,37 @@ impl UnderReplicated {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidelog_client::ErrorCode;
+
+    #[test]
+    fn only_a_refusal_counts_as_a_cluster_without_recoveries() {
+        let refusal = |code| Error::Broker {
+            what: String::new(),
+            code,
+            message: None,
+        };
+        for code in [
+            ErrorCode::UNSUPPORTED_VERSION,
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        ] {
+            assert!(reported_findings(Err(refusal(code))).is_some_and(|all| all.is_empty()));
+        }
+        let unanswered = [
+            refusal(ErrorCode::NOT_CONTROLLER),
+            Error::Connection {
+                address: "127.0.0.1:1".into(),
+                reason: "closed".to_owned(),
+            },
+            Error::Timeout {
+                what: String::new(),
+                waited_ms: 1,
+                last: String::new(),
+            },
+        ];
+        for error in unanswered {
+            assert!(reported_findings(Err(error)).is_none());
+        }
+    }
 
     fn under_replicated(in_sync: usize, replicas: usize) -> UnderReplicated {
         UnderReplicated {

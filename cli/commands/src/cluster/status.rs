@@ -103,7 +103,14 @@ impl ClusterSnapshot {
     async fn take(admin: &Admin, no_retry: &Admin) -> Result<ClusterSnapshot> {
         let mut cluster = admin.describe_cluster().await?;
         let topics = admin.list_topics().await?;
-        let quorum_error = diagnosis::quorum_error(no_retry).await;
+        let recovery = match diagnosis::quorum_error(no_retry).await {
+            None => diagnosis::recovery(admin).await,
+            Some(error) => Err(error),
+        };
+        let (recovery, quorum_error) = match recovery {
+            Ok(findings) => (findings, None),
+            Err(error) => (Vec::new(), Some(error)),
+        };
         let moving = if quorum_error.is_none() {
             ongoing_reassignments(admin, None).await?
         } else {
@@ -115,10 +122,6 @@ impl ClusterSnapshot {
             )
             .await;
             reported.ok().and_then(Result::ok).unwrap_or_default()
-        };
-        let recovery = match quorum_error {
-            None => diagnosis::recovery(no_retry).await,
-            Some(_) => Vec::new(),
         };
         let unwritable = diagnosis::unwritable(admin, &cluster, &topics, &moving, &recovery).await;
         Ok(ClusterSnapshot {

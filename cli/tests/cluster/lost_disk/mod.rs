@@ -85,6 +85,16 @@ pub fn status(cluster: &Cluster) -> Result<Value> {
     )?)
 }
 
+/// The status, once the metadata quorum has a leader. The command lists no recoveries before that.
+pub async fn status_with_controller(cluster: &Cluster) -> Result<Value> {
+    wait::until("a controller", RECOVERY_TIMEOUT, async || {
+        let status = status(cluster)?;
+        ensure!(!status["controller"].is_null(), "{status}");
+        Ok(Some(status))
+    })
+    .await
+}
+
 /// The generation of a broker's data directory.
 fn generation(cluster: &Cluster, id: BrokerId) -> Result<Value> {
     let roster = fs::read(cluster.broker(id).data_dir.join("peers.json"))?;

@@ -8,7 +8,7 @@ use tidelog_tests::load::Load;
 use tidelog_tests::{Cluster, topics, wait};
 
 use super::{STEP, await_reason, checksums, generation, return_disk, start, start_failing};
-use super::{status, take_disk, verify_replicas};
+use super::{status, status_with_controller, take_disk, verify_replicas};
 use crate::RECOVERY_TIMEOUT;
 use crate::reassignment::{metadata_voters, reassign_topic};
 
@@ -182,7 +182,7 @@ async fn a_rebuild_waits_for_a_dead_voter_of_five_until_it_is_decommissioned() -
     take_disk(&mut cluster, 4)?;
     cluster.start_one(4)?;
     await_reason(&cluster, 4, "being rebuilt: the metadata is being copied").await?;
-    let finding = &status(&cluster)?["recovery"][0];
+    let finding = &status_with_controller(&cluster).await?["recovery"][0];
     ensure!(
         finding["check"] == "rebuild" && finding["brokers"] == json!([4]),
         "{finding}"

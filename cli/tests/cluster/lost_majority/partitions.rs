@@ -10,7 +10,7 @@ use super::{commit, committed, create_on, entry, expect_values, force_recover};
 use super::{wait_until_healed, write};
 use crate::RECOVERY_TIMEOUT;
 use crate::corruption::{broker_log_bytes, wait_for_failed_exit};
-use crate::lost_disk::{start, status, take_disk};
+use crate::lost_disk::{start, status_with_controller, take_disk};
 
 /// Five brokers. Those from 1 to 3 have the committed offsets.
 async fn start_five() -> Result<Cluster> {
@@ -147,7 +147,8 @@ async fn a_frozen_replica_stays_closed_across_a_restart_until_every_survivor_has
     begun?;
     cluster.broker_mut(1).kill()?;
     cluster.restart(1).await?;
-    ensure!(status(&cluster)?["recovery"][0]["check"] == "recovery");
+    let status = status_with_controller(&cluster).await?;
+    ensure!(status["recovery"][0]["check"] == "recovery", "{status}");
     cluster.restart(6).await?;
     let report = force(&cluster, "4,5", "--yes").await?;
     let orders = entry(&report, "orders", 0);
