@@ -28,6 +28,13 @@ pub struct Diagnosis {
     pub recovery: Vec<ClusterFinding>,
 }
 
+impl Diagnosis {
+    /// Whether a request to the metadata leader got no response at all.
+    pub fn is_leader_silent(&self) -> bool {
+        self.quorum_error.as_deref() == Some(LEADER_DOES_NOT_RESPOND)
+    }
+}
+
 /// Empty if the cluster is not Tidelog, is too old, or does not authorize the request. A missing
 /// response is an error, because an empty list would say that no recovery is in progress.
 pub async fn recovery(admin: &Admin) -> Result<Vec<ClusterFinding>, String> {

@@ -53,7 +53,7 @@ impl Show {
     async fn poll(&self, target: &Target) -> Result<ClusterSnapshot> {
         let began = Instant::now();
         let limit = Duration::from_secs(self.wait.unwrap_or(0));
-        let (admin, no_retry) = connect(target, began + limit).await?;
+        let (mut admin, mut no_retry) = connect(target, began + limit).await?;
         let mut reported = String::new();
         loop {
             let snapshot = ClusterSnapshot::take(&admin, &no_retry).await;
@@ -73,6 +73,12 @@ impl Show {
                 reported = problems;
             }
             sleep(POLL_INTERVAL).await;
+            // A broker that hangs keeps its connections open, so they would be used again.
+            if snapshot.is_ok_and(|snapshot| snapshot.diagnosis.is_leader_silent())
+                && let Ok(clients) = connect(target, Instant::now()).await
+            {
+                (admin, no_retry) = clients;
+            }
         }
     }
 }
