@@ -50,20 +50,15 @@ pub struct Report {
 #[derive(Default)]
 pub struct Findings {
     pub missing: BTreeMap<Scope, Vec<Missing>>,
+    /// The selected topics that had a mirror when the missing topics were last listed.
     pub mirrored: Mirrored,
     pub contact_ms: i64,
     pub state_synced_ms: i64,
     pub kept_groups: Option<Vec<String>>,
 }
 
-/// The selected topics that had a mirror when the missing topics were last listed.
-#[derive(Default)]
-pub struct Mirrored {
-    /// The link's pattern of topics at that time.
-    pub pattern: String,
-    /// The ids of the sources, by name.
-    pub topics: BTreeMap<String, Vec<u8>>,
-}
+/// The ids of source topics, by name.
+pub type Mirrored = BTreeMap<String, Vec<u8>>;
 
 /// Definitions, and the digest of their list.
 pub type Listing = Arc<(Definitions, u64)>;

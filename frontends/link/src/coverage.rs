@@ -3,8 +3,9 @@
 //! Each task of the controller replaces the findings of its [`Scope`]. They are stored when they change,
 //! so that another controller, and a failover without the source, still know them.
 
-use crate::context::{Context, Mirrored, find_mirror, mirrors_of};
+use crate::context::{Context, find_mirror, mirrors_of};
 use crate::error::{Error, Result};
+use crate::sync::pattern;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::link::LinkView;
@@ -157,18 +158,21 @@ pub fn not_mirrored(topic: &str) -> Missing {
 /// The mirrors that a resync or an operator has deleted since the last round. A link that is paused, or
 /// cannot reach its source, has no rounds, so its selection may have changed since then.
 fn deleted_mirrors(context: &Context, view: &LinkView, link: &Link) -> Vec<Missing> {
-    context.report(&link.name, |report| {
-        let Mirrored { pattern, topics } = &report.findings.mirrored;
-        let is_selected = |id: &Vec<u8>| {
-            !link.has_ended
-                && *pattern == link.topics
-                && link.switched_topic_ids.binary_search(id).is_err()
-        };
-        let deleted = topics
-            .iter()
-            .filter(|(name, id)| find_mirror(view, name).is_none() && is_selected(id));
-        deleted.map(|(name, _)| not_mirrored(name)).collect()
-    })
+    let deleted: Vec<String> = context.report(&link.name, |report| {
+        let is_switched = |id: &Vec<u8>| link.switched_topic_ids.binary_search(id).is_ok();
+        let mirrored = report.findings.mirrored.iter();
+        let deleted =
+            mirrored.filter(|(name, id)| find_mirror(view, name).is_none() && !is_switched(id));
+        deleted.map(|(name, _)| name.clone()).collect()
+    });
+    if deleted.is_empty() || link.has_ended {
+        return Vec::new();
+    }
+    let selection = pattern(&link.topics).ok();
+    let selected = deleted
+        .iter()
+        .filter(|name| selection.as_ref().is_none_or(|it| it.is_match(name)));
+    selected.map(|name| not_mirrored(name)).collect()
 }
 
 /// The coverage as responses show it, with what the metadata says itself.

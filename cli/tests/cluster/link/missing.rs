@@ -207,6 +207,9 @@ async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
     }
     let (_, link) = report(&b, "link describe l")?;
     assert_eq!(missing_in(&link), ["topic both", "topic t"]);
+    assert_fails(&b, "link alter l --topics both|t", "the change is made")?;
+    let (_, link) = report(&b, "link describe l")?;
+    assert_eq!(missing_in(&link), ["topic both", "topic t"]);
     assert_fails(&b, "link alter l --topics both", "the change is made")?;
     let (_, link) = report(&b, "link describe l")?;
     assert_eq!(missing_in(&link), ["topic both"]);

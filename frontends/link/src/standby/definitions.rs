@@ -257,9 +257,7 @@ impl DefinitionSync {
                         "deleting a mirror, as its source was"
                     );
                     // The source has no such topic, so its absence here is no gap.
-                    context.report(&link.name, |report| {
-                        report.findings.mirrored.topics.remove(name)
-                    });
+                    context.report(&link.name, |report| report.findings.mirrored.remove(name));
                     context.host.delete_mirror(current.clone()).await?;
                 }
             }

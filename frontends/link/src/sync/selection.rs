@@ -38,7 +38,6 @@ pub fn new_mirror(link: &Link, name: &str, source: &PeerTopic) -> Mirror {
 pub fn unmirrored(context: &Context, link: &Link, topology: &Topology) -> Result<Unmirrored> {
     let (view, selection) = (context.host.view(), pattern(&link.topics)?);
     let mut found = Unmirrored::default();
-    found.mirrored.pattern.clone_from(&link.topics);
     for (name, topic) in topology.topics.iter().filter(|(_, it)| !it.is_internal) {
         // After a reversal, a writable topic is one that the source has not taken over.
         let own = find_mirror(&view, name).filter(|it| {
@@ -56,7 +55,7 @@ pub fn unmirrored(context: &Context, link: &Link, topology: &Topology) -> Result
                     found.incomplete.push(name.clone());
                 }
                 if is_selected {
-                    found.mirrored.topics.insert(name.clone(), id);
+                    found.mirrored.insert(name.clone(), id);
                 }
             }
             (None, Some(_)) if is_selected => found.taken.push(name.clone()),
