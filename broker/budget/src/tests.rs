@@ -280,10 +280,14 @@ proptest! {
                     prop_assert_eq!(charges[at].bytes(), expected);
                     prop_assert!(expected <= before || budget.usage().used_bytes <= 32 * MIB);
                 }
-                2 => charges[at] = accounts[at % 3].reserve(bytes).unwrap_or_default(),
+                2 => {
+                    let account = &accounts[at % 3];
+                    charges[at] = account.reserve(bytes).unwrap_or_else(|_| account.lasting());
+                }
                 _ => accounts[at % 3].set_owner(user(["ann", "bob"][bytes % 2])),
             }
             let usage = budget.usage();
+            prop_assert_eq!(usage.used_bytes, charges.iter().map(Charge::bytes).sum::<usize>());
             let by_owner: usize = usage.by_owner.iter().map(|(_, bytes)| bytes).sum();
             prop_assert_eq!((by_owner, usage.by_protocol["test"]), (usage.used_bytes, usage.used_bytes));
         }
