@@ -5,7 +5,7 @@
 
 use crate::context::{Context, find_mirror, mirrors_of};
 use crate::error::{Error, Result};
-use crate::sync::pattern;
+use crate::pattern::pattern;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::link::LinkView;

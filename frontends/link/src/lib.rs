@@ -18,6 +18,7 @@ mod coverage;
 mod error;
 mod fetch;
 mod modes;
+mod pattern;
 mod peer;
 mod progress;
 mod promotion;

@@ -4,10 +4,11 @@ use super::plan::{Call, Plan};
 use crate::check::omissions;
 use crate::context::mirrors_of;
 use crate::error::{Error, Result, ensure};
+use crate::pattern::pattern;
 use crate::peer::{Peer, Topology};
 use crate::standby::check_source;
 use crate::sync::selection::{SCHEMAS, unmirrored};
-use crate::sync::{pattern, topics};
+use crate::sync::topics;
 use tidelog_proto_link::{Action, Failure, Link, Mirror, MirrorState};
 
 const LINKS_MAX: usize = 100;

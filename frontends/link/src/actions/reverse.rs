@@ -4,7 +4,7 @@ use super::definition::{bind_source, requested_link, select_everything};
 use super::plan::{Call, Plan};
 use crate::context::find_mirror;
 use crate::error::{Error, Result, ensure};
-use crate::sync::pattern;
+use crate::pattern::pattern;
 use crate::sync::selection::unmirrored;
 use std::collections::BTreeMap;
 use tidelog_client::StartPosition;

@@ -1,10 +1,10 @@
 //! Copies the committed offsets of consumer groups, and the start offsets of share groups.
 
 use super::groups::{Commit, Commits, Group};
-use super::pattern;
 use crate::context::{Context, Warnings, find_mirror};
 use crate::coverage::{self, Failures};
 use crate::error::{Result, ensure};
+use crate::pattern::pattern;
 use crate::peer::Peer;
 use crate::status;
 use futures_util::future::{BoxFuture, join_all};

@@ -1,9 +1,9 @@
 //! Finds the topics and partitions that a link selects and does not mirror.
 
-use super::pattern;
 use crate::context::{Context, Mirrored, find_mirror};
 use crate::coverage::not_mirrored;
 use crate::error::Result;
+use crate::pattern::pattern;
 use crate::peer::{EARLIEST, LATEST, Peer, PeerTopic, Topology, partitions};
 use tidelog_proto_link::{Link, Mirror, MirrorState, Missing, Scope};
 
