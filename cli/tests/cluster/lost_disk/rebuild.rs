@@ -254,7 +254,7 @@ async fn the_target_of_a_move_to_one_replica_is_rebuilt_if_the_others_have_a_lea
     .await?;
     cluster.restart(3).await?;
     wait::until("the end of the move", RECOVERY_TIMEOUT, async || {
-        let status = status(&cluster)?;
+        let status = status_with_controller(&cluster).await?;
         let is_done = status["partitions_moving"] == json!([]) && status["recovery"] == json!([]);
         ensure!(is_done, "{status}");
         Ok(Some(()))

@@ -161,6 +161,7 @@ pub async fn wait_until_healed(cluster: &Cluster) -> Result<()> {
             "recovery",
         ];
         let is_empty = |list: &&str| status[*list].as_array().is_some_and(Vec::is_empty);
+        ensure!(!status["controller"].is_null(), "{status}");
         ensure!(lists.iter().all(is_empty), "{status}");
         Ok(Some(()))
     })
