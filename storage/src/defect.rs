@@ -10,6 +10,13 @@ pub enum Defect {
     AckBeforeWrite,
     /// `ack-before-fsync`: the journal writes but never syncs.
     AckBeforeFsync,
+    /// `journal-without-flush`: the journal writes with `O_DIRECT` but without `O_DSYNC`, so its
+    /// entries can remain in the device's volatile cache.
+    JournalWithoutFlush,
+    /// `reference-without-flush`: the journal refers to batches in a segment that was not synced.
+    ReferenceWithoutFlush,
+    /// `checkpoint-without-flush`: a checkpoint does not sync the segments that it covers.
+    CheckpointWithoutFlush,
     /// `apply-before-commit`: the leader commits entries that only it has, by counting sent entries
     /// as acknowledged.
     ApplyBeforeCommit,
@@ -30,6 +37,9 @@ impl Defect {
         let name = match self {
             Defect::AckBeforeWrite => "ack-before-write",
             Defect::AckBeforeFsync => "ack-before-fsync",
+            Defect::JournalWithoutFlush => "journal-without-flush",
+            Defect::ReferenceWithoutFlush => "reference-without-flush",
+            Defect::CheckpointWithoutFlush => "checkpoint-without-flush",
             Defect::ApplyBeforeCommit => "apply-before-commit",
             Defect::NoDedupe => "no-dedupe",
             Defect::LastStableOffset => "last-stable-offset",
