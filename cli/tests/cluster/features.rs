@@ -22,7 +22,7 @@ use super::corruption::{broker_log_bytes, wait_for_failed_exit};
 pub(super) const GROUP: &str = "group.version";
 pub(super) const METADATA: &str = "metadata.version";
 /// The highest `metadata.version` of the build under test.
-pub(super) const NEWEST: u32 = 8;
+pub(super) const NEWEST: u32 = 9;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())

@@ -10,6 +10,7 @@
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
 //! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; RabbitMQ's password hashes, permissions, operator policies, policies for streams, settings of virtual hosts and hashed headers; atomic transactions of adapters; topics that are restored into a namespace; the deleted entries of streams; links of whole clusters, and the coverage and stored lag of links |
+//! | 9 | a journal outside the data directory (`journal.dir`) |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -36,7 +37,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The version of clusters that predate versioning.
 pub const FIRST: u32 = 1;
 /// The newest version that this build supports.
-pub const NEWEST: u32 = 8;
+pub const NEWEST: u32 = 9;
 /// The first version that stores feature levels.
 pub const FIRST_WITH_FEATURES: u32 = 2;
 /// The first version with requests to spread replicas.
@@ -88,6 +89,8 @@ pub const FIRST_WITH_STANDBYS: u32 = 8;
 /// The first version with RabbitMQ's password hashes, permissions, operator policies, policies for
 /// streams, settings of virtual hosts, and exchanges that hash a header or a property.
 pub const FIRST_WITH_RABBITMQ_OPTIONS: u32 = 8;
+/// The first version in which a broker may keep its journal in `journal.dir`.
+pub const FIRST_WITH_JOURNAL_DIR: u32 = 9;
 
 impl MetadataImage {
     /// The `metadata.version` in use.
