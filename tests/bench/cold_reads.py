@@ -8,12 +8,11 @@ alone again. Prints a Markdown table, and keeps all as JSON.
   cold_reads.py               10 GB on each system
   cold_reads.py --gb 0.2 --seconds 5    to try it
 """
-import os
 import pathlib
 import sys
 import time
 
-from measure import load, options, processes, report
+from measure import disk, load, options, processes, report
 
 TOPIC = "cold"
 PARTITIONS = 6
@@ -45,20 +44,6 @@ def parse():
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "cold_reads.json", metavar="FILE",
                         help="default target/bench/cold_reads.json")
     return parser.parse_args()
-
-
-def forget_cached(folder):
-    """Takes what is on the disk out of the page cache."""
-    os.sync()
-    for path in folder.rglob("*"):
-        try:
-            file = os.open(path, os.O_RDONLY)
-        except OSError:
-            continue  # a folder, or removed meanwhile
-        try:
-            os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
-        finally:
-            os.close(file)
 
 
 def producers(arguments):
@@ -97,7 +82,7 @@ def sample(system, arguments):
 
 def read_once(cluster, arguments, records):
     first = alone(cluster, arguments, "alone")
-    forget_cached(cluster.folder)
+    disk.forget_cached(cluster.folder)
     beside, read, spent = beside_reader(cluster, arguments, records)
     after = alone(cluster, arguments, "alone again")
     return {

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import signal
 import sys
 import tempfile
 import unittest
@@ -17,6 +18,7 @@ from measure import (
     space,
     sustained,
     tail_reads,
+    volume,
 )
 
 
@@ -59,6 +61,25 @@ class Cases(unittest.TestCase):
     def test_a_thread_that_ends_does_not_lower_the_context_switches(self):
         self.assertEqual(processes.switches_between({1: 5, 2: 90}, {1: 8, 3: 4}), 7)
         self.assertIn(os.getpid(), processes.context_switches([os.getpid()]))
+
+
+class Volumes(unittest.TestCase):
+    def test_counters_are_read_from_the_kernels_statistics(self):
+        before = volume.Counters.parse("1 0 8 0 2 0 16 0 0 0 0 0 0 0 0 3 0")
+        after = volume.Counters.parse("5 9 24 9 12 9 96 9 9 9 9 9 9 9 9 7 9")
+        expected = volume.Counters(
+            operations=14, read_bytes=8192, written_bytes=40960, flushes=4
+        )
+        self.assertEqual(after - before, expected)
+
+    def test_a_signal_is_deferred_until_the_cleanup_has_ended(self):
+        previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+        self.addCleanup(signal.signal, signal.SIGINT, previous)
+        steps = []
+        with self.assertRaises(KeyboardInterrupt), volume.uninterrupted():
+            signal.raise_signal(signal.SIGINT)
+            steps.append("unmounted")
+        self.assertEqual(steps, ["unmounted"])
 
 
 class Reports(unittest.TestCase):

@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	mathrand "math/rand/v2"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,7 +87,11 @@ func produceShare(ctx context.Context, s *settings, records int, sent, failed *a
 	defer context.AfterFunc(ctx, func() { expired.Store(true) })()
 	index := 0
 	for ; index < records && !expired.Load(); index++ {
-		client.Produce(ctx, &kgo.Record{Topic: s.topic, Value: values[index%len(values)]}, func(_ *kgo.Record, err error) {
+		record := &kgo.Record{Topic: s.topic, Value: values[index%len(values)]}
+		if s.keys > 0 {
+			record.Key = strconv.AppendInt(nil, mathrand.Int64N(int64(s.keys)), 10)
+		}
+		client.Produce(ctx, record, func(_ *kgo.Record, err error) {
 			if err != nil {
 				failed.Add(1)
 			}

@@ -56,12 +56,14 @@ type settings struct {
 	buffer      int
 	clients     int
 	groups      int
+	keys        int
 	rate        float64
 	seconds     float64
 	duration    time.Duration
 	limit       time.Duration
 	read        bool
 	windows     bool
+	connect     bool
 	create      bool
 	config      string
 	ca          string
@@ -127,12 +129,14 @@ func parse() (string, *settings) {
 	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer`, or of `produce` with -duration, buffers at most")
 	flags.IntVar(&s.clients, "clients", 1, "producing or consuming clients, or workers of a queue")
 	flags.IntVar(&s.groups, "groups", 0, "consumer groups that read during `sync` or `offer`")
+	flags.IntVar(&s.keys, "keys", 0, "`produce` gives each record one of this many keys, at random")
 	flags.Float64Var(&s.rate, "rate", 1000, "records a second of all clients of `offer`")
 	flags.Float64Var(&s.seconds, "seconds", 10, "how long `offer` or `sync` goes on")
 	flags.DurationVar(&s.duration, "duration", 0, "`produce` sends for this time and ignores -records")
 	flags.DurationVar(&s.limit, "limit", 10*time.Minute, "give up after this time")
 	flags.BoolVar(&s.read, "read", false, "`offer` also reads, and tells when records were seen")
 	flags.BoolVar(&s.windows, "windows", false, "`offer` tells each second apart")
+	flags.BoolVar(&s.connect, "connect", false, "each client of `offer` first writes an unmeasured record to each of -partitions")
 	flags.BoolVar(&s.create, "create", false, "`first` creates the topic")
 	flags.StringVar(&s.config, "config", "", "settings of a topic that is created: NAME=VALUE,...")
 	flags.StringVar(&s.directory, "directory", "", "holds the buckets of `store`")
@@ -155,6 +159,9 @@ func parse() (string, *settings) {
 	}
 	if s.groups < 0 {
 		fail(fmt.Errorf("-groups must not be negative, but is %d", s.groups))
+	}
+	if s.connect && s.groups > 0 {
+		fail(fmt.Errorf("-groups needs an empty topic, so it cannot be combined with -connect"))
 	}
 	if _, known := codecs[s.compression]; !known {
 		fail(fmt.Errorf("unknown codec %q", s.compression))

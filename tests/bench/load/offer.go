@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/binary"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,6 +24,21 @@ const (
 // buffer has no room for it. Latency is from there to the acknowledgement. A signal ends it early, with all it saw.
 // With -groups, the topic must be empty, and the load ends when every group has read every record.
 func offer(ctx context.Context, s *settings) (told, error) {
+	producers := make([]*kgo.Client, s.clients)
+	for index := range producers {
+		// By number it is never full: records have more than a byte.
+		client, err := producer(s, kgo.MaxBufferedRecords(s.buffer), kgo.RecordDeliveryTimeout(deliveryTimeout))
+		if err != nil {
+			return nil, err
+		}
+		defer client.Close()
+		producers[index] = client
+		if s.connect {
+			if _, err := oneToEach(ctx, client, s); err != nil {
+				return nil, err
+			}
+		}
+	}
 	seen := newSeen()
 	if s.read {
 		client, err := readStamps(ctx, s, seen)
@@ -45,16 +59,8 @@ func offer(ctx context.Context, s *settings) (told, error) {
 	}
 	spent := cpuSeconds()
 	seen.began = time.Now()
-	var group sync.WaitGroup
-	errs := make(chan error, s.clients)
-	for range s.clients {
-		group.Go(func() { errs <- offerShare(ctx, s, seen) })
-	}
-	group.Wait()
-	for range s.clients {
-		if err := <-errs; err != nil {
-			return nil, err
-		}
+	if err := inParallel(producers, func(client *kgo.Client) error { return offerShare(ctx, client, s, seen) }); err != nil {
+		return nil, err
 	}
 	drained := time.Since(seen.ended)
 	if err := groups.awaitRecords(ctx, unmeasured+seen.acked.TotalCount()); err != nil {
@@ -71,13 +77,7 @@ func offer(ctx context.Context, s *settings) (told, error) {
 	return found, nil
 }
 
-func offerShare(ctx context.Context, s *settings, seen *seen) error {
-	// By number it is never full: records have more than a byte.
-	client, err := producer(s, kgo.MaxBufferedRecords(s.buffer), kgo.RecordDeliveryTimeout(deliveryTimeout))
-	if err != nil {
-		return err
-	}
-	defer client.Close()
+func offerShare(ctx context.Context, client *kgo.Client, s *settings, seen *seen) error {
 	rate := s.rate / float64(s.clients)
 	every := max(time.Duration(float64(time.Second)/rate), tick)
 	value := noise(s.size)

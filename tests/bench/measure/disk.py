@@ -34,6 +34,20 @@ def counters(folder: Path) -> dict[str, int]:
     }
 
 
+def forget_cached(folder: Path) -> None:
+    """Takes what is on the disk out of the page cache."""
+    os.sync()
+    for path in folder.rglob("*"):
+        try:
+            file = os.open(path, os.O_RDONLY)
+        except OSError:
+            continue  # removed meanwhile
+        try:
+            os.posix_fadvise(file, 0, 0, os.POSIX_FADV_DONTNEED)
+        finally:
+            os.close(file)
+
+
 def write_synced(path: Path, writes: int) -> None:
     file = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_DIRECT | os.O_DSYNC)
     try:
