@@ -107,9 +107,7 @@ def written_once(broker: Tidelog) -> Cost:
 def checkpoint(broker: Tidelog) -> Cost:
     """A clean stop takes a checkpoint of every partition. The segments exist, and have a record to sync."""
     prepare(broker, PARTITIONS)
-    processes.stop(broker.processes)
-    broker.exec()
-    broker.wait()
+    broker.restart()
     volume.sync(broker.volumes)
     load.run("first", broker.bootstrap, topic=TOPIC, partitions=PARTITIONS)
     before = when_quiet(broker)

@@ -245,6 +245,9 @@ def beside(name: str, unit: str, prepare: Preparation) -> Case:
         backlog = cluster.topics.name("backlog")
         cluster.create(backlog, BACKLOG_PARTITIONS, f"segment.bytes={segment_bytes}")
         produce(cluster, topic=backlog, records=records, keys=per_partition)
+        if prepare is compaction:
+            # Segments that were written once are compacted only after a checkpoint.
+            cluster.restart()
         producers = new_topic(cluster, "beside", 6) | {
             "rate": options.beside_rate,
             "size": KIB,

@@ -127,6 +127,13 @@ class Tidelog(OnVolumes):
     def administer(self, *words: str) -> None:
         volume.run(self.variant.program, *words, "--bootstrap", self.bootstrap)
 
+    def restart(self) -> None:
+        """A clean stop takes a checkpoint of every partition."""
+        processes.stop(self.processes)
+        with volume.uninterrupted():
+            self.exec()
+        self.wait()
+
     def erase(self, broker: int) -> None:
         """Stops a broker, and empties its volumes."""
         processes.stop([self.processes[broker - 1]])
