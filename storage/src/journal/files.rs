@@ -7,7 +7,7 @@ use crate::defect::Defect;
 use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, OFlags};
+use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
@@ -365,22 +365,28 @@ impl FileSet {
 /// Opens a file for direct, synchronous writes, or for buffered writes if direct I/O is
 /// unsupported.
 fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)> {
-    let open = |flags: OFlags| {
+    let open = |flags: i32| {
         OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(false)
-            .custom_flags(flags.bits() as i32)
+            .custom_flags(flags)
             .open(path)
     };
     if direct_io && !Defect::AckBeforeFsync.is_on() {
-        match open(OFlags::DIRECT | OFlags::DSYNC) {
+        // rustix defines its `DSYNC` as `O_SYNC`, with which each write would also commit the file
+        // system's journal, for the sake of the modification time.
+        let sync = match Defect::JournalWithoutFlush.is_on() {
+            true => 0,
+            false => libc::O_DSYNC,
+        };
+        match open(libc::O_DIRECT | sync) {
             Ok(file) => return Ok((file, true)),
-            Err(e) if e.raw_os_error() == Some(rustix::io::Errno::INVAL.raw_os_error()) => {}
+            Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {}
             Err(e) => return Err(e),
         }
     }
-    Ok((open(OFlags::empty())?, false))
+    Ok((open(0)?, false))
 }
 
 /// Reserves `bytes` by writing zeros, if the file system does not support `fallocate`.
@@ -532,6 +538,19 @@ fn prepare_next(journal: &Journal) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn journal_files_are_opened_with_o_dsync_and_not_o_sync() {
+        let Some(dir) = crate::test_disk::on_disk() else {
+            return;
+        };
+        let (file, synchronous) = open_for_writing(&dir.path().join("file"), true).unwrap();
+        assert!(synchronous, "the file system supports direct I/O");
+        let flags = rustix::fs::fcntl_getfl(&file).unwrap().bits() as i32;
+        // `O_SYNC` consists of the bit of `O_DSYNC` and one more.
+        assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
+        assert_ne!(flags & libc::O_DIRECT, 0);
+    }
 
     #[test]
     fn zeros_are_written_where_fallocate_is_not_supported() {
