@@ -472,7 +472,9 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
             .then_some(fixed.cluster_formation_delay_ms),
         journal_file_bytes: fixed.journal_file_bytes,
         journal_direct_io: fixed.journal_direct_io,
-        journal_reference_bytes: fixed.journal_reference_bytes,
+        journal_reference_bytes: config
+            .configured("journal.reference.bytes")
+            .map(|_| fixed.journal_reference_bytes),
         heartbeat_interval_ms: fixed.peer_heartbeat_interval_ms,
         suspicion_timeout_ms: fixed.peer_suspicion_timeout_ms,
         propose_timeout_ms: fixed.request_timeout_ms,

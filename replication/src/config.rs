@@ -38,8 +38,9 @@ pub struct NodeConfig {
     pub journal_file_bytes: u64,
     pub journal_direct_io: bool,
     /// Once this many bytes of a partition are waiting for the disk, its batches are written only
-    /// to the segment and the journal references them. 0 disables this.
-    pub journal_reference_bytes: usize,
+    /// to the segment and the journal references them. 0 disables this. With `None`, the state of
+    /// the volume decides.
+    pub journal_reference_bytes: Option<usize>,
     /// Interval of the heartbeat between two brokers.
     pub heartbeat_interval_ms: u64,
     /// A peer that has been unresponsive for this long is suspected dead.

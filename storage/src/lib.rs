@@ -1,8 +1,9 @@
 //! Storage of one broker: synchronous code on plain files, with no network, async runtime or Raft.
 //!
 //! [`journal`] makes the Raft logs of all groups durable with one sync. [`log`] holds the committed
-//! record batches of one partition in Kafka's file formats. [`deferred_delete`] frees the disk space
-//! of deleted files. [`batch`] and [`compression`] are re-exported from `tidelog-records`.
+//! record batches of one partition in Kafka's file formats. [`volume`] measures the disks and
+//! shares them between the two. [`deferred_delete`] frees the disk space of deleted files.
+//! [`batch`] and [`compression`] are re-exported from `tidelog-records`.
 //!
 //! It may depend only on `proto`. It is the only library with `unsafe` code, which maps files and
 //! makes one system call.
@@ -13,6 +14,7 @@ pub mod error;
 pub mod ids;
 pub mod journal;
 pub mod log;
+pub mod volume;
 
 pub use tidelog_records::{self as compression, batch, partitioning};
 

@@ -8,7 +8,7 @@
 //! halves the bytes written.
 
 use super::log_bytes::LogBytes;
-use super::speculative_writes::SpeculativeWrites;
+use super::speculative_writes::{Backlog, BacklogHistory, SpeculativeWrites};
 use super::state_machine::leader_epoch;
 use crate::raft::Terms;
 use crate::raft::configuration::{GroupMembership, Memberships};
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_storage::batch::{BatchHeader, UNCHECKED_BYTES};
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{
@@ -70,8 +70,7 @@ pub struct GroupLog {
     write_speculatively: Arc<SpeculativeWrites>,
     /// Bytes of batches that are not durable yet.
     unsynced_bytes: Arc<AtomicUsize>,
-    /// Whether the latest batches were worth a speculative write.
-    prefers_segment: AtomicBool,
+    backlog_history: Mutex<BacklogHistory>,
 }
 
 impl Entries {
@@ -135,7 +134,7 @@ impl GroupLog {
             partition,
             write_speculatively: speculative_writes,
             unsynced_bytes: Arc::default(),
-            prefers_segment: AtomicBool::new(false),
+            backlog_history: Mutex::default(),
         }))
     }
 
@@ -312,12 +311,15 @@ impl GroupLog {
         new_bytes: usize,
     ) -> Option<SegmentReferences> {
         let partition = self.partition.as_ref().filter(|_| new_bytes > 0)?;
-        let is_worthwhile = self.write_speculatively.is_worthwhile(
+        let backlog = Backlog {
             new_bytes,
-            self.unsynced_bytes.load(Ordering::Relaxed),
-            self.prefers_segment.load(Ordering::Relaxed),
+            unsynced_bytes: self.unsynced_bytes.load(Ordering::Relaxed),
+        };
+        let is_worthwhile = self.write_speculatively.is_worthwhile(
+            backlog,
+            self.journal.reference_backlog_bytes(),
+            &mut self.backlog_history.lock(),
         );
-        self.prefers_segment.store(is_worthwhile, Ordering::Relaxed);
         if !is_worthwhile
             || !self.write_speculatively.allowed.load(Ordering::Relaxed)
             || self.journal.is_sync_queue_full()

@@ -299,6 +299,7 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
                 if read.from_offset >= end {
                     return Ok(wire::ReadLogReply::default());
                 }
+                let max_bytes = log.prefetch_evicted(read.from_offset, max_bytes);
                 let batches = log.read(read.from_offset, end, max_bytes, true)?;
                 // Sampled after the read, so `gone_below` may be too high but never too low.
                 Ok(wire::ReadLogReply {

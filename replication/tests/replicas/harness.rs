@@ -210,7 +210,7 @@ impl Member {
             journal_file_bytes: 64 << 20,
             journal_direct_io: false,
             formation_delay_ms: Some(0),
-            journal_reference_bytes: 1,
+            journal_reference_bytes: Some(1),
             heartbeat_interval_ms: 50,
             suspicion_timeout_ms: SUSPICION_TIMEOUT_MS,
             propose_timeout_ms: 10_000,

@@ -2,29 +2,25 @@
 
 use super::format::{BLOCK, FileHeader};
 use super::recovery::{Position, SUFFIX};
-use super::{Checkpointer, FILES_PER_CHECKPOINT_MAX, FileRequests, Journal, JournalConfig};
+use super::{FILES_PER_CHECKPOINT_MAX, JournalConfig};
 use crate::defect::Defect;
 use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
 use parking_lot::Mutex;
-use rustix::fs::FallocateFlags;
+use rustix::fs::{Advice, FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 /// Maximum recycled files kept for reuse: as many as one checkpoint releases.
 const SPARES_MAX: usize = FILES_PER_CHECKPOINT_MAX as usize;
 /// Size of the smallest file.
 const FILE_BYTES_MIN: u64 = 16 * BLOCK as u64;
 const ZEROS: usize = 256 * 1024;
-/// The pause between two writes of zeros, as a multiple of one write's duration. Journal writes
-/// compete for the same disk.
-const ZERO_FILL_PAUSE_FACTOR: u32 = 4;
 /// Bytes of zeros written after a small batch, to initialize the blocks for the next ones.
-const ZERO_AHEAD_BYTES: u64 = 128 * 1024;
+const ZERO_AHEAD_BYTES: u64 = 256 * 1024;
 
 /// The file being written.
 pub struct ActiveFile {
@@ -58,6 +54,12 @@ impl ActiveFile {
             false => 0,
         }
     }
+}
+
+/// A second handle to the file that follows the active one.
+pub struct PreparedFile {
+    file: File,
+    sequence: u64,
 }
 
 #[derive(Default)]
@@ -176,14 +178,14 @@ impl FileSet {
     }
 
     /// Number of full files, which a checkpoint would release.
-    fn full_count(&self) -> u64 {
+    pub fn full_count(&self) -> u64 {
         self.count().saturating_sub(1)
     }
 
     /// Whether a checkpoint is worthwhile, given the target interval in bytes. Never without a file
     /// to release, as when the previous checkpoint already released the file that triggered this
     /// one.
-    fn is_checkpoint_worthwhile(&self, interval_bytes: u64) -> bool {
+    pub fn is_checkpoint_worthwhile(&self, interval_bytes: u64) -> bool {
         let full = self.full_count();
         full > 0 && (full >= FILES_PER_CHECKPOINT_MAX || full * self.file_bytes >= interval_bytes)
     }
@@ -235,7 +237,7 @@ impl FileSet {
     }
 
     /// Creates the next file before it is needed.
-    fn prepare(&self) -> io::Result<()> {
+    pub fn prepare(&self) -> io::Result<()> {
         let _guard = self.create_lock.lock();
         if self.state.lock().prepared.is_some() {
             return Ok(());
@@ -245,22 +247,44 @@ impl FileSet {
         Ok(())
     }
 
-    /// Writes zeros to the prepared file. Returns false once the writer has taken it.
-    fn write_zeros(&self, zeros: &Aligned, at: u64) -> io::Result<bool> {
+    /// Opens the prepared file for [`FileSet::write_zeros`], unless all its blocks are initialized.
+    pub fn open_prepared(&self) -> io::Result<Option<PreparedFile>> {
+        let prepared = {
+            let state = self.state.lock();
+            let fresh = state.prepared.as_ref();
+            let fresh = fresh.filter(|file| file.initialized_end < file.bytes);
+            fresh.map(|file| (file.path.clone(), file.sequence, file.synchronous))
+        };
+        let Some((path, sequence, is_direct)) = prepared else {
+            return Ok(None);
+        };
+        // Zeros need not be durable: a fresh block reads as zeros too. A sync for each write would
+        // commit the file system's journal each time.
+        let flags = if is_direct { libc::O_DIRECT } else { 0 };
+        let mut options = OpenOptions::new();
+        let file = options.write(true).custom_flags(flags).open(path)?;
+        Ok(Some(PreparedFile { file, sequence }))
+    }
+
+    /// Writes `zeros` after the initialized blocks of the prepared file. Returns false if there is
+    /// no space for them, or the writer has taken the file.
+    pub fn write_zeros(&self, target: &PreparedFile, zeros: &Aligned) -> io::Result<bool> {
         // Keeps the writer from taking the file during the write.
         let _guard = self.create_lock.lock();
-        let file = self
-            .state
-            .lock()
-            .prepared
-            .as_ref()
-            .map(|p| p.file.try_clone());
-        let Some(file) = file.transpose()? else {
-            return Ok(false);
+        let fresh = {
+            let state = self.state.lock();
+            let prepared = state.prepared.as_ref();
+            let prepared = prepared.filter(|file| file.sequence == target.sequence);
+            prepared.map_or(0..0, |file| file.initialized_end..file.bytes)
         };
-        file.write_all_at(zeros.as_slice(), at)?;
+        let length = (fresh.end - fresh.start) as usize / BLOCK * BLOCK;
+        let zeros = &zeros.as_slice()[..length.min(zeros.as_slice().len())];
+        if zeros.is_empty() {
+            return Ok(false);
+        }
+        target.file.write_all_at(zeros, fresh.start)?;
         if let Some(prepared) = &mut self.state.lock().prepared {
-            prepared.initialized_end = at + zeros.as_slice().len() as u64;
+            prepared.initialized_end = fresh.start + zeros.len() as u64;
         }
         Ok(true)
     }
@@ -285,13 +309,8 @@ impl FileSet {
             (sequence, spare)
         };
         let path = self.dir.join(format!("{sequence:020}.{SUFFIX}"));
-        let initialized_end = if spare.is_some() { bytes } else { BLOCK as u64 };
         let working = spare.unwrap_or_else(|| path.with_extension("new"));
         let created = self.fill(&working, &path, sequence, bytes);
-        let created = created.map(|file| ActiveFile {
-            initialized_end,
-            ..file
-        });
         if created.is_err() {
             let _ = std::fs::remove_file(&working);
             // Reuse the sequence number, so that there are no gaps.
@@ -320,24 +339,24 @@ impl FileSet {
         std::fs::rename(working, path)?;
         sync_dir(&self.dir)?;
         Ok(ActiveFile {
+            initialized_end: initialized_end(&file, bytes),
             file,
             path: path.to_owned(),
             sequence,
             key,
             position: BLOCK as u64,
             bytes,
-            initialized_end: BLOCK as u64,
             synchronous,
         })
     }
 
     /// Sequence number of the active file.
-    fn active(&self) -> u64 {
+    pub fn active(&self) -> u64 {
         self.state.lock().used.last().map_or(0, |(s, _)| *s)
     }
 
     /// Releases all files before `sequence`: keeps some as spares and deletes the rest.
-    fn recycle(&self, sequence: u64) -> io::Result<()> {
+    pub fn recycle(&self, sequence: u64) -> io::Result<()> {
         let old = {
             let mut state = self.state.lock();
             let released = state.used.partition_point(|(s, _)| *s < sequence);
@@ -387,6 +406,15 @@ fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)> {
         }
     }
     Ok((open(0)?, false))
+}
+
+/// The end of the blocks of a file that have been written before. A recycled file has fresh blocks
+/// too, if references or a restart ended it early. File systems report such blocks as holes.
+fn initialized_end(file: &File, bytes: u64) -> u64 {
+    // Cached pages count as data, and recovery may have read the whole file.
+    let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
+    let hole = rustix::fs::seek(file, SeekFrom::Hole(0)).unwrap_or(0);
+    (hole.min(bytes) / BLOCK as u64).max(1) * BLOCK as u64
 }
 
 /// Reserves `bytes` by writing zeros, if the file system does not support `fallocate`.
@@ -450,91 +478,6 @@ impl Aligned {
     }
 }
 
-/// The checkpoint thread: prepares files in advance, and checkpoints when enough are full.
-pub fn run_checkpoint_thread(journal: &Journal, checkpointer: &dyn Checkpointer) {
-    let shared = &journal.shared;
-    loop {
-        let requests = {
-            let mut pending = shared.file_requests.lock();
-            while !pending.checkpoint && !pending.prepare && !pending.closed {
-                shared.file_requests_changed.wait(&mut pending);
-            }
-            if pending.closed {
-                return;
-            }
-            std::mem::take(&mut *pending)
-        };
-        if !maintain_files(journal, checkpointer, &requests) {
-            return;
-        }
-    }
-}
-
-/// Handles one round of requests: prepares a file and, if worthwhile, checkpoints and recycles the
-/// older files. Returns false once the journal is closed.
-pub fn maintain_files(
-    journal: &Journal,
-    checkpointer: &dyn Checkpointer,
-    requests: &FileRequests,
-) -> bool {
-    let shared = &journal.shared;
-    // Queued entries are not applied yet, so a checkpoint would include some of them, and rewrite
-    // those already written.
-    let interval_bytes = checkpointer
-        .checkpoint_interval_bytes()
-        .max(4 * journal.queued_bytes());
-    let frees_space = shared.files.is_short_of_space() && shared.files.full_count() > 0;
-    let mut due = requests.checkpoint
-        && (frees_space || shared.files.is_checkpoint_worthwhile(interval_bytes));
-    if requests.prepare
-        && let Err(error) = prepare_next(journal)
-    {
-        // The writer creates the file itself when it needs one, and waits for disk space.
-        tracing::warn!("cannot prepare a journal file: {error}");
-        // Checkpoint now, while the active file has space. Once it is full and there is no other,
-        // no checkpoint could complete.
-        due |= shared.files.full_count() > 0;
-    }
-    if due {
-        let active = shared.files.active();
-        let complete = checkpointer.checkpoint(journal);
-        // If the journal was closed in the meantime, checkpoints may be missing, so keep all files.
-        if !journal.checkpoint_barrier() {
-            return false;
-        }
-        if complete && let Err(error) = shared.files.recycle(active) {
-            tracing::warn!("cannot recycle journal files: {error}");
-        }
-    }
-    true
-}
-
-fn prepare_next(journal: &Journal) -> io::Result<()> {
-    let shared = &journal.shared;
-    let fresh = {
-        let state = shared.files.state.lock();
-        state.prepared.is_none() && state.spares.is_empty()
-    };
-    shared.files.prepare()?;
-    if !fresh {
-        return Ok(());
-    }
-    let zeros = Aligned::copy_of(&vec![0; ZEROS]);
-    let mut at = BLOCK as u64;
-    while at + ZEROS as u64 <= shared.files.file_bytes && !shared.file_requests.lock().closed {
-        let began = Instant::now();
-        if !shared.files.write_zeros(&zeros, at)? {
-            return Ok(());
-        }
-        at += ZEROS as u64;
-        // Without threads there are no concurrent writes to yield to.
-        if journal.stepper.is_none() {
-            std::thread::sleep(began.elapsed() * ZERO_FILL_PAUSE_FACTOR);
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -550,6 +493,39 @@ mod tests {
         // `O_SYNC` consists of the bit of `O_DSYNC` and one more.
         assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
         assert_ne!(flags & libc::O_DIRECT, 0);
+    }
+
+    #[test]
+    fn a_recycled_file_is_initialized_only_as_far_as_it_was_written() {
+        let Some(dir) = crate::test_disk::on_disk() else {
+            return;
+        };
+        let config = JournalConfig {
+            dir: dir.path().to_owned(),
+            file_bytes: 4 << 20,
+            ..JournalConfig::default()
+        };
+        let (_, position) = super::super::recovery::recover(&config.dir).unwrap();
+        let (files, first) = FileSet::open(&config, &position, 0).unwrap();
+        assert_eq!(first.initialized_end, BLOCK as u64);
+        let records = Aligned::copy_of(&vec![7; 1 << 20]);
+        first.file.write_all_at(records.as_slice(), 0).unwrap();
+        std::fs::read(&first.path).unwrap();
+        let second = files.next(0).unwrap();
+        files.recycle(second.sequence).unwrap();
+
+        files.prepare().unwrap();
+        let prepared = files.open_prepared().unwrap().expect("fresh blocks");
+        let zeros = Aligned::copy_of(&vec![0; 1 << 20]);
+        let writes =
+            std::iter::from_fn(|| files.write_zeros(&prepared, &zeros).unwrap().then_some(()));
+        assert_eq!(writes.count(), 3);
+        assert_eq!(files.next(0).unwrap().initialized_end, 4 << 20);
+        files.prepare().unwrap();
+        assert!(
+            !files.write_zeros(&prepared, &zeros).unwrap(),
+            "the writer has that file"
+        );
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Counters of the journal.
 
+use crate::volume::VolumeMetrics;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -23,9 +24,23 @@ pub struct JournalMetrics {
     /// Bytes that are not durable yet, including those in segments.
     pub queued_bytes: u64,
     pub files: u64,
+    /// The volume of the segments, which also holds the journal unless that has its own.
+    pub data_volume: VolumeMetrics,
+    pub own_volume: Option<VolumeMetrics>,
 }
 
 impl JournalMetrics {
+    /// The volume that holds the journal.
+    pub fn journal_volume(&self) -> &VolumeMetrics {
+        self.own_volume.as_ref().unwrap_or(&self.data_volume)
+    }
+
+    /// Bytes written to the journal's files and to segments.
+    pub fn written_bytes(&self) -> u64 {
+        let own = self.own_volume.as_ref();
+        self.data_volume.written_bytes + own.map_or(0, |volume| volume.written_bytes)
+    }
+
     /// Upper bounds of the latency buckets.
     pub fn bucket_bounds_us() -> &'static [u64] {
         &SYNC_BUCKETS_US

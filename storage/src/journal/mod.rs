@@ -8,18 +8,23 @@
 //! state durable outside the journal, and the older files are recycled.
 //!
 //! `format` defines the bytes and `recovery` reads them back. `files` creates and recycles files,
-//! `writer` is the writer thread and `backlog` its queue. `stepped` runs the journal without
+//! and `maintenance` decides when. `writer` is the writer thread and `backlog` its queue.
+//! `segment_sync` syncs the segments that records reference. `volumes` measures the disks, from
+//! which `placement` decides which batches go to segments only. `stepped` runs the journal without
 //! threads for the simulation.
 
 mod backlog;
 mod files;
 mod format;
 pub mod inspect;
+mod maintenance;
 mod metrics;
+mod placement;
 mod recovery;
 mod references;
 mod segment_sync;
 mod stepped;
+mod volumes;
 mod writer;
 
 pub use metrics::JournalMetrics;
@@ -37,7 +42,9 @@ use segment_sync::SegmentSyncs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use volumes::Volumes;
 use writer::Writer;
 
 /// Maximum files that a startup should have to replay.
@@ -269,6 +276,9 @@ struct Shared {
     filled: Condvar,
     segment_syncs: SegmentSyncs,
     files: FileSet,
+    volumes: Volumes,
+    /// Most bytes of the active file's records are in segments.
+    is_mostly_references: AtomicBool,
     counters: Counters,
     /// Pending requests for the checkpoint thread.
     file_requests: Mutex<FileRequests>,
@@ -276,6 +286,12 @@ struct Shared {
 }
 
 impl Shared {
+    /// Whether initializing fresh blocks is worth its bytes. It is not if the volume is short of
+    /// bandwidth, or if references will end the file long before it is full.
+    fn wants_zeros(&self) -> bool {
+        self.volumes.backlog_bytes().is_none() && !self.is_mostly_references.load(Ordering::Relaxed)
+    }
+
     /// Queues a submission for the writer. A closed journal drops it.
     fn push(&self, submission: Submission) {
         let wake = {
@@ -317,7 +333,7 @@ impl Journal {
     /// Fails if the directory cannot be read or written. Corruption is not an error: see
     /// [`Recovered::corruption`].
     pub fn open(config: JournalConfig) -> Result<(Journal, Recovered), StorageError> {
-        let (shared, writer, recovered) = open(config)?;
+        let (shared, writer, recovered) = open(config, true)?;
         let journal = Journal {
             shared,
             threads: Arc::new(Mutex::new(vec![writer::start(writer)])),
@@ -335,7 +351,7 @@ impl Journal {
         config: JournalConfig,
         filled: impl Fn() + Send + Sync + 'static,
     ) -> Result<(Journal, JournalStepper, Recovered), StorageError> {
-        let (shared, writer, recovered) = open(config)?;
+        let (shared, writer, recovered) = open(config, false)?;
         let stepper = JournalStepper::new(shared.clone(), writer, Box::new(filled));
         let journal = Journal {
             shared,
@@ -396,6 +412,12 @@ impl Journal {
         self.shared.segment_syncs.is_full()
     }
 
+    /// While the volume lacks the bandwidth to write all batches twice: the backlog from which a
+    /// partition should use [`Journal::submit_after`].
+    pub fn reference_backlog_bytes(&self) -> Option<u64> {
+        self.shared.volumes.backlog_bytes()
+    }
+
     /// The data directory, which holds the journal's and the partitions' directories.
     pub fn data_dir(&self) -> &Path {
         let dir = &self.shared.config.dir;
@@ -416,7 +438,7 @@ impl Journal {
         let journal = self.clone();
         let thread = std::thread::Builder::new()
             .name("journal-files".to_owned())
-            .spawn(move || files::run_checkpoint_thread(&journal, &*checkpointer));
+            .spawn(move || maintenance::run_checkpoint_thread(&journal, &*checkpointer));
         match thread {
             Ok(thread) => self.threads.lock().push(thread),
             Err(error) => {
@@ -473,6 +495,9 @@ impl Journal {
         let mut metrics = self.shared.counters.read();
         metrics.queued_bytes = self.queued_bytes() + self.shared.segment_syncs.bytes();
         metrics.files = self.shared.files.count();
+        let volumes = &self.shared.volumes;
+        metrics.data_volume = volumes.data.metrics();
+        metrics.own_volume = volumes.are_separate().then(|| volumes.journal.metrics());
         metrics
     }
 
@@ -503,13 +528,19 @@ impl Journal {
     }
 }
 
-fn open(config: JournalConfig) -> Result<(Arc<Shared>, Writer, Recovered), StorageError> {
+fn open(
+    config: JournalConfig,
+    is_measured: bool,
+) -> Result<(Arc<Shared>, Writer, Recovered), StorageError> {
     std::fs::create_dir_all(&config.dir).map_err(|e| StorageError::io(&config.dir, e))?;
     let (recovered, position) = recovery::recover(&config.dir)?;
     let submissions = entries_in_segments(&recovered);
     let needed = submissions.iter().map(|s| s.bytes as u64).sum();
     let (files, active) = FileSet::open(&config, &position, needed)?;
+    let data_dir = config.dir.parent().unwrap_or(&config.dir);
     let shared = Arc::new(Shared {
+        volumes: Volumes::new(&config.dir, data_dir, is_measured)?,
+        is_mostly_references: AtomicBool::new(false),
         config,
         queue: Mutex::default(),
         filled: Condvar::new(),

@@ -7,16 +7,21 @@
 //! A disk write waits for the writes issued before it. Only a little data is therefore flushed at a
 //! time while the rest stays in memory, so that journal writes can interleave however large the
 //! backlog is.
+//!
+//! While the volume is short of bandwidth, small ranges are synced in rounds. The syncs of a round
+//! start together and share the file system's commits, and the next round gathers meanwhile. The
+//! fewer operations the volume has, the longer a round takes, and the more each sync writes.
 
 use super::{Record, ReferencedFile, Shared, Submission};
 use crate::ids::GroupId;
+use crate::volume::Transfer;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::process::{Resource, getrlimit};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Maximum concurrent syncs. They share disk cache flushes, and when each has little to write, many
 /// are needed to keep the disk busy.
@@ -27,8 +32,8 @@ const SYNCS_BASE: usize = 4;
 /// Maximum bytes being synced, except for a single larger batch. More would not increase
 /// throughput, and would delay the journal's own writes.
 const IN_FLIGHT_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// Maximum bytes per sync, which leaves capacity for a second one.
-const SYNC_BYTES_MAX: u64 = IN_FLIGHT_BYTES_MAX / 2;
+/// While bandwidth is short, the bytes being synced are limited to this many steps of the volume.
+const IN_FLIGHT_STEPS_MAX: u64 = 10;
 /// Soft limit on the groups waiting here. Each keeps a file open that cannot be closed to free
 /// descriptors.
 static GROUPS_MAX: LazyLock<u64> = LazyLock::new(|| {
@@ -54,10 +59,44 @@ struct State {
     /// Number of syncs in flight, and their bytes.
     syncs: usize,
     in_flight_bytes: u64,
+    round: Round,
     threads: usize,
     /// Threads waiting for work or for capacity.
     idle: usize,
     closed: bool,
+}
+
+/// The current round of small syncs. It has ended when both counts are 0.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Round {
+    /// How many more syncs may start.
+    admissions: usize,
+    /// Small syncs in flight.
+    syncs: usize,
+}
+
+/// The limits that follow from the state of the volume.
+#[derive(Clone, Copy)]
+struct Limits {
+    in_flight_bytes: u64,
+    /// Shorter ranges wait for a round; 0 if none do.
+    small_bytes: u64,
+}
+
+impl Limits {
+    fn of(shared: &Shared) -> Limits {
+        let step_bytes = shared.volumes.data.step_bytes();
+        match shared.volumes.backlog_bytes() {
+            Some(_) => Limits {
+                in_flight_bytes: IN_FLIGHT_BYTES_MAX.min(step_bytes * IN_FLIGHT_STEPS_MAX),
+                small_bytes: step_bytes,
+            },
+            None => Limits {
+                in_flight_bytes: IN_FLIGHT_BYTES_MAX,
+                small_bytes: 0,
+            },
+        }
+    }
 }
 
 /// All submissions that wait for segment syncs.
@@ -82,8 +121,12 @@ struct SyncRange {
 }
 
 impl SyncRange {
-    /// Covers the front of a group's queue, as far as it references one file.
-    fn of(group: GroupId, queue: &VecDeque<PendingSubmission>) -> Option<SyncRange> {
+    /// Covers the front of a group's queue, as far as it references one file and `bytes_max` allows.
+    fn of(
+        group: GroupId,
+        queue: &VecDeque<PendingSubmission>,
+        bytes_max: u64,
+    ) -> Option<SyncRange> {
         let first = queue.front()?;
         let mut part = SyncRange {
             group,
@@ -97,8 +140,7 @@ impl SyncRange {
             if let Some(file) = &waiting.referenced_file {
                 let next = waiting.submission.referenced_range();
                 let joined = part.range.start.min(next.start)..part.range.end.max(next.end);
-                let fits =
-                    file.id() == part.file.id() && joined.end - joined.start <= SYNC_BYTES_MAX;
+                let fits = file.id() == part.file.id() && joined.end - joined.start <= bytes_max;
                 if part.count > 0 && !fits {
                     break;
                 }
@@ -116,23 +158,32 @@ impl SyncRange {
 
 impl State {
     /// The next range to sync, if the limits allow it.
-    fn peek(&self) -> Option<SyncRange> {
-        if self.syncs >= SYNCS_BASE.max(self.queues.len() / 2) {
-            return None;
-        }
+    fn peek(&self, limits: Limits) -> Option<SyncRange> {
         let group = *self.due.front()?;
-        let part = SyncRange::of(group, self.queues.get(&group)?)?;
-        (self.in_flight_bytes == 0 || self.in_flight_bytes + part.bytes() <= IN_FLIGHT_BYTES_MAX)
-            .then_some(part)
+        // One sync leaves capacity for a second one.
+        let part = SyncRange::of(group, self.queues.get(&group)?, limits.in_flight_bytes / 2)?;
+        let has_turn = match part.bytes() < limits.small_bytes {
+            true => self.round.admissions > 0 || self.round.syncs == 0,
+            false => self.syncs < SYNCS_BASE.max(self.queues.len() / 2),
+        };
+        let fits = self.in_flight_bytes == 0
+            || self.in_flight_bytes + part.bytes() <= limits.in_flight_bytes;
+        (has_turn && fits).then_some(part)
     }
 
-    /// Takes the next range to sync.
-    fn next(&mut self) -> Option<SyncRange> {
-        let part = self.peek()?;
+    /// Takes the next range to sync. Also returns whether it belongs to a round.
+    fn next(&mut self, limits: Limits) -> Option<(SyncRange, bool)> {
+        let part = self.peek(limits)?;
+        let is_in_round = part.bytes() < limits.small_bytes;
+        if is_in_round && self.round == Round::default() {
+            self.round.admissions = self.due.len().min(THREADS_MAX);
+        }
+        self.round.admissions = self.round.admissions.saturating_sub(1);
+        self.round.syncs += usize::from(is_in_round);
         self.due.pop_front();
         self.syncs += 1;
         self.in_flight_bytes += part.bytes();
-        Some(part)
+        Some((part, is_in_round))
     }
 }
 
@@ -237,7 +288,7 @@ pub fn enqueue(
 
 /// Wakes or starts a thread for the next range, if the limits allow it. That thread wakes the next.
 fn wake_worker(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
-    if state.peek().is_none() {
+    if state.peek(Limits::of(shared)).is_none() {
         return;
     }
     if state.idle > 0 {
@@ -263,7 +314,7 @@ fn run_worker(shared: &Arc<Shared>) {
     let segment_syncs = &shared.segment_syncs;
     let mut state = segment_syncs.state.lock();
     loop {
-        let Some(part) = state.next() else {
+        let Some((part, is_in_round)) = state.next(Limits::of(shared)) else {
             state.idle += 1;
             let waited = segment_syncs.filled.wait_for(&mut state, IDLE);
             state.idle -= 1;
@@ -275,11 +326,27 @@ fn run_worker(shared: &Arc<Shared>) {
             continue;
         };
         wake_worker(shared, state);
+        let began = Instant::now();
         sync(&*part.file, part.range.clone());
+        shared.volumes.data.record_commit(Transfer {
+            bytes: part.bytes(),
+            began,
+            ended: Instant::now(),
+            // The sync may or may not wait for a commit of the file system that has begun.
+            round_trips: None,
+        });
         state = segment_syncs.state.lock();
         state.syncs -= 1;
         state.in_flight_bytes -= part.bytes();
         release(shared, &mut state, part.group, part.count);
+        if is_in_round {
+            if state.round.syncs == 1 && state.round.admissions == 0 {
+                // The journal's write of the references must not queue behind the next round.
+                let pause = shared.volumes.journal.latency() * 3 / 2;
+                MutexGuard::unlocked(&mut state, || std::thread::sleep(pause));
+            }
+            state.round.syncs -= 1;
+        }
     }
 }
 
@@ -321,5 +388,90 @@ pub fn sync(file: &dyn ReferencedFile, range: Range<u64>) {
     if let Err(error) = file.sync(range) {
         tracing::error!("cannot sync a segment that the journal references: {error}; stopping");
         std::process::abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::samples::Sample;
+    use crate::error::StorageError;
+    use crate::journal::EntryReference;
+
+    const GATHERING: Limits = Limits {
+        in_flight_bytes: 1 << 20,
+        small_bytes: 100_000,
+    };
+
+    struct Segment;
+
+    impl ReferencedFile for Segment {
+        fn id(&self) -> usize {
+            0
+        }
+
+        fn sync(&self, _range: Range<u64>) -> Result<(), StorageError> {
+            Ok(())
+        }
+    }
+
+    /// Lets `group` wait for the sync of a batch of about `bytes`.
+    fn add(state: &mut State, group: u64, bytes: usize) {
+        let group = GroupId(group);
+        let entry = EntryReference {
+            index: 0,
+            term: 1,
+            kind: 2,
+            segment: "segment".into(),
+            position: 0,
+            head: Sample::of(1, bytes, 0).build()[..21].try_into().unwrap(),
+        };
+        let pending = PendingSubmission {
+            submission: Submission::new(vec![Record::Reference { group, entry }], None),
+            referenced_file: Some(Arc::new(Segment)),
+        };
+        state.queues.entry(group).or_default().push_back(pending);
+        state.due.push_back(group);
+    }
+
+    /// The groups whose syncs start now.
+    fn start_all(state: &mut State, limits: Limits) -> Vec<u64> {
+        let started = std::iter::from_fn(|| state.next(limits));
+        started.map(|(part, _)| part.group.0).collect()
+    }
+
+    #[test]
+    fn small_syncs_start_together_and_later_ones_wait_for_the_next_round() {
+        let mut state = State::default();
+        (0..10).for_each(|group| add(&mut state, group, 1_000));
+        assert_eq!(start_all(&mut state, GATHERING), Vec::from_iter(0..10));
+        add(&mut state, 10, 1_000);
+        add(&mut state, 11, 1_000);
+        state.round.syncs = 1;
+        assert_eq!(start_all(&mut state, GATHERING), []);
+        state.round.syncs = 0;
+        assert_eq!(start_all(&mut state, GATHERING), [10, 11]);
+    }
+
+    #[test]
+    fn a_large_sync_does_not_wait_for_a_round_but_for_capacity() {
+        let mut state = State::default();
+        add(&mut state, 0, 1_000);
+        assert_eq!(start_all(&mut state, GATHERING), [0]);
+        (1..4).for_each(|group| add(&mut state, group, 400_000));
+        assert_eq!(start_all(&mut state, GATHERING), [1, 2]);
+    }
+
+    #[test]
+    fn a_volume_with_enough_bandwidth_has_no_rounds() {
+        let limits = Limits {
+            small_bytes: 0,
+            ..GATHERING
+        };
+        let mut state = State::default();
+        for group in 0..2 {
+            add(&mut state, group, 1_000);
+            assert_eq!(start_all(&mut state, limits), [group]);
+        }
     }
 }

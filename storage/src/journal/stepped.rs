@@ -2,7 +2,7 @@
 //! uses it, so that a seed determines what is on disk at a power loss.
 
 use super::writer::Writer;
-use super::{Checkpointer, Journal, Shared, Submission, files};
+use super::{Checkpointer, Journal, Shared, Submission, maintenance};
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
@@ -88,7 +88,7 @@ impl JournalStepper {
         let requests = std::mem::take(&mut *self.0.shared.file_requests.lock());
         let checkpointer = self.0.state.lock().checkpointer.clone();
         if let Some(checkpointer) = checkpointer.and_then(|c| c.upgrade()) {
-            files::maintain_files(journal, &*checkpointer, &requests);
+            maintenance::maintain_files(journal, &*checkpointer, &requests);
         }
     }
 

@@ -7,8 +7,10 @@ use super::format::{BATCH_HEADER, JournalBatchHeader, blocks, write_record};
 use super::{Record, Shared, Submission};
 use crate::defect::Defect;
 use crate::error::is_resource_shortage;
+use crate::volume::Transfer;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -17,6 +19,8 @@ const FULL_RETRY: Duration = Duration::from_millis(500);
 /// A write that takes this long is logged, because clients notice it and nothing else explains the
 /// delay.
 const SLOW_WRITE: Duration = Duration::from_secs(1);
+/// A write to fresh blocks also waits for two writes of the file system's journal.
+const FRESH_ROUND_TRIPS: u32 = 3;
 /// Staging memory kept between batches.
 const STAGING_KEPT: usize = 5 * 1024 * 1024;
 
@@ -179,6 +183,7 @@ impl Writer {
     fn write(&mut self, batch: &[Submission], bytes: usize) {
         let total = blocks(BATCH_HEADER + bytes);
         let records = batch.iter().map(|s| s.records.len()).sum::<usize>();
+        let is_fresh = self.active.position + total as u64 > self.active.initialized_end;
         let zeros_ahead = self.active.zeros_ahead(total as u64);
         self.assemble(batch, bytes, total + zeros_ahead as usize, records);
         let started = Instant::now();
@@ -223,6 +228,15 @@ impl Writer {
         let referenced = written.map(Record::referenced_bytes).sum::<u64>();
         self.referenced_bytes += referenced;
         self.shared.counters.add_referenced(referenced);
+        let write = Transfer {
+            bytes: total as u64 + zeros_ahead,
+            began: started,
+            ended: started + took,
+            round_trips: Some(if is_fresh { FRESH_ROUND_TRIPS } else { 1 }),
+        };
+        (self.shared.volumes).record_write(write, total as u64 + referenced);
+        let is_mostly_references = self.referenced_bytes > self.active.position;
+        (self.shared.is_mostly_references).store(is_mostly_references, Ordering::Relaxed);
         self.staging.shrink(STAGING_KEPT);
         if !self.is_next_file_requested
             && self.active.position + self.referenced_bytes > self.active.bytes / 4

@@ -5,6 +5,7 @@ use super::producers::{BatchOrigin, ProducerCheck, ProducerRejection, ProducerSt
 use super::segment::Segment;
 use super::transactions::{TxnStep, track_batch};
 use super::write::Caching;
+use super::write_back::queue_write_back;
 use super::{PartitionLog, Writer};
 use crate::batch::{BatchHeader, EndTxnMarker, HEADER_BYTES};
 use crate::error::StorageError;
@@ -183,6 +184,7 @@ impl PartitionLog {
             let in_place = writer
                 .speculative
                 .count_in_place(&segment, &accepted[done..]);
+            let (start, mut written_bytes) = (segment.bytes(), 0);
             let count = if in_place > 0 {
                 in_place
             } else {
@@ -203,6 +205,8 @@ impl PartitionLog {
                 }
                 let slices: Vec<IoSlice<'_>> = run.iter().flat_map(Accepted::slices).collect();
                 segment.write(&slices).map_err(|e| (done, e))?;
+                self.volume.count_written(bytes);
+                written_bytes = bytes;
                 run.len()
             };
             let run = &accepted[done..done + count];
@@ -218,6 +222,13 @@ impl PartitionLog {
                     writer.epochs_dirty.store(true, Ordering::Release);
                 }
                 self.publish_batch(writer, &segment, &batch.header, batch.step);
+            }
+            self.volume.count_appended(segment.bytes() - start);
+            // A copy from another replica does its own writeback, without the writer's lock.
+            if writer.before_catch_up.is_none()
+                && let Some((file, dirty)) = segment.due_write_back(self.volume, written_bytes)
+            {
+                queue_write_back(self.volume, &file, dirty);
             }
             done += count;
         }

@@ -3,6 +3,7 @@
 use super::checkpoint::LogState;
 use super::remote::{RemoteChange, RemoteList};
 use super::transactions::OpenTransactions;
+use super::write_back::write_back_in_background;
 use super::{PartitionLog, Writer};
 use crate::batch::{BatchHeader, batch_crc, rebuild};
 use crate::error::StorageError;
@@ -249,7 +250,13 @@ impl PartitionLog {
         {
             self.end.store(first.base_offset, Ordering::Release);
         }
-        self.append_with_offsets(&batches)
+        self.append_with_offsets(&batches)?;
+        let active = self.segments.read().last().cloned();
+        let due = active.and_then(|s| s.due_write_back(self.volume, bytes.len() as u64));
+        if let Some((file, dirty)) = due {
+            write_back_in_background(self.volume, &file, dirty);
+        }
+        Ok(())
     }
 
     /// Adopts the manifest's producer and epoch state once all batches are copied.

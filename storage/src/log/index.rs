@@ -9,6 +9,7 @@
 
 use super::files::sync_data;
 use super::segment::file_name;
+use super::write_back::start_write_back;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
@@ -305,12 +306,17 @@ impl SegmentIndex {
         self.sealed || unsynced || self.last_position() - written >= UNINDEXED_MAX
     }
 
-    /// Makes the files durable if they are due. Must not be called concurrently. Releases the lock
-    /// while waiting for the disk, because every append and read needs it.
-    pub fn sync_if_due(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
+    /// Calls `sync_batches`, and makes the files durable if they are due. They are written first, so
+    /// that one commit of the file system covers all three files. Must not be called concurrently.
+    /// Releases the lock while waiting for the disk, because every append and read needs it.
+    pub fn sync_if_due(
+        index: &RwLock<SegmentIndex>,
+        sync_batches: impl FnOnce() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let mut locked = index.write();
         if !locked.is_due() {
-            return Ok(());
+            drop(locked);
+            return sync_batches();
         }
         let (offsets, times) = (locked.persisted_offsets, locked.persisted_times);
         let written = locked.write_new(true);
@@ -318,7 +324,13 @@ impl SegmentIndex {
         let sync = |(path, file): (PathBuf, File)| {
             sync_data(&file).map_err(|e| StorageError::io(&path, e))
         };
-        let synced = written.and_then(|files| files.into_iter().try_for_each(sync));
+        let synced = written.and_then(|files| {
+            for (_, file) in &files {
+                start_write_back(file, 0..i64::MAX as u64);
+            }
+            sync_batches()?;
+            files.into_iter().try_for_each(sync)
+        });
         let mut locked = index.write();
         if synced.is_ok() {
             locked.thin_out();

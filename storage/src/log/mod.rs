@@ -7,7 +7,7 @@
 //! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
 //!   `flush` makes one log durable and `batch_flush` many.
 //! - Reads: `read` reads up to one of the `watermarks`, and `recent` serves the end of the log from
-//!   the broker's `recent_cache`.
+//!   the broker's `recent_cache`. `cold_read` loads what has left the page cache.
 //! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
 //!   `txn_index` aborted ones, `epochs` leader epochs and `shares` the progress of share groups.
 //! - Replication: `catch_up` copies the log from another replica and `repair` replaces corrupt
@@ -21,6 +21,7 @@ mod append;
 mod batch_flush;
 mod catch_up;
 mod checkpoint;
+mod cold_read;
 mod compaction;
 mod config;
 mod copy_buffer;
@@ -58,6 +59,7 @@ mod write_back;
 
 pub use append::{AppendBatch, AppendOutcome};
 pub use batch_flush::with_batched_writeback;
+pub use cold_read::Residency;
 pub use compaction::{
     CompactionNeed, CompactionReport, CompactionRun, OffsetSet, RemoteBatches, SegmentRefresh,
     Throttle,
@@ -92,6 +94,7 @@ pub use watermarks::Watermarks;
 use crate::deferred_delete;
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset, ProducerId};
+use crate::volume::Volume;
 use checkpoint::LogState;
 use compaction::CompactionState;
 use dir_guard::DirGuard;
@@ -132,6 +135,7 @@ struct Writer {
 /// The log of one partition. Allows one writer at a time and any number of readers.
 pub struct PartitionLog {
     dir: PathBuf,
+    volume: &'static Volume,
     topic_id: [u8; 16],
     config: RwLock<LogConfig>,
     writer: Mutex<Writer>,
@@ -239,6 +243,7 @@ impl PartitionLog {
         let remote = Remote::load(dir, state.as_ref().and_then(|s| s.remote_file))?;
         let log = PartitionLog {
             dir: dir.to_owned(),
+            volume: Volume::of(dir)?,
             topic_id,
             first_open: AtomicI64::new(open.first_offset().unwrap_or(NONE_OPEN)),
             markers_end: AtomicI64::new(transactions::markers_end(&producers)),

@@ -7,12 +7,7 @@ use super::slice::Slice;
 use super::window::View;
 use crate::error::StorageError;
 use crate::ids::Offset;
-use std::fs::File;
-use std::io::IoSliceMut;
 use std::sync::Arc;
-
-/// Sampling interval of the page cache probe. Pages written together are usually evicted together.
-const PROBE_INTERVAL_BYTES: usize = 128 * 1024;
 
 /// The complete batches returned by one read.
 #[derive(Debug, Clone, Default)]
@@ -84,34 +79,6 @@ impl PartitionLog {
             }
         }
         Ok(read)
-    }
-
-    /// Loads up to `bytes` starting at `offset` from disk, in larger reads than page faults would
-    /// cause. Errors surface when the page is accessed.
-    pub fn prefetch(&self, offset: Offset, bytes: usize) {
-        if let Some(segment) = self.segments_from(offset).first()
-            && let Ok(Some(position)) = segment.position_of(offset)
-        {
-            let end = segment.bytes().min(position + bytes as u64);
-            let mut from = position;
-            while from < end
-                && let Ok(view) = segment.view(from, from + 1)
-            {
-                let to = end.min(view.end());
-                view.populate(from, to);
-                from = to;
-            }
-        }
-    }
-
-    /// Whether up to `bytes` starting at `offset` appear to be in the page cache. False if unknown.
-    pub fn is_in_page_cache(&self, offset: Offset, mut bytes: u64) -> bool {
-        self.segments_from(offset).iter().all(|segment| {
-            let from = segment.position_before(offset);
-            let to = segment.bytes().min(from.saturating_add(bytes));
-            bytes -= to - from;
-            from == to || segment.file().is_ok_and(|f| is_in_page_cache(&f, from, to))
-        })
     }
 
     /// The segment that holds `offset` and those after it.
@@ -213,20 +180,4 @@ fn read_segment(
         read.add(&view, from, to);
     }
     Ok(more)
-}
-
-/// Whether `[from, to)` of `file` appears to be in the page cache. False if unknown.
-fn is_in_page_cache(file: &File, from: u64, to: u64) -> bool {
-    use rustix::io::{ReadWriteFlags, preadv2};
-    let mut positions = (from..to).step_by(PROBE_INTERVAL_BYTES);
-    positions.all(|position| {
-        let mut byte = [0];
-        let read = preadv2(
-            file,
-            &mut [IoSliceMut::new(&mut byte)],
-            position,
-            ReadWriteFlags::NOWAIT,
-        );
-        read == Ok(1)
-    })
 }

@@ -9,11 +9,13 @@ use super::synced::SyncState;
 use super::txn_index::TxnIndex;
 use super::window::{View, Windows};
 use super::write::{Caching, evict_pages, page_start, sync_range, write_all};
-use super::write_back::{WriteBack, queue_write_back, start_write_back};
+use super::write_back::{DirtyRange, WriteBack};
 use crate::batch::BatchHeader;
+use crate::defect::Defect;
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::volume::Volume;
 use parking_lot::{Mutex, RwLock};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -293,12 +295,7 @@ impl Segment {
     pub fn write(&self, slices: &[IoSlice<'_>]) -> Result<(), StorageError> {
         let written = self.write_at(slices, self.bytes());
         match written {
-            Ok(end) => {
-                self.synced.lock().record_append(end);
-                if let Some(part) = self.write_back.written(end - self.bytes(), end) {
-                    queue_write_back(&self.file()?, part);
-                }
-            }
+            Ok(end) => self.synced.lock().record_append(end),
             Err(_) if self.written_end() <= self.bytes() => {
                 // A partial write must not be mistaken for records once the segment is closed.
                 // Nothing beyond the published end has been read.
@@ -464,7 +461,9 @@ impl Segment {
         caching: Caching,
     ) -> Result<(), StorageError> {
         let follows = part.start <= self.bytes() || self.synced.lock().is_contiguous_at(part.start);
-        self.sync_part(file, part.clone())?;
+        if !Defect::ReferenceWithoutFlush.is_on() {
+            self.sync_part(file, part.clone())?;
+        }
         if caching == Caching::Drop {
             // Otherwise an earlier batch has yet to be written to the first page.
             let from = if follows {
@@ -483,17 +482,22 @@ impl Segment {
         sync_range(file, part, is_last).map_err(|e| StorageError::io(&self.path, e))
     }
 
-    /// Starts writeback of the data that a sync would write. Returns an upper bound on its size.
-    pub fn start_writeback(&self) -> u64 {
+    /// Records that `bytes` were written and published. Returns the data whose writeback is due.
+    pub fn due_write_back(
+        &self,
+        volume: &Volume,
+        bytes: u64,
+    ) -> Option<(Arc<SharedFile>, DirtyRange)> {
+        let dirty = self.write_back.written(volume, bytes, self.bytes())?;
+        Some((self.file.lock().handle.clone()?, dirty))
+    }
+
+    /// The data that a sync would write, and whose writeback has not been requested.
+    pub fn unsent(&self) -> Option<(Arc<SharedFile>, DirtyRange)> {
         // A closed file is already synced.
-        let Some(file) = self.file.lock().handle.clone() else {
-            return 0;
-        };
+        let file = self.file.lock().handle.clone()?;
         let missing = self.synced.lock().unsynced_range(self.bytes());
-        let part = self.write_back.unsent(missing);
-        let bytes = part.end - part.start;
-        start_write_back(&file, part);
-        bytes
+        Some((file, self.write_back.unsent(missing)))
     }
 
     /// Makes everything published before the call durable, including the indexes. Does not block
@@ -504,8 +508,7 @@ impl Segment {
         if !self.dirty.swap(false, Ordering::AcqRel) || is_removed() {
             return Ok(());
         }
-        self.sync_batches(caching)
-            .and_then(|()| SegmentIndex::sync_if_due(&self.index))
+        SegmentIndex::sync_if_due(&self.index, || self.sync_batches(caching))
             .and_then(|()| TxnIndex::sync(&self.txn_index))
             // Retention may remove the files meanwhile, after it has recorded the log start durably.
             .or_else(|error| if is_removed() { Ok(()) } else { Err(error) })
@@ -516,7 +519,9 @@ impl Segment {
         // Data beyond the published end is synced when the journal is about to reference it.
         let (file, end) = (self.file()?, self.bytes());
         let missing = self.synced.lock().unsynced_range(end);
-        self.sync_part(&file, missing.clone())?;
+        if !Defect::CheckpointWithoutFlush.is_on() {
+            self.sync_part(&file, missing.clone())?;
+        }
         if caching == Caching::Drop {
             evict_pages(&file, page_start(missing.start)..end);
         }

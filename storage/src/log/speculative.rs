@@ -199,7 +199,8 @@ impl PartitionLog {
                 let count = rest.iter().take_while(follows).count();
                 let (run, others) = rest.split_at(count);
                 let slices: Vec<IoSlice<'_>> = run.iter().flat_map(|p| p.batch.slices()).collect();
-                segment.write_at(&slices, first.position)?;
+                let end = segment.write_at(&slices, first.position)?;
+                self.volume.count_written(end - first.position);
                 rest = others;
             }
             Ok(file)

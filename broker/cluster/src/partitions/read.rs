@@ -38,6 +38,10 @@ const MAX_DELAY_FACTOR: f64 = 4.0;
 /// The longest that a cold fetch is delayed in favor of producers.
 const MAX_COLD_DELAY: Duration = Duration::from_millis(500);
 
+/// A pass that has records reads no further partition after this time. A busy volume admits cold
+/// reads slowly, and the request must not time out.
+const PASS_TIME_MAX: Duration = Duration::from_millis(500);
+
 /// The parameters of a fetch that apply to all its partitions.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchParams<'a> {
@@ -145,6 +149,7 @@ pub async fn read(
             cluster,
             image: &image,
             params,
+            began: Instant::now(),
             bytes: 0,
             slices: 0,
             available: 0,
@@ -186,6 +191,7 @@ struct Pass<'a> {
     cluster: &'a Cluster,
     image: &'a MetadataImage,
     params: FetchParams<'a>,
+    began: Instant,
     bytes: usize,
     slices: usize,
     /// The bytes available, up to the limits. Only whole batches are read, so a response can be
@@ -438,6 +444,10 @@ impl Pass<'_> {
                 self.cold_read_time += records.cold_time;
                 let batches = records.batches;
                 self.bytes += batches.bytes;
+                if batches.bytes > 0 && self.began.elapsed() >= PASS_TIME_MAX {
+                    self.params.bytes_max = self.bytes;
+                    self.respond_now = true;
+                }
                 self.slices += batches.slices.len();
                 // The read may be empty, because compaction leaves gaps.
                 if self.bytes > 0 {

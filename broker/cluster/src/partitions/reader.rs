@@ -8,12 +8,14 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_replication::Partition;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{
-    AbortedTransaction, INDEX_STEP_MAX, LogRead, PartitionLog, RemoteChunk,
+    AbortedTransaction, INDEX_STEP_MAX, LogRead, PartitionLog, RemoteChunk, Residency,
 };
 use tokio::time::Instant;
 
 /// A consumer further behind than this reads pages that may not be in the page cache.
 const COLD_BYTES: u64 = 64 * 1024 * 1024;
+/// Nearer to the end than this, the page cache is not probed.
+const PROBE_FROM_BYTES: u64 = 128 * 1024;
 
 /// Why a read returned no batches.
 #[derive(Debug, thiserror::Error)]
@@ -193,33 +195,51 @@ fn with_aborted(
 }
 
 /// The checksum touches every byte, and pages that come from the disk must not block an async
-/// worker. Also returns the read time if the consumer is far behind.
+/// worker. Also returns the read time if the consumer is far behind, except for the time on a slow
+/// volume, which has already yielded to producers.
 fn read_segments(
     log: &PartitionLog,
     range: ReadRange,
 ) -> (Result<LogRead, StorageError>, Duration) {
     let ReadRange { from, upper, .. } = range;
-    let batches = || log.read(from, upper, range.bytes_max, range.at_least_one);
-    if !is_far_behind(log, from, upper) {
-        return (batches(), Duration::ZERO);
-    }
-    let began = Instant::now();
-    let range_bytes = log
-        .bytes_behind(from)
-        .saturating_sub(log.bytes_behind(upper));
-    let bytes = range.bytes_max.min((range_bytes + INDEX_STEP_MAX) as usize);
-    let batches = if log.is_in_page_cache(from, bytes as u64) {
-        batches()
+    let batches = |bytes_max| log.read(from, upper, bytes_max, range.at_least_one);
+    let behind = if from < upper {
+        log.bytes_behind(from)
     } else {
-        blocking(|| {
-            log.prefetch(from, bytes);
-            batches()
-        })
+        0
     };
-    (batches, began.elapsed())
-}
-
-/// Whether the range may have left the page cache.
-fn is_far_behind(log: &PartitionLog, from: i64, upper: i64) -> bool {
-    from < upper && (log.bytes_behind(from) > COLD_BYTES || log.may_have_left_cache(from))
+    let is_far_behind = behind > COLD_BYTES || from < upper && log.may_have_left_cache(from);
+    if !is_far_behind && behind < PROBE_FROM_BYTES {
+        return (batches(range.bytes_max), Duration::ZERO);
+    }
+    let mut began = Instant::now();
+    let range_bytes = behind.saturating_sub(log.bytes_behind(upper));
+    let bytes = range.bytes_max.min((range_bytes + INDEX_STEP_MAX) as usize);
+    let is_cold = match log.residency(from, bytes as u64) {
+        Residency::Cached => false,
+        Residency::Evicted => true,
+        Residency::Unknown => is_far_behind,
+    };
+    let batches = match is_cold {
+        false => batches(range.bytes_max),
+        true => blocking(|| {
+            let loaded = log.prefetch(from, bytes);
+            if log.is_on_slow_volume() {
+                began = Instant::now();
+            }
+            batches(if loaded < bytes {
+                loaded
+            } else {
+                range.bytes_max
+            })
+        }),
+    };
+    (
+        batches,
+        if is_far_behind {
+            began.elapsed()
+        } else {
+            Duration::ZERO
+        },
+    )
 }

@@ -218,7 +218,8 @@ impl Source {
             self.range = range;
             return Ok(vec![footer]);
         }
-        let read = log.read(self.next, end, READ_BYTES, true)?;
+        let bytes = log.prefetch_evicted(self.next, READ_BYTES);
+        let read = log.read(self.next, end, bytes, true)?;
         if read.bytes == 0 {
             return Err(invalid(format!("offset {} is missing", self.next)));
         }

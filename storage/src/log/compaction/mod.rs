@@ -286,7 +286,7 @@ impl PartitionLog {
         let aborted = aborted.iter().filter(|a| a.last_offset >= first);
         let mut transactions = Transactions::new(aborted.copied().collect());
         for (segment, _) in dirty {
-            let mut reader = BatchReader::new(segment)?;
+            let mut reader = BatchReader::new(segment, self.volume)?;
             loop {
                 let at = reader.next_offset();
                 let (header, batch) = match reader.next_batch() {

@@ -5,15 +5,21 @@ use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::log::cold_read::Residency;
 use crate::log::segment::Segment;
+use crate::volume::{Priority, StepSize, Volume};
+use rustix::fs::{Advice, fadvise};
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-const READ_BYTES: usize = 1 << 20;
+/// The most bytes that are read ahead of the next batch.
+const READ_BYTES_MAX: u64 = 1 << 20;
 
 /// Verifies each batch's checksum and that offsets increase.
 pub struct BatchReader<'a> {
     segment: &'a Segment,
+    volume: &'a Volume,
     file: Arc<SharedFile>,
     /// File position of `buffer[at..]`; `end` is the end of the segment.
     position: u64,
@@ -24,7 +30,7 @@ pub struct BatchReader<'a> {
 }
 
 impl<'a> BatchReader<'a> {
-    pub fn new(segment: &'a Segment) -> Result<BatchReader<'a>, StorageError> {
+    pub fn new(segment: &'a Segment, volume: &'a Volume) -> Result<BatchReader<'a>, StorageError> {
         Ok(BatchReader {
             file: segment.file()?,
             position: 0,
@@ -33,6 +39,7 @@ impl<'a> BatchReader<'a> {
             at: 0,
             next_offset: segment.base_offset,
             segment,
+            volume,
         })
     }
 
@@ -79,15 +86,20 @@ impl<'a> BatchReader<'a> {
         }
         self.buffer.drain(..self.at);
         self.at = 0;
-        let target_len = bytes
-            .max(READ_BYTES)
-            .min(usize::try_from(left).unwrap_or(usize::MAX));
-        self.buffer.resize(target_len, 0);
-        self.file
-            .read_exact_at(
-                &mut self.buffer[buffered..],
-                self.position + buffered as u64,
-            )
-            .map_err(|e| StorageError::io(self.segment.path(), e))
+        let ahead = self.volume.step_bytes().min(READ_BYTES_MAX);
+        let target_len = (bytes as u64).max(ahead).min(left);
+        self.buffer.resize(target_len as usize, 0);
+        let range = self.position + buffered as u64..self.position + target_len;
+        let (from, size) = (range.start, StepSize::of_one_file(range.end - range.start));
+        let (file, buffer) = (&self.file, &mut self.buffer[buffered..]);
+        let read = match Residency::of(file, range) {
+            Residency::Evicted => self.volume.step(Priority::Background, size, || {
+                // Otherwise the kernel would read ahead of the step. This is only a hint.
+                let _ = fadvise(file, from, NonZeroU64::new(size.bytes), Advice::WillNeed);
+                file.read_exact_at(buffer, from)
+            }),
+            _ => file.read_exact_at(buffer, from),
+        };
+        read.map_err(|e| StorageError::io(self.segment.path(), e))
     }
 }

@@ -11,8 +11,9 @@ use crate::ids::Offset;
 use crate::log::config::LogConfig;
 use crate::log::segment::{Segment, file_name, remove_files};
 use crate::log::txn_index::TxnIndex;
-use crate::log::write_back::{WriteBack, start_write_back};
+use crate::log::write_back::{WriteBack, write_back_in_background};
 use crate::log::{PartitionLog, files};
+use crate::volume::Volume;
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -25,13 +26,14 @@ pub const CLEANED: &str = "cleaned";
 pub const SPLICED: &str = "spliced";
 /// Suffix of the aborted transaction index of a segment that is about to be swapped in.
 pub const TXN_SWAP: &str = "txnswap";
-const WRITE_BYTES: usize = 1 << 20;
+const WRITE_BYTES: usize = 128 * 1024;
 
 /// A segment that will replace others. Its file is removed if the swap does not happen.
 pub struct CleanedSegment {
     segment: Segment,
     path: PathBuf,
     file: BufWriter<File>,
+    volume: &'static Volume,
     write_back: WriteBack,
     bytes: u64,
     /// Offset after the last batch.
@@ -49,11 +51,13 @@ impl CleanedSegment {
         interval: u32,
     ) -> Result<Self, StorageError> {
         let path = dir.join(file_name(base_offset, suffix));
+        let volume = Volume::of(dir)?;
         let file = File::create(&path).map_err(|e| StorageError::io(&path, e))?;
         Ok(CleanedSegment {
             segment: Segment::create(dir, base_offset, 0),
             path,
             file: BufWriter::with_capacity(WRITE_BYTES, file),
+            volume,
             write_back: WriteBack::default(),
             bytes: 0,
             next_offset: base_offset,
@@ -72,8 +76,9 @@ impl CleanedSegment {
             .index_batch(header, self.bytes, self.index_interval);
         self.bytes += batch.len() as u64;
         let written = self.bytes - self.file.buffer().len() as u64;
-        if let Some(part) = self.write_back.written(batch.len() as u64, written) {
-            start_write_back(self.file.get_ref(), part);
+        self.volume.count_written(batch.len() as u64);
+        if let Some(part) = (self.write_back).written(self.volume, batch.len() as u64, written) {
+            write_back_in_background(self.volume, self.file.get_ref(), part);
         }
         self.next_offset = header.last_offset() + 1;
         if header.is_control() && header.record_count > 0 {
@@ -197,7 +202,7 @@ impl SegmentGroup<'_> {
     ) -> Result<bool, StorageError> {
         while let Some((segment, end)) = self.segments.get(self.taken) {
             let mut joined = false;
-            let mut reader = BatchReader::new(segment)?;
+            let mut reader = BatchReader::new(segment, cleaned.volume)?;
             while (run.should_continue)() {
                 let at = reader.next_offset();
                 let (header, batch) = match reader.next_batch() {

@@ -1,7 +1,7 @@
 //! Tests which pages a replica leaves in the page cache.
 
 use super::*;
-use crate::log::with_batched_writeback;
+use crate::log::batch_flush::in_steps_of;
 use crate::test_disk::{cached, on_disk};
 use std::fs::File;
 use std::ops::Range;
@@ -70,7 +70,7 @@ fn a_page_shared_with_an_unwritten_batch_is_not_evicted() {
 
 /// Creates `logs` logs with one batch of `bytes` each. At each log's turn to sync, counts the logs
 /// whose data has been written back.
-fn written_back_per_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
+fn written_back_per_turn(logs: usize, bytes: usize, step_bytes: u64) -> Option<Vec<usize>> {
     let dir = on_disk()?;
     let batch = Sample::of(1, bytes, 1).build();
     let written = |number: usize| {
@@ -85,16 +85,22 @@ fn written_back_per_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
         let is_sent = |(_, file): &(_, File)| Some(usize::from(cached(file, 0..0)?.dirty == 0));
         all.iter().map(is_sent).sum()
     };
-    let in_turn = with_batched_writeback(&all, |(log, _)| Some(log));
+    let in_turn = in_steps_of(&all, |(log, _)| Some(log), |_| step_bytes);
     in_turn.map(sent).collect()
 }
 
 #[test]
 fn batch_flush_starts_writeback_in_chunks() {
     let many = [[64; 64].as_slice(), &[70; 6]].concat();
-    for (bytes, expected) in [(1_000, many), (450_000, vec![5, 5, 5, 5, 5, 7, 7])] {
+    for (bytes, step_bytes, expected) in [
+        (1_000, 4 << 20, many),
+        // Each file costs an operation.
+        (1_000, 128 << 10, vec![4, 4, 4, 4, 6, 6]),
+        (100_000, 512 << 10, vec![5, 5, 5, 5, 5, 7, 7]),
+    ] {
         // The kernel may write back everything at any time if other processes write a lot.
-        let mut attempts = (0..20).map(|_| written_back_per_turn(expected.len(), bytes));
+        let attempt = |_| written_back_per_turn(expected.len(), bytes, step_bytes);
+        let mut attempts = (0..20).map(attempt);
         assert!(attempts.any(|sent| sent.is_none_or(|sent| sent == expected)));
     }
 }

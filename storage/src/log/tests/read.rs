@@ -1,4 +1,5 @@
 use super::*;
+use crate::log::Residency;
 use crate::log::Slice;
 use proptest::prelude::*;
 use std::os::unix::fs::FileExt;
@@ -251,9 +252,9 @@ fn evicted_pages_are_detected() {
         append(&log, &Sample::of(1, 700_000, 1), 1);
     }
     let file = log.segments_from(0)[0].file().expect("its file");
-    assert!(log.is_in_page_cache(0, u64::MAX));
+    assert_eq!(log.residency(0, u64::MAX), Residency::Cached);
     file.sync_all().expect("synced");
     rustix::fs::fadvise(&*file, 0, None, rustix::fs::Advice::DontNeed).expect("dropped");
-    assert!(!log.is_in_page_cache(0, u64::MAX));
-    assert!(!log.is_in_page_cache(3, 1));
+    assert_eq!(log.residency(0, u64::MAX), Residency::Evicted);
+    assert_eq!(log.residency(3, 1), Residency::Evicted);
 }

@@ -92,7 +92,7 @@ impl Cluster {
             journal_file_bytes: 512 << 10,
             journal_direct_io: false,
             formation_delay_ms: Some(0),
-            journal_reference_bytes: 0,
+            journal_reference_bytes: Some(0),
             heartbeat_interval_ms: 100,
             suspicion_timeout_ms: 500,
             propose_timeout_ms: 8_000,

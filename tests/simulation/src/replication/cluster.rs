@@ -126,7 +126,7 @@ impl Cluster {
             journal_direct_io: false,
             formation_delay_ms: Some(0),
             // All brokers but one write each batch only to its segment.
-            journal_reference_bytes: usize::from(broker != 2),
+            journal_reference_bytes: Some(usize::from(broker != 2)),
             heartbeat_interval_ms: 100,
             suspicion_timeout_ms: 500,
             propose_timeout_ms: 5_000,

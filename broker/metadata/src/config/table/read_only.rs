@@ -352,7 +352,8 @@ settings! {
 
     /// a partition's backlog at which its batches are [written
     /// once](../decisions/0020-large-writes-go-to-the-segment-only.md), to the segment and not to
-    /// the journal. Smaller batches first need four times this backlog; 0: never
+    /// the journal. Smaller batches first need four times this backlog; 0: never. Unless it is
+    /// set, the broker adapts it while the disk is short of bandwidth
     journal_reference_bytes: usize = 65536, Kind::Int(0, 1 << 34), "journal.reference.bytes";
 
     /// leadership moves back to the preferred replicas once no broker has joined or left for this

@@ -1,0 +1,207 @@
+//! Decides whether small batches should be written twice or once, by what limits the volume.
+//!
+//! A batch in the journal shares one operation with all others, but its bytes are written again to
+//! its segment. A batch that goes only to its segment is written once, but costs its partition an
+//! operation and several round trips. The journal is therefore the better place until the volume
+//! runs short of bandwidth. From then on, the partitions with the largest backlog move to their
+//! segments, as far as the volume has operations for them.
+
+use std::time::{Duration, Instant};
+
+/// The load is evaluated in periods of at least this length.
+const PERIOD: Duration = Duration::from_millis(200);
+/// The weight of one period in the average load.
+const PERIOD_WEIGHT: f64 = 0.4;
+/// Bandwidth is short once writing all batches to the journal would take this share of it, and
+/// until that would take less than the second share.
+const SHORT_FROM: f64 = 0.85;
+const SHORT_UNTIL: f64 = 0.75;
+/// While bandwidth is short, a volume that is used above this share lacks bytes, and one that is
+/// used below the second share lacks operations.
+const LACKS_BYTES_ABOVE: f64 = 0.75;
+const LACKS_OPERATIONS_BELOW: f64 = 0.5;
+/// The backlog that is worth a segment sync: its bounds, and its change in one period.
+const BACKLOG_BYTES_MIN: f64 = 12.0 * 1024.0;
+const BACKLOG_BYTES_MAX: f64 = 1024.0 * 1024.0;
+const BACKLOG_STEP: f64 = 1.25;
+/// Segments relieve a journal on its own volume only if their volume is faster by this factor.
+const FASTER_FACTOR: f64 = 1.5;
+
+/// The volume that holds the segments.
+#[derive(Debug, Clone, Copy)]
+pub enum SegmentVolume {
+    /// It is the journal's volume.
+    Shared,
+    /// It is another volume, whose bandwidth in bytes per second may be known.
+    Separate(Option<f64>),
+}
+
+/// The state of the journal's volume at the end of a period.
+#[derive(Debug, Clone, Copy)]
+pub struct Observation {
+    /// Bytes per second, if the volume has been saturated.
+    pub bandwidth: Option<f64>,
+    /// The bytes of all transfers so far.
+    pub transferred_bytes: u64,
+    pub segments: SegmentVolume,
+}
+
+/// The decision for one journal.
+#[derive(Debug)]
+pub struct Placement {
+    period_began: Instant,
+    period_bytes: u64,
+    transferred_bytes: u64,
+    /// The average bytes per second that become durable, in the journal or in segments.
+    load: f64,
+    /// `Some` while bandwidth is short.
+    backlog_bytes: Option<f64>,
+}
+
+impl Placement {
+    pub fn new(now: Instant, transferred_bytes: u64) -> Placement {
+        Placement {
+            period_began: now,
+            period_bytes: 0,
+            transferred_bytes,
+            load: 0.0,
+            backlog_bytes: None,
+        }
+    }
+
+    /// While the volume is short of bandwidth, the backlog from which a partition's batches should
+    /// go only to its segment.
+    pub fn backlog_bytes(&self) -> Option<u64> {
+        self.backlog_bytes.map(|bytes| bytes as u64)
+    }
+
+    /// Records a journal write that made `bytes` durable, including the bytes that it references.
+    /// Calls `observe` and returns true if the write has ended a period.
+    pub fn record(
+        &mut self,
+        bytes: u64,
+        now: Instant,
+        observe: impl FnOnce() -> Observation,
+    ) -> bool {
+        self.period_bytes += bytes;
+        let length = now.saturating_duration_since(self.period_began);
+        if length < PERIOD {
+            return false;
+        }
+        let volume = observe();
+        let per_second = |bytes: u64| bytes as f64 / length.as_secs_f64();
+        let weight = (PERIOD_WEIGHT * length.div_duration_f64(PERIOD)).min(1.0);
+        self.load += (per_second(self.period_bytes) - self.load) * weight;
+        let used = per_second(volume.transferred_bytes - self.transferred_bytes);
+        self.backlog_bytes = volume
+            .bandwidth
+            .filter(|bandwidth| self.is_short(*bandwidth, volume.segments))
+            .map(|bandwidth| self.adjusted_backlog(used / bandwidth));
+        self.period_began = now;
+        self.period_bytes = 0;
+        self.transferred_bytes = volume.transferred_bytes;
+        true
+    }
+
+    fn is_short(&self, bandwidth: f64, segments: SegmentVolume) -> bool {
+        let copies = match segments {
+            SegmentVolume::Shared => 2.0,
+            SegmentVolume::Separate(Some(other)) if other < bandwidth * FASTER_FACTOR => {
+                return false;
+            }
+            SegmentVolume::Separate(_) => 1.0,
+        };
+        let share = match self.backlog_bytes {
+            Some(_) => SHORT_UNTIL,
+            None => SHORT_FROM,
+        };
+        self.load * copies > bandwidth * share
+    }
+
+    fn adjusted_backlog(&self, used_share: f64) -> f64 {
+        let adjusted = match self.backlog_bytes {
+            None => BACKLOG_BYTES_MIN,
+            Some(bytes) if used_share > LACKS_BYTES_ABOVE => bytes / BACKLOG_STEP,
+            Some(bytes) if used_share < LACKS_OPERATIONS_BELOW => bytes * BACKLOG_STEP,
+            Some(bytes) => bytes,
+        };
+        adjusted.clamp(BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use SegmentVolume::{Separate, Shared};
+
+    /// A journal on a volume of 25 MB/s.
+    struct Timeline {
+        placement: Placement,
+        now: Instant,
+        volume: Observation,
+    }
+
+    impl Timeline {
+        fn new(segments: SegmentVolume) -> Timeline {
+            let now = Instant::now();
+            let volume = Observation {
+                bandwidth: Some(25e6),
+                transferred_bytes: 0,
+                segments,
+            };
+            let placement = Placement::new(now, 0);
+            Timeline {
+                placement,
+                now,
+                volume,
+            }
+        }
+
+        /// Runs for two seconds, with the load and the volume's transfers in MB/s. Returns the
+        /// backlog threshold in KiB.
+        fn run(&mut self, load: u64, transferred: u64) -> Option<u64> {
+            for _ in 0..200 {
+                self.now += Duration::from_millis(10);
+                self.volume.transferred_bytes += transferred * 10_000;
+                let volume = self.volume;
+                self.placement.record(load * 10_000, self.now, || volume);
+            }
+            self.placement.backlog_bytes().map(|bytes| bytes / 1024)
+        }
+    }
+
+    #[test]
+    fn batches_leave_the_journal_only_while_two_copies_do_not_fit() {
+        let mut journal = Timeline::new(Shared);
+        assert_eq!(journal.run(10, 20), None);
+        assert_eq!(journal.run(12, 25), Some(12));
+        assert_eq!(journal.run(20, 20), Some(12));
+        assert!(journal.run(10, 15).is_some(), "the decision has hysteresis");
+        assert_eq!(journal.run(8, 8), None);
+    }
+
+    #[test]
+    fn nothing_changes_on_a_volume_that_was_never_saturated() {
+        let mut journal = Timeline::new(Shared);
+        journal.volume.bandwidth = None;
+        assert_eq!(journal.run(500, 1_000), None);
+    }
+
+    #[test]
+    fn the_threshold_rises_while_operations_are_short_and_falls_while_bytes_are() {
+        let mut journal = Timeline::new(Shared);
+        assert_eq!(journal.run(12, 25), Some(12));
+        let raised = journal.run(11, 11);
+        assert!(raised > Some(64), "{raised:?}");
+        assert_eq!(journal.run(13, 17), raised, "both limits are in balance");
+        assert_eq!(journal.run(13, 25), Some(12));
+    }
+
+    #[test]
+    fn a_journal_on_its_own_volume_is_relieved_only_by_a_faster_one() {
+        assert_eq!(Timeline::new(Separate(None)).run(15, 15), None);
+        assert_eq!(Timeline::new(Separate(Some(25e6))).run(25, 25), None);
+        assert_eq!(Timeline::new(Separate(Some(99e6))).run(25, 25), Some(12));
+        assert_eq!(Timeline::new(Separate(None)).run(25, 25), Some(12));
+    }
+}

@@ -1,0 +1,115 @@
+//! Loads the parts of segments that have left the page cache, in steps that yield to producers.
+
+use super::PartitionLog;
+use super::segment::Segment;
+use crate::ids::Offset;
+use crate::volume::{Priority, StepSize};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+use std::fs::File;
+use std::io::IoSliceMut;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+/// Sampling interval of the page cache probe. Pages written together are usually evicted together.
+const PROBE_INTERVAL_BYTES: usize = 128 * 1024;
+/// A prefetch starts no further step after this time, so that a request does not time out.
+const PREFETCH_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Whether a range of a file is in the page cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Residency {
+    Cached,
+    Evicted,
+    /// The file system cannot tell.
+    Unknown,
+}
+
+impl Residency {
+    /// Probes some pages of `range`.
+    pub(super) fn of(file: &File, range: Range<u64>) -> Residency {
+        for position in range.step_by(PROBE_INTERVAL_BYTES) {
+            let mut byte = [0];
+            let buffers = &mut [IoSliceMut::new(&mut byte)];
+            match preadv2(file, buffers, position, ReadWriteFlags::NOWAIT) {
+                Ok(1) => {}
+                Err(Errno::AGAIN) => return Residency::Evicted,
+                _ => return Residency::Unknown,
+            }
+        }
+        Residency::Cached
+    }
+
+    fn of_segment(segment: &Segment, range: Range<u64>) -> Residency {
+        if range.is_empty() {
+            return Residency::Cached;
+        }
+        let file = segment.file();
+        file.map_or(Residency::Unknown, |file| Residency::of(&file, range))
+    }
+}
+
+impl PartitionLog {
+    /// Whether up to `bytes` starting at `offset` appear to be in the page cache.
+    pub fn residency(&self, offset: Offset, mut bytes: u64) -> Residency {
+        for segment in self.segments_from(offset) {
+            let from = segment.position_before(offset);
+            let to = segment.bytes().min(from.saturating_add(bytes));
+            bytes -= to - from;
+            match Residency::of_segment(&segment, from..to) {
+                Residency::Cached => {}
+                other => return other,
+            }
+        }
+        Residency::Cached
+    }
+
+    /// Loads up to `bytes` starting at `offset` from disk, in larger reads than page faults would
+    /// cause. Blocks, also while producers need the volume. Returns the bytes that the caller should
+    /// read, which are fewer if the volume is busy. Errors surface when a page is accessed.
+    pub fn prefetch(&self, offset: Offset, bytes: usize) -> usize {
+        let (began, mut loaded) = (Instant::now(), 0);
+        for segment in self.segments_from(offset) {
+            if loaded == bytes as u64 {
+                break;
+            }
+            let Ok(Some(mut from)) = segment.position_of(offset.max(segment.base_offset)) else {
+                continue;
+            };
+            let left = bytes as u64 - loaded;
+            let end = segment.bytes().min(from.saturating_add(left));
+            while from < end
+                && let Ok(view) = segment.view(from, from + 1)
+            {
+                if loaded > 0 && began.elapsed() >= PREFETCH_TIME_MAX {
+                    return loaded as usize;
+                }
+                let to = end.min(view.end()).min(from + self.volume.step_bytes());
+                let populate = || view.populate(from, to);
+                match Residency::of_segment(&segment, from..to) {
+                    Residency::Cached => populate(),
+                    _ => {
+                        let size = StepSize::of_one_file(to - from);
+                        self.volume.step(Priority::Background, size, populate);
+                    }
+                }
+                loaded += to - from;
+                from = to;
+            }
+        }
+        bytes
+    }
+
+    /// Like [`PartitionLog::prefetch`], but does nothing unless the range is known to be evicted.
+    pub fn prefetch_evicted(&self, offset: Offset, bytes: usize) -> usize {
+        match self.residency(offset, bytes as u64) {
+            Residency::Evicted => self.prefetch(offset, bytes),
+            _ => bytes,
+        }
+    }
+
+    /// Whether the volume is so slow that it limits a cold reader long before the processors do.
+    pub fn is_on_slow_volume(&self) -> bool {
+        const SLOW_STEP_BYTES: u64 = 1 << 20;
+        self.volume.step_bytes() < SLOW_STEP_BYTES
+    }
+}

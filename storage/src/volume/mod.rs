@@ -1,0 +1,227 @@
+//! The volumes that hold the journal and the segments, and how the broker shares each of them.
+//!
+//! `speed` measures a volume from the broker's own transfers. Work that no producer waits for runs
+//! in steps of a size that follows from that speed, and `pacer` admits the steps. `overload`
+//! remembers whether the volume has limited the broker.
+
+mod overload;
+mod pacer;
+mod speed;
+
+pub(crate) use pacer::Priority;
+pub(crate) use speed::Transfer;
+
+use crate::error::StorageError;
+use overload::Overload;
+use pacer::Pacer;
+use parking_lot::Mutex;
+use speed::SpeedEstimate;
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// A step is charged at least this much for each file, because volumes limit operations too. Their
+/// providers typically allow one operation for every 32 to 64 KiB of bandwidth.
+pub(crate) const OPERATION_BYTES: u64 = 32 * 1024;
+
+/// The volumes that this process has used, by device number.
+static VOLUMES: Mutex<BTreeMap<u64, &'static Volume>> = Mutex::new(BTreeMap::new());
+
+/// A snapshot of what is known about a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VolumeMetrics {
+    /// Bytes of the batches that were appended to logs.
+    pub appended_bytes: u64,
+    /// Bytes written to journal files and segments, without the file system's own writes.
+    pub written_bytes: u64,
+    /// Bytes per second. `None` unless the broker has saturated the volume recently.
+    pub bandwidth: Option<u64>,
+    /// The duration of a small journal write.
+    pub latency: Duration,
+    /// The time since the volume last limited the broker for a sustained period.
+    pub time_since_overload: Option<Duration>,
+}
+
+#[derive(Default)]
+struct State {
+    speed: SpeedEstimate,
+    pacer: Pacer,
+    overload: Overload,
+    transferred_bytes: u64,
+}
+
+/// One file system. All journals and logs of the process that are on it share this value.
+pub(crate) struct Volume {
+    state: Mutex<State>,
+    /// One thread of each priority waits for its turn at a time, and the others wait here.
+    turns: [Mutex<()>; Priority::COUNT],
+    /// A copy of [`SpeedEstimate::step_bytes`] that appends can read without a lock.
+    step_bytes: AtomicU64,
+    /// The journal avoids writing batches twice, so the volume is at its limit without a queue.
+    is_short_of_bandwidth: AtomicBool,
+    appended_bytes: AtomicU64,
+    written_bytes: AtomicU64,
+}
+
+impl Default for Volume {
+    fn default() -> Volume {
+        Volume {
+            state: Mutex::default(),
+            turns: Default::default(),
+            step_bytes: AtomicU64::new(SpeedEstimate::default().step_bytes()),
+            is_short_of_bandwidth: AtomicBool::new(false),
+            appended_bytes: AtomicU64::new(0),
+            written_bytes: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Volume {
+    /// The volume that holds `path`.
+    pub fn of(path: &Path) -> Result<&'static Volume, StorageError> {
+        let metadata = std::fs::metadata(path).map_err(|e| StorageError::io(path, e))?;
+        let mut volumes = VOLUMES.lock();
+        let volume = volumes.entry(metadata.dev());
+        Ok(volume.or_insert_with(|| Box::leak(Box::default())))
+    }
+
+    /// The most bytes that one [`Volume::step`] should transfer.
+    pub fn step_bytes(&self) -> u64 {
+        self.step_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The duration of a small synchronous write.
+    pub fn latency(&self) -> Duration {
+        self.state.lock().speed.latency()
+    }
+
+    /// The bandwidth to plan with, in bytes per second. `None` unless it has been measured.
+    pub fn bandwidth(&self, now: Instant) -> Option<f64> {
+        self.state.lock().speed.bandwidth(now)
+    }
+
+    /// The bytes of all recorded transfers.
+    pub fn transferred_bytes(&self) -> u64 {
+        self.state.lock().transferred_bytes
+    }
+
+    /// Whether more urgent work than `priority` has used the volume recently.
+    pub fn is_contended(&self, priority: Priority) -> bool {
+        let state = self.state.lock();
+        state.pacer.is_contended(priority, Instant::now())
+    }
+
+    /// Waits for a turn, and then runs `work`, which must wait until the device has completed its
+    /// transfers.
+    pub fn step<T>(&self, priority: Priority, size: StepSize, work: impl FnOnce() -> T) -> T {
+        self.wait_for_turn(priority, size);
+        self.measure(size.bytes, work)
+    }
+
+    /// The first half of [`Volume::step`], for a caller that takes a lock between the two.
+    pub fn wait_for_turn(&self, priority: Priority, size: StepSize) {
+        let _turn = self.turns[priority as usize].lock();
+        loop {
+            let (mut state, now) = (self.state.lock(), Instant::now());
+            let delay = state.pacer.delay(priority, now);
+            if delay.is_zero() {
+                let bandwidth = state.speed.bandwidth(now);
+                return state.pacer.charge(priority, size.cost(), bandwidth, now);
+            }
+            drop(state);
+            std::thread::sleep(delay);
+        }
+    }
+
+    /// The second half of [`Volume::step`].
+    pub fn measure<T>(&self, bytes: u64, work: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let result = work();
+        let transfer = Transfer {
+            bytes,
+            began,
+            ended: Instant::now(),
+            round_trips: Some(1),
+        };
+        self.record(&mut self.state.lock(), transfer);
+        result
+    }
+
+    /// Records a transfer that an acknowledgement has waited for.
+    pub fn record_commit(&self, transfer: Transfer) {
+        let mut state = self.state.lock();
+        let (bytes, now) = (transfer.bytes, transfer.ended);
+        let bandwidth = state.speed.bandwidth(now);
+        state.pacer.charge(Priority::Commit, bytes, bandwidth, now);
+        self.record(&mut state, transfer);
+    }
+
+    fn record(&self, state: &mut State, transfer: Transfer) {
+        state.transferred_bytes += transfer.bytes;
+        let Some(window) = state.speed.record(transfer) else {
+            return;
+        };
+        let step_bytes = state.speed.step_bytes();
+        self.step_bytes.store(step_bytes, Ordering::Relaxed);
+        // Background work may saturate a volume that producers do not need.
+        let is_needed = state
+            .pacer
+            .is_contended(Priority::Background, transfer.ended);
+        let is_short = window.is_busy && self.is_short_of_bandwidth.load(Ordering::Relaxed);
+        let is_at_limit = is_needed && (window.is_saturated || is_short);
+        (state.overload).record(window.length, is_at_limit, transfer.ended);
+    }
+
+    /// Records the duration of a journal write.
+    pub fn record_latency(&self, took: Duration) {
+        self.state.lock().speed.record_latency(took);
+    }
+
+    pub fn set_short_of_bandwidth(&self, is_short: bool) {
+        self.is_short_of_bandwidth
+            .store(is_short, Ordering::Relaxed);
+    }
+
+    /// Counts batches that were appended to a log.
+    pub fn count_appended(&self, bytes: u64) {
+        self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Counts bytes that were written to a file.
+    pub fn count_written(&self, bytes: u64) {
+        self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub fn metrics(&self) -> VolumeMetrics {
+        let (state, now) = (self.state.lock(), Instant::now());
+        let measured = state.speed.measured_bandwidth();
+        let current = state.speed.bandwidth(now).and(measured);
+        VolumeMetrics {
+            appended_bytes: self.appended_bytes.load(Ordering::Relaxed),
+            written_bytes: self.written_bytes.load(Ordering::Relaxed),
+            bandwidth: current.map(|bytes_per_second| bytes_per_second as u64),
+            latency: state.speed.latency(),
+            time_since_overload: state.overload.time_since(now),
+        }
+    }
+}
+
+/// What one step transfers.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct StepSize {
+    pub bytes: u64,
+    pub files: u64,
+}
+
+impl StepSize {
+    pub fn of_one_file(bytes: u64) -> StepSize {
+        StepSize { bytes, files: 1 }
+    }
+
+    /// The share of the volume that the step takes, in bytes.
+    pub fn cost(self) -> u64 {
+        self.bytes.max(self.files * OPERATION_BYTES)
+    }
+}

@@ -1,0 +1,316 @@
+//! Estimates the latency and the bandwidth of a volume from the broker's own transfers.
+//!
+//! The bandwidth can be measured only while the volume is saturated, which shows in transfers that
+//! take much longer than its latency. A volume that has never been saturated has no estimate.
+
+use std::time::{Duration, Instant};
+
+/// Transfers are evaluated in windows of at least this length.
+const WINDOW: Duration = Duration::from_millis(200);
+/// The latency before the first measurement.
+const LATENCY_DEFAULT: Duration = Duration::from_micros(250);
+/// A shorter transfer never counts as queued, because the scheduler causes such delays too.
+const QUEUED_MIN: Duration = Duration::from_millis(4);
+/// A window is saturated if transfers were queued for this share of it.
+const SATURATED_SHARE: f64 = 0.8;
+/// With smaller transfers on average, a saturated volume may lack operations instead of bandwidth.
+const LARGE_TRANSFER_BYTES: u64 = 64 * 1024;
+/// With smaller transfers on average, a slow write shows a higher latency instead of a queue.
+const SMALL_TRANSFER_BYTES: u64 = 16 * 1024;
+/// The lowest estimate in bytes per second, so that a stalled volume does not stop paced work.
+const BANDWIDTH_MIN: f64 = 4e6;
+/// The weight of a new sample in the estimate.
+const SAMPLE_WEIGHT: f64 = 0.3;
+/// An estimate that is not confirmed doubles in this time. The broker therefore tries a higher
+/// load eventually, and notices a volume that has become faster.
+const DOUBLING_TIME: Duration = Duration::from_secs(120);
+/// An estimate that has not been confirmed for this long is discarded.
+const ESTIMATE_AGE_MAX: Duration = Duration::from_secs(600);
+/// An unmeasured volume is assumed to transfer this much during its latency. Network volumes and
+/// local SSDs are both within a small factor of it.
+const ASSUMED_BYTES_PER_LATENCY: f64 = 128.0 * 1024.0;
+/// A step takes this multiple of the latency, so that most of its time transfers data.
+const STEP_LATENCIES: u32 = 3;
+const STEP_BYTES_MIN: u64 = 128 * 1024;
+const STEP_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// A completed read or write.
+#[derive(Debug, Clone, Copy)]
+pub struct Transfer {
+    pub bytes: u64,
+    pub began: Instant,
+    pub ended: Instant,
+    /// The device operations that follow each other in this transfer if the volume is idle. `None`
+    /// if that varies too much for the duration to reveal a queue.
+    pub round_trips: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Window {
+    began: Instant,
+    bytes: u64,
+    transfers: u64,
+    /// The time during which at least one transfer was queued, and the end of the last such one.
+    queued: Duration,
+    queued_until: Instant,
+}
+
+/// The evaluation of a window that has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClosedWindow {
+    pub length: Duration,
+    pub is_saturated: bool,
+    /// Whether the window was not lengthened by a pause between two transfers.
+    pub is_busy: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Bandwidth {
+    bytes_per_second: f64,
+    confirmed: Instant,
+}
+
+/// What is known about the speed of one volume.
+#[derive(Debug, Default)]
+pub struct SpeedEstimate {
+    latency: Option<Duration>,
+    bandwidth: Option<Bandwidth>,
+    /// The highest rate of any window, in bytes per second.
+    peak: f64,
+    window: Option<Window>,
+    was_saturated: bool,
+    has_large_transfers: bool,
+}
+
+impl SpeedEstimate {
+    /// The duration of a small synchronous write on the idle volume.
+    pub fn latency(&self) -> Duration {
+        self.latency.unwrap_or(LATENCY_DEFAULT)
+    }
+
+    /// The last measured bandwidth in bytes per second.
+    pub fn measured_bandwidth(&self) -> Option<f64> {
+        self.bandwidth.map(|known| known.bytes_per_second)
+    }
+
+    /// The bandwidth to plan with at `now`, which grows with the age of the measurement.
+    pub fn bandwidth(&self, now: Instant) -> Option<f64> {
+        let known = self.bandwidth?;
+        let age = now.saturating_duration_since(known.confirmed);
+        let doublings = age.as_secs_f64() / DOUBLING_TIME.as_secs_f64();
+        (age < ESTIMATE_AGE_MAX).then(|| known.bytes_per_second * doublings.exp2())
+    }
+
+    /// The size of one step of work that a journal write may have to wait for.
+    pub fn step_bytes(&self) -> u64 {
+        let assumed = ASSUMED_BYTES_PER_LATENCY / self.latency().as_secs_f64();
+        let bandwidth = self.measured_bandwidth();
+        let bandwidth = bandwidth.unwrap_or(assumed.max(self.peak));
+        let duration = (self.latency() * STEP_LATENCIES).max(QUEUED_MIN);
+        let bytes = (bandwidth * duration.as_secs_f64()) as u64;
+        // Whole multiples keep the steps aligned to pages.
+        bytes.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX) / STEP_BYTES_MIN * STEP_BYTES_MIN
+    }
+
+    /// Records the duration of a synchronous write. The estimate falls quickly and rises slowly,
+    /// so that it follows the faster writes.
+    pub fn record_latency(&mut self, took: Duration) {
+        let took = took.max(Duration::from_micros(1));
+        self.latency = Some(match self.latency {
+            None => took,
+            Some(latency) if took < latency => took.max(latency * 7 / 8),
+            Some(latency) if self.has_large_transfers => latency,
+            Some(latency) => took.min(latency * 65 / 64),
+        });
+    }
+
+    /// Records a transfer. Returns the window that it has ended, if any.
+    pub fn record(&mut self, transfer: Transfer) -> Option<ClosedWindow> {
+        let took = transfer.ended.saturating_duration_since(transfer.began);
+        let latency = self.latency();
+        // The pages were in the cache, or the kernel had written them back already.
+        if took < latency / 2 {
+            return None;
+        }
+        let window = self.window.get_or_insert(Window::new(transfer.began));
+        window.bytes += transfer.bytes;
+        window.transfers += 1;
+        let is_queued = |trips: u32| took >= (latency * (trips + 1)).max(QUEUED_MIN);
+        if transfer.round_trips.is_some_and(is_queued) {
+            let from = transfer.began.max(window.queued_until);
+            window.queued += transfer.ended.saturating_duration_since(from);
+            window.queued_until = window.queued_until.max(transfer.ended);
+        }
+        if transfer.ended.saturating_duration_since(window.began) < WINDOW {
+            return None;
+        }
+        let window = std::mem::replace(window, Window::new(transfer.ended));
+        Some(self.evaluate(&window, transfer.ended))
+    }
+
+    fn evaluate(&mut self, window: &Window, now: Instant) -> ClosedWindow {
+        let length = now - window.began;
+        let rate = window.bytes as f64 / length.as_secs_f64();
+        let transfer_bytes = window.bytes / window.transfers;
+        let is_saturated = window.queued >= length.mul_f64(SATURATED_SHARE);
+        // The first saturated window may be a single stall, or include a burst allowance.
+        let is_sample =
+            is_saturated && self.was_saturated && transfer_bytes >= LARGE_TRANSFER_BYTES;
+        self.was_saturated = is_saturated;
+        self.has_large_transfers = transfer_bytes >= SMALL_TRANSFER_BYTES;
+        self.peak = self.peak.max(rate);
+        if self.bandwidth(now).is_none() {
+            self.bandwidth = None;
+        }
+        match &mut self.bandwidth {
+            Some(known) if is_sample => {
+                let blended = known.bytes_per_second * (1.0 - SAMPLE_WEIGHT) + rate * SAMPLE_WEIGHT;
+                known.bytes_per_second = blended.max(BANDWIDTH_MIN);
+                known.confirmed = now;
+            }
+            // Any rate that the volume has reached is a lower bound.
+            Some(known) if rate > known.bytes_per_second => {
+                known.bytes_per_second += (rate - known.bytes_per_second) * SAMPLE_WEIGHT;
+            }
+            None if is_sample => {
+                self.bandwidth = Some(Bandwidth {
+                    bytes_per_second: rate.max(BANDWIDTH_MIN),
+                    confirmed: now,
+                });
+            }
+            _ => {}
+        }
+        ClosedWindow {
+            length,
+            is_saturated,
+            is_busy: length < 4 * WINDOW,
+        }
+    }
+}
+
+impl Window {
+    fn new(began: Instant) -> Window {
+        Window {
+            began,
+            bytes: 0,
+            transfers: 0,
+            queued: Duration::ZERO,
+            queued_until: began,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// An estimate with a latency of 4 ms, and its clock.
+    struct Timeline {
+        speed: SpeedEstimate,
+        now: Instant,
+    }
+
+    impl Timeline {
+        fn new() -> Timeline {
+            let mut speed = SpeedEstimate::default();
+            speed.record_latency(4 * MS);
+            let now = Instant::now();
+            Timeline { speed, now }
+        }
+
+        /// Records `count` transfers, each of which is followed by `pause`.
+        fn run(&mut self, count: u32, bytes: u64, took: Duration, pause: Duration) {
+            for _ in 0..count {
+                self.speed.record(Transfer {
+                    bytes,
+                    began: self.now,
+                    ended: self.now + took,
+                    round_trips: Some(1),
+                });
+                self.now += took + pause;
+            }
+        }
+
+        fn megabytes_per_second(&self) -> Option<u64> {
+            let bandwidth = self.speed.bandwidth(self.now)?;
+            Some((bandwidth / 1e6).round() as u64)
+        }
+    }
+
+    #[test]
+    fn a_saturated_volume_reveals_its_bandwidth() {
+        let mut volume = Timeline::new();
+        volume.run(20, 1_000_000, 40 * MS, Duration::ZERO);
+        assert_eq!(volume.megabytes_per_second(), Some(25));
+        assert_eq!(volume.speed.step_bytes(), 256 * 1024);
+        // The volume has used up its burst credits.
+        volume.run(40, 1_000_000, 100 * MS, Duration::ZERO);
+        assert_eq!(volume.megabytes_per_second(), Some(10));
+    }
+
+    #[test]
+    fn other_delays_are_not_taken_for_the_bandwidth() {
+        for (reason, count, bytes, took, pause) in [
+            ("the latency limits the writes", 500, 100_000, 5, 0),
+            ("the volume is idle half of the time", 50, 1_000_000, 40, 40),
+            ("operations limit the writes", 100, 8_000, 40, 0),
+            ("one write has stalled", 1, 1_000_000, 5_000, 0),
+        ] {
+            let mut volume = Timeline::new();
+            volume.run(count, bytes, took * MS, pause * MS);
+            assert_eq!(volume.megabytes_per_second(), None, "{reason}");
+        }
+    }
+
+    #[test]
+    fn an_unconfirmed_estimate_grows_and_then_expires() {
+        let mut volume = Timeline::new();
+        volume.run(20, 1_000_000, 40 * MS, Duration::ZERO);
+        volume.now += DOUBLING_TIME;
+        assert_eq!(volume.megabytes_per_second(), Some(50));
+        volume.now += ESTIMATE_AGE_MAX;
+        assert_eq!(volume.megabytes_per_second(), None);
+    }
+
+    #[test]
+    fn a_higher_rate_raises_the_estimate_unless_it_came_from_the_cache() {
+        let mut volume = Timeline::new();
+        volume.run(20, 1_000_000, 40 * MS, Duration::ZERO);
+        volume.run(1_000, 1_000_000, MS / 10, Duration::ZERO);
+        assert_eq!(volume.megabytes_per_second(), Some(25));
+        volume.run(1_000, 500_000, 5 * MS, Duration::ZERO);
+        assert!(volume.megabytes_per_second() >= Some(100));
+    }
+
+    #[test]
+    fn a_queue_does_not_raise_the_latency() {
+        let mut volume = Timeline::new();
+        volume.run(20, 1_000_000, 40 * MS, Duration::ZERO);
+        (0..200).for_each(|_| volume.speed.record_latency(40 * MS));
+        assert_eq!(volume.speed.latency(), 4 * MS);
+        volume.run(50, 4_096, 9 * MS, Duration::ZERO);
+        (0..200).for_each(|_| volume.speed.record_latency(9 * MS));
+        assert_eq!(volume.speed.latency(), 9 * MS);
+    }
+
+    proptest! {
+        #[test]
+        fn any_history_gives_a_usable_estimate(
+            runs in prop::collection::vec((1..20_u32, 0..8_u64 << 20, 0..400_000_u64, 0..50_u32), 0..20),
+        ) {
+            let mut volume = Timeline::new();
+            for (count, bytes, took_us, pause_ms) in runs {
+                let took = Duration::from_micros(took_us);
+                volume.speed.record_latency(took);
+                volume.run(count, bytes, took, pause_ms * MS);
+                let step = volume.speed.step_bytes();
+                prop_assert!((STEP_BYTES_MIN..=STEP_BYTES_MAX).contains(&step));
+                let bandwidth = volume.speed.bandwidth(volume.now);
+                prop_assert!(bandwidth.is_none_or(|b| b.is_finite() && b >= BANDWIDTH_MIN));
+            }
+        }
+    }
+}
