@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tidelog_broker_cluster::audit;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::connections::adapters::AdapterTotals;
@@ -11,6 +12,7 @@ use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::telemetry;
 use tidelog_broker_services::traces::Traces;
 use tidelog_replication::NodeMetrics;
+use tidelog_storage::journal::JournalMetrics;
 
 /// The state that the metrics are read from.
 pub struct Sources<'a> {
@@ -26,7 +28,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 23] = [
+pub const GAUGES: [Metric; 26] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -107,6 +109,16 @@ pub const GAUGES: [Metric; 23] = [
         |sources| sources.broker.cluster.config.fixed.disk_reserve_bytes,
     ),
     (
+        "disk_bandwidth_bytes",
+        "Bytes per second at which the broker has recently saturated the journal's disk, or 0",
+        |sources| sources.node.journal.journal_volume().bandwidth.unwrap_or(0),
+    ),
+    (
+        "disk_overloaded",
+        "Whether a disk has limited the broker within the last minute",
+        |sources| is_overloaded(&sources.node.journal).into(),
+    ),
+    (
         "cleaner_dirty_permille_max",
         "Largest dirty ratio of a compacted replica, in thousandths",
         |sources| load(&sources.broker.cleaner.max_dirty_permille),
@@ -118,6 +130,11 @@ pub const GAUGES: [Metric; 23] = [
             let last_run_ms = &sources.broker.cleaner.last_run_ms;
             last_run_ms.load(Ordering::Relaxed).unsigned_abs()
         },
+    ),
+    (
+        "journal_busy_permille",
+        "Share of recent time that the journal has spent writing, in thousandths",
+        |sources| (sources.broker.cluster.node.journal_load() * 1000.0).round() as u64,
     ),
     ("journal_files", "Journal files in use", |sources| {
         sources.node.journal.files
@@ -140,7 +157,7 @@ pub const GAUGES: [Metric; 23] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 17] = [
+pub const COUNTERS: [Metric; 19] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -173,6 +190,16 @@ pub const COUNTERS: [Metric; 17] = [
         "recent_batches_read_bytes",
         "Bytes that consumers have fetched from memory instead of a segment",
         |sources| load(&sources.broker.metrics.counters.recent_bytes_read),
+    ),
+    (
+        "disk_appended_bytes",
+        "Bytes of the batches that were appended to this broker's replicas",
+        |sources| sources.node.journal.data_volume.appended_bytes,
+    ),
+    (
+        "disk_written_bytes",
+        "Bytes written to the journal's files and to segments, including those of compaction",
+        |sources| sources.node.journal.written_bytes(),
     ),
     ("leader_changes", "Leaderships gained", |sources| {
         sources.node.leader_changes
@@ -237,6 +264,14 @@ pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
             );
         }
     }
+}
+
+fn is_overloaded(journal: &JournalMetrics) -> bool {
+    let volumes = [&journal.data_volume, journal.journal_volume()];
+    let mut times = volumes
+        .iter()
+        .filter_map(|volume| volume.time_since_overload);
+    times.any(|since| since < Duration::from_secs(60))
 }
 
 fn load(count: &AtomicU64) -> u64 {

@@ -2,10 +2,12 @@
 
 use super::ring::STEP_MS;
 use super::{Collector, Metric};
+use std::time::Duration;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
 use tidelog_storage::journal::JournalMetrics;
+use tidelog_storage::volume::VolumeMetrics;
 use tidelog_values::clock::now_ms;
 
 /// A sync that takes longer is slow. This is the bound of one of the journal's buckets.
@@ -13,6 +15,8 @@ const SLOW_SYNC_US: u64 = 50_000;
 /// The disk is slow if this share of at least [`SYNCS_MIN`] syncs was slow.
 const SLOW_SYNCS_PERCENT: u64 = 10;
 const SYNCS_MIN: u64 = 20;
+/// A disk that has limited the broker is reported for this long.
+const OVERLOAD_REPORTED_FOR: Duration = Duration::from_secs(3600);
 /// The limits of the alert `TidelogDiskFilling`.
 const FREE_PERCENT_MIN: u64 = 20;
 const HOURS_LEFT_MIN: f64 = 48.0;
@@ -34,6 +38,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
         cluster.metadata.load().brokers.len(),
     ));
     findings.extend(slow_syncs(&journal));
+    findings.extend(limiting_disks(&journal));
     findings.extend(filling_disk(cluster.disk_space(), &stored));
     BrokerCheck {
         now_ms: now_ms(),
@@ -128,6 +133,43 @@ fn slow_syncs(journal: &JournalMetrics) -> Option<BrokerFinding> {
     })
 }
 
+fn limiting_disks(journal: &JournalMetrics) -> Vec<BrokerFinding> {
+    const GUIDE: &str = "See \"Cloud volumes\" in docs/guides/deployment.md.";
+    let (data_remedy, journal_finding) = match &journal.own_volume {
+        None => (
+            "Move the journal to a volume of its own with journal.dir, provision more throughput \
+             and operations, let producers send larger or compressed batches, or add a broker.",
+            None,
+        ),
+        Some(volume) => (
+            "Provision more throughput for data.dir, let producers compress, or add a broker.",
+            overload(volume, "journal's").map(|problem| {
+                let remedy = "Provision more throughput for journal.dir, let producers send larger \
+                              or compressed batches, or add a broker.";
+                (problem, remedy)
+            }),
+        ),
+    };
+    let data_finding = overload(&journal.data_volume, "data").map(|problem| (problem, data_remedy));
+    let all = data_finding.into_iter().chain(journal_finding);
+    all.map(|(problem, remedy)| finding("disk-speed", problem, &format!("{remedy} {GUIDE}")))
+        .collect()
+}
+
+/// Describes the overload of a volume, if there was one recently.
+fn overload(volume: &VolumeMetrics, name: &str) -> Option<String> {
+    let since = volume.time_since_overload?;
+    let when = match since.as_secs() / 60 {
+        _ if since >= OVERLOAD_REPORTED_FOR => return None,
+        0 | 1 => "is at its limit, which delays".to_owned(),
+        minutes => format!("was at its limit {minutes} minutes ago, which delayed"),
+    };
+    let speed = volume.bandwidth.map_or_else(String::new, |bandwidth| {
+        format!(" It transfers about {:.0} MB/s.", bandwidth as f64 / 1e6)
+    });
+    Some(format!("The {name} disk {when} producers.{speed}"))
+}
+
 /// `stored` is the size of the broker's replicas at each sample of the last hour.
 fn filling_disk((total, free): (u64, u64), stored: &[f32]) -> Option<BrokerFinding> {
     let percent = free.saturating_mul(100).checked_div(total)?;
@@ -198,6 +240,40 @@ mod tests {
         assert!(is_slow(90, 10));
         assert!(!is_slow(91, 9));
         assert!(!is_slow(0, 0) && !is_slow(1, 2), "too few syncs");
+    }
+
+    #[test]
+    fn a_disk_that_has_limited_the_broker_is_reported_with_its_remedies() {
+        let volume = |minutes: Option<u64>| VolumeMetrics {
+            bandwidth: Some(25_000_000),
+            time_since_overload: minutes.map(|minutes| Duration::from_secs(60 * minutes)),
+            ..VolumeMetrics::default()
+        };
+        let findings = |data: Option<u64>, own: Option<Option<u64>>| {
+            limiting_disks(&JournalMetrics {
+                data_volume: volume(data),
+                own_volume: own.map(volume),
+                ..JournalMetrics::default()
+            })
+        };
+        assert!(findings(None, Some(None)).is_empty() && findings(Some(60), None).is_empty());
+        let [shared] = &findings(Some(0), None)[..] else {
+            panic!("one finding");
+        };
+        assert_eq!(
+            shared.problem,
+            "The data disk is at its limit, which delays producers. It transfers about 25 MB/s."
+        );
+        assert!(shared.remedy.starts_with("Move the journal"));
+        let [data, journal] = &findings(Some(0), Some(Some(5)))[..] else {
+            panic!("two findings");
+        };
+        assert!(!data.remedy.contains("journal"), "{}", data.remedy);
+        assert!(
+            journal
+                .problem
+                .starts_with("The journal's disk was at its limit 5 minutes ago")
+        );
     }
 
     #[test]

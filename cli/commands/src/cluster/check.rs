@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 14] = [
+const CHECKS: [&str; 15] = [
     "replicas",
     "racks",
     "tls",
@@ -17,6 +17,7 @@ const CHECKS: [&str; 14] = [
     "syncs",
     "clocks",
     "disk",
+    "disk-speed",
     "features",
     "rebuild",
     "lost",
