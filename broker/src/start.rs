@@ -11,7 +11,6 @@ use crate::rpc_handlers::PeerRequestHandler;
 use arc_swap::ArcSwap;
 use async_recursion::async_recursion as boxed;
 use axum::Router;
-use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -140,7 +139,7 @@ impl RunningBroker {
         let (listeners, endpoints) = listener::bind(&host.network(), &config).await?;
         let adapters = listener::bind_adapters(&host.network(), &config, &listeners).await?;
         let (ports_tls, peer_tls) = internal_tls(&config)?;
-        let data_dir = DataDir::open(Path::new(&config.fixed.data_dir), config.broker_id())?;
+        let data_dir = DataDir::open(&config)?;
         let data_dir = Arc::new(data_dir);
         let audit = Audit::of(&config).map_err(StartError::InvalidConfig)?;
         let config = Arc::new(config);
@@ -464,6 +463,7 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         cluster_id: data_dir.cluster_id(),
         metadata_version: NEWEST,
         data_dir: data_dir.path().to_owned(),
+        journal_volume: data_dir.journal_volume.clone(),
         peer_listener: fixed.peer_listener.clone(),
         peer_address: config.peer_address(),
         seeds,

@@ -10,6 +10,7 @@ mod dev;
 mod force_recover;
 mod frontends;
 mod health;
+mod journal;
 mod log;
 #[cfg(target_env = "gnu")]
 mod resolver;
@@ -64,7 +65,7 @@ enum Command {
     Webhook(webhook::Webhook),
     /// Inspect and abort transactions
     Txn(txn::Txn),
-    /// Benchmark producing and consuming
+    /// Benchmark producing and consuming, or a disk
     Bench(bench::Bench),
     /// Inspect, back up and restore the cluster
     Cluster(cluster::Cluster),
@@ -100,6 +101,12 @@ enum Command {
         after_help = "Examples:\n  tidelog cert ca\n  tidelog cert broker kafka-1.example"
     )]
     Cert(cert::Cert),
+    /// Move the journal of a stopped broker, or give up a lost one
+    #[command(
+        subcommand,
+        after_help = "Example:\n  tidelog journal move --config /etc/tidelog/broker.toml"
+    )]
+    Journal(journal::Journal),
     /// Inspect and verify a broker's files offline
     Log(log::Log),
     /// Print a shell completion script
@@ -143,6 +150,7 @@ fn main() -> ExitCode {
         Command::Schema(schema) => schema.run(),
         Command::Link(link) => link.run(),
         Command::Webhook(webhook) => webhook.run(),
+        Command::Journal(journal) => journal.run(),
         Command::Log(log) => log.run(),
         Command::Broker(broker) => broker.run(),
         Command::Bench(bench) => bench.run(),

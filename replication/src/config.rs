@@ -1,10 +1,12 @@
 //! Configuration of a node, and the types that it shares with the broker.
 
 use crate::ids::BrokerId;
+use crate::journal_volume::JournalVolume;
 use crate::transport::PeerTls;
 use crate::transport::history::MetadataRecovery;
 use bytes::Bytes;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Where a peer listens for other brokers: `ID@HOST:PORT` in `seed.brokers`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub struct NodeConfig {
     /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
     pub data_dir: PathBuf,
+    /// The volume of the journal; with `None`, the journal is in the data directory.
+    pub journal_volume: Option<Arc<JournalVolume>>,
     /// `HOST:PORT` this broker listens on for its peers.
     pub peer_listener: String,
     /// `HOST:PORT` advertised to peers.

@@ -8,6 +8,7 @@
 //! | [`host`] | the real or simulated machine |
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |
 //! | `transport` | the connections to each peer, shared by all groups |
+//! | [`journal_volume`] | checks, moves and gives up a journal outside the data directory |
 //! | `catch_up` | copies records from another replica after a snapshot |
 //! | `group` | one replica of one Raft group: its engine (the core or openraft), log store, state machine and proposals |
 //! | [`partition`] | a replica of a partition, as the broker uses it |
@@ -24,6 +25,7 @@ pub mod forced;
 mod group;
 pub mod host;
 pub mod ids;
+pub mod journal_volume;
 mod leadership;
 pub mod node;
 mod open_files;

@@ -6,9 +6,13 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
 use tidelog_replication::BrokerId;
+use tidelog_replication::journal_volume::{
+    DataDirIdentity, JOURNAL, JournalDirError, JournalVolume, Layout,
+};
 use uuid::Uuid;
 
 /// Why a data directory cannot be used.
@@ -52,6 +56,8 @@ pub enum DataDirError {
         .0.display()
     )]
     KafkaLogDir(PathBuf),
+    #[error(transparent)]
+    Journal(#[from] JournalDirError),
 }
 
 /// Contents of `broker.json`.
@@ -70,40 +76,42 @@ struct Identity {
 pub struct DataDir {
     path: PathBuf,
     pub incarnation: Uuid,
+    /// The locked `journal.dir`, if it is set.
+    pub journal_volume: Option<Arc<JournalVolume>>,
     identity: Mutex<Identity>,
     /// Released when the process exits, also after a crash.
     _lock: File,
 }
 
 impl DataDir {
-    /// Locks the directory and checks that it belongs to `broker`. Creates the directory if it does
-    /// not exist.
-    pub fn open(path: &Path, broker: BrokerId) -> Result<DataDir, DataDirError> {
-        let io_error = |path: &Path, source| DataDirError::Io {
-            path: path.to_owned(),
-            source,
-        };
+    /// Locks the directory and its journal's volume, and checks that both belong to this broker.
+    /// Creates them if neither has been used.
+    pub fn open(config: &BrokerConfig) -> Result<DataDir, DataDirError> {
+        let (path, broker) = (Path::new(&config.fixed.data_dir), config.broker_id());
         reject_kafka_log_dir(path)?;
-        std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
-        if let Err(error) = hide_from_others(path) {
-            let path = path.display();
-            tracing::warn!("all users can read data.dir {path}; run `chmod o-rwx` on it: {error}");
+        if !path.join("broker.json").exists() && !path.join(JOURNAL).exists() {
+            // The data volume may be mounted later, and its mount point must stay empty until then.
+            layout(config, None)?.check_before_creation()?;
         }
-        let lock_path = path.join("broker.lock");
-        let lock = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(&lock_path)
-            .map_err(|e| io_error(&lock_path, e))?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive)
-            .map_err(|_| DataDirError::Locked(path.to_owned()))?;
+        std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
+        let lock = lock(path)?;
         let identity = read_or_create(path, broker)?;
+        let journal_volume = layout(config, Some(&identity))?.open()?.map(Arc::new);
+        let volume = journal_volume.iter().map(|v| ("journal.dir", v.dir()));
+        for (setting, dir) in volume.chain([("data.dir", path)]) {
+            if let Err(error) = hide_from_others(dir) {
+                let dir = dir.display();
+                tracing::warn!(
+                    "all users can read {setting} {dir}; run `chmod o-rwx` on it: {error}"
+                );
+            }
+        }
         let pid = path.join("broker.pid");
         std::fs::write(&pid, format!("{}\n", std::process::id())).map_err(|e| io_error(&pid, e))?;
         Ok(DataDir {
             path: path.to_owned(),
             incarnation: identity.incarnation,
+            journal_volume,
             identity: Mutex::new(identity),
             _lock: lock,
         })
@@ -154,6 +162,80 @@ impl DataDir {
         }
         cluster_id.clone_into(&mut identity.cluster_id);
         write(&self.path, &identity)
+    }
+}
+
+fn io_error(path: &Path, source: io::Error) -> DataDirError {
+    DataDirError::Io {
+        path: path.to_owned(),
+        source,
+    }
+}
+
+fn lock(path: &Path) -> Result<File, DataDirError> {
+    let lock_path = path.join("broker.lock");
+    let lock = File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&lock_path)
+        .map_err(|e| io_error(&lock_path, e))?;
+    flock(&lock, FlockOperation::NonBlockingLockExclusive)
+        .map_err(|_| DataDirError::Locked(path.to_owned()))?;
+    Ok(lock)
+}
+
+fn layout(config: &BrokerConfig, identity: Option<&Identity>) -> Result<Layout, DataDirError> {
+    let absolute = |dir: &Path| std::path::absolute(dir).map_err(|e| io_error(dir, e));
+    let journal_dir = &config.fixed.journal_dir;
+    let journal_dir = (!journal_dir.is_empty()).then(|| Path::new(journal_dir));
+    Ok(Layout {
+        broker: config.broker_id(),
+        // An empty `data.dir` is the working directory.
+        data_dir: absolute(&Path::new(".").join(&config.fixed.data_dir))?,
+        journal_dir: journal_dir.map(absolute).transpose()?,
+        file_bytes: config.fixed.journal_file_bytes,
+        identity: identity.map(|identity| DataDirIdentity {
+            incarnation: identity.incarnation.as_u128(),
+            cluster_id: identity.cluster_id.clone(),
+        }),
+    })
+}
+
+/// The directory of a broker's journal files. The broker may be running.
+///
+/// # Errors
+/// Fails if the broker would refuse its journal.
+pub fn journal_files_dir(config: &BrokerConfig) -> Result<PathBuf, DataDirError> {
+    let identity = read(Path::new(&config.fixed.data_dir), config.broker_id())?;
+    Ok(layout(config, identity.as_ref())?.check()?)
+}
+
+/// The directories of a broker that is stopped, and cannot start while this value exists.
+pub struct StoppedBroker {
+    pub layout: Layout,
+    /// The `metadata.version` of the data directory; `None` if no broker has used it.
+    pub format_version: Option<u32>,
+    _lock: Option<File>,
+}
+
+impl StoppedBroker {
+    /// Locks the data directory, unless it is unused.
+    ///
+    /// # Errors
+    /// Fails if the broker is running, or the directory belongs to another one.
+    pub fn lock(config: &BrokerConfig) -> Result<StoppedBroker, DataDirError> {
+        let (path, broker) = (Path::new(&config.fixed.data_dir), config.broker_id());
+        let lock = read(path, broker)?.map(|_| lock(path)).transpose()?;
+        let identity = read(path, broker)?.filter(|_| lock.is_some());
+        if identity.is_none() && path.join(JOURNAL).exists() {
+            return Err(DataDirError::NoIdentity(path.to_owned()));
+        }
+        Ok(StoppedBroker {
+            layout: layout(config, identity.as_ref())?,
+            format_version: identity.map(|identity| identity.format_version),
+            _lock: lock,
+        })
     }
 }
 
@@ -235,7 +317,7 @@ fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirErro
     if let Some(identity) = read(path, broker)? {
         return Ok(identity);
     }
-    if path.join("journal").exists() {
+    if path.join(JOURNAL).exists() {
         return Err(DataDirError::NoIdentity(path.to_owned()));
     }
     let identity = Identity {
@@ -281,11 +363,19 @@ fn hide_from_others(path: &Path) -> std::io::Result<()> {
 mod tests {
     use super::*;
 
+    fn open(path: &Path, broker: i32) -> Result<DataDir, DataDirError> {
+        let set = [
+            format!("data.dir={}", path.display()),
+            format!("broker.id={broker}"),
+        ];
+        DataDir::open(&BrokerConfig::load(None, std::iter::empty(), &set).expect("valid"))
+    }
+
     #[test]
     fn other_users_cannot_enter_the_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o755)).unwrap();
-        DataDir::open(dir.path(), BrokerId(1)).unwrap();
+        open(dir.path(), 1).unwrap();
         let mode = dir.path().metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o750);
     }
@@ -293,15 +383,12 @@ mod tests {
     #[test]
     fn a_data_directory_keeps_its_owner() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let first = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
+        let first = open(dir.path(), 1).expect("new directory");
         let incarnation = first.incarnation;
-        assert!(matches!(
-            DataDir::open(dir.path(), BrokerId(1)),
-            Err(DataDirError::Locked(_))
-        ));
+        assert!(matches!(open(dir.path(), 1), Err(DataDirError::Locked(_))));
         first.join_cluster("a").expect("first cluster");
         drop(first);
-        let again = DataDir::open(dir.path(), BrokerId(1)).expect("same broker");
+        let again = open(dir.path(), 1).expect("same broker");
         assert_eq!(again.incarnation, incarnation);
         again.join_cluster("a").expect("same cluster");
         assert!(matches!(
@@ -310,7 +397,7 @@ mod tests {
         ));
         drop(again);
         assert!(matches!(
-            DataDir::open(dir.path(), BrokerId(2)),
+            open(dir.path(), 2),
             Err(DataDirError::OtherBroker { .. })
         ));
     }
@@ -319,7 +406,7 @@ mod tests {
     fn a_journal_without_its_identity_is_not_adopted() {
         let dir = tempfile::tempdir().expect("temporary directory");
         std::fs::create_dir(dir.path().join("journal")).expect("created");
-        let opened = DataDir::open(dir.path(), BrokerId(1));
+        let opened = open(dir.path(), 1);
         assert!(matches!(opened, Err(DataDirError::NoIdentity(_))));
         assert!(!dir.path().join("broker.json").exists());
     }
@@ -328,22 +415,22 @@ mod tests {
     fn kafka_log_directories_are_not_modified() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let ours = dir.path().join("ours");
-        drop(DataDir::open(&ours, BrokerId(1)).expect("new directory"));
+        drop(open(&ours, 1).expect("new directory"));
         std::fs::write(dir.path().join("meta.properties"), "node.id=1\n").expect("written");
         for path in [dir.path().to_owned(), dir.path().join("new")] {
-            let result = DataDir::open(&path, BrokerId(1)).map(|_| ());
+            let result = open(&path, 1).map(|_| ());
             let message = result.expect_err("Kafka's").to_string();
             assert!(message.contains("MirrorMaker 2"), "{message}");
         }
         let left = std::fs::read_dir(dir.path()).expect("readable").count();
         assert_eq!(left, 2, "the Kafka directory was modified");
-        drop(DataDir::open(&ours, BrokerId(1)).expect("an existing data directory still opens"));
+        drop(open(&ours, 1).expect("an existing data directory still opens"));
     }
 
     #[test]
     fn a_directory_with_an_unknown_format_version_is_rejected() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let data_dir = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
+        let data_dir = open(dir.path(), 1).expect("new directory");
         data_dir.raise_format(NEWEST).expect("raised");
         // The version never decreases.
         data_dir.raise_format(FIRST).expect("nothing to do");
@@ -353,11 +440,11 @@ mod tests {
         let text = std::fs::read_to_string(&file).expect("readable");
         let stored = format!("\"format_version\": {NEWEST}");
         assert!(text.contains(&stored), "{text}");
-        drop(DataDir::open(dir.path(), BrokerId(1)).expect("known"));
+        drop(open(dir.path(), 1).expect("known"));
 
         let newer = format!("\"format_version\": {}", NEWEST + 1);
         std::fs::write(&file, text.replace(&stored, &newer)).expect("written");
-        let result = DataDir::open(dir.path(), BrokerId(1)).map(|_| ());
+        let result = open(dir.path(), 1).map(|_| ());
         let message = result.expect_err("unsupported version").to_string();
         assert!(
             message.contains("the build of the other brokers"),

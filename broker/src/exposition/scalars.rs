@@ -12,6 +12,7 @@ use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::telemetry;
 use tidelog_broker_services::traces::Traces;
 use tidelog_replication::NodeMetrics;
+use tidelog_replication::journal_volume::{JournalVolume, VolumeSpace};
 use tidelog_storage::journal::JournalMetrics;
 
 /// The state that the metrics are read from.
@@ -23,12 +24,14 @@ pub struct Sources<'a> {
     adapters: AdapterTotals,
     /// Total and free bytes.
     disk: (u64, u64),
+    /// Zeros without `journal.dir`.
+    journal_volume: VolumeSpace,
 }
 
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 26] = [
+pub const GAUGES: [Metric; 29] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -117,6 +120,21 @@ pub const GAUGES: [Metric; 26] = [
         "disk_overloaded",
         "Whether a disk has limited the broker within the last minute",
         |sources| is_overloaded(&sources.node.journal).into(),
+    ),
+    (
+        "journal_volume_total_bytes",
+        "Size of the volume of journal.dir, or 0 without that setting",
+        |sources| sources.journal_volume.total,
+    ),
+    (
+        "journal_volume_usable_bytes",
+        "Free space on the volume of journal.dir, plus the journal's own files",
+        |sources| sources.journal_volume.usable,
+    ),
+    (
+        "journal_volume_needed_bytes",
+        "Usable space below which the journal may have to wait for its volume",
+        |sources| sources.journal_volume.needed,
     ),
     (
         "cleaner_dirty_permille_max",
@@ -246,6 +264,7 @@ pub const COUNTERS: [Metric; 19] = [
 ];
 
 pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
+    let journal_volume = broker.cluster.node.journal_volume();
     let sources = Sources {
         broker,
         node,
@@ -253,6 +272,7 @@ pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
         audit: broker.audit.counts(),
         adapters: broker.adapter_connections.totals(),
         disk: broker.cluster.disk_space(),
+        journal_volume: (journal_volume.and_then(JournalVolume::space)).unwrap_or_default(),
     };
     for (metrics, kind, suffix) in [(&GAUGES[..], "gauge", ""), (&COUNTERS, "counter", "_total")] {
         for (name, help, read) in metrics {

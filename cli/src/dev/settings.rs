@@ -66,7 +66,8 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
             .chain(remote_url.clone())
             .chain(optional_tls.clone());
         let defaults = defaults.map(|(name, value)| format!("{name}={value}"));
-        let all: Vec<String> = defaults.chain(overrides.iter().cloned()).collect();
+        let own = overrides.iter().map(|a| for_member(a, member));
+        let all: Vec<String> = defaults.chain(own).collect();
         let config = BrokerConfig::load(None, std::iter::empty(), &all)?;
         crate::frontends::check(&config)?;
         checked.push((format!("broker {}", member.id), config));
@@ -86,6 +87,20 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
         rest: first.and_then(crate::frontends::rest_address),
         remote_dir: remote_dir.filter(|dir| store == Some(StoreConfig::Directory(dir.clone()))),
     })
+}
+
+/// Brokers cannot share a `journal.dir`, so each gets the subdirectory with its id.
+fn for_member(assignment: &str, member: &Member) -> String {
+    match assignment.split_once('=') {
+        Some((name, dir)) if name.trim() == "journal.dir" && !dir.trim().is_empty() => {
+            format!(
+                "journal.dir={}/{}",
+                dir.trim().trim_end_matches('/'),
+                member.id
+            )
+        }
+        _ => assignment.to_owned(),
+    }
 }
 
 fn certificates_for_service_bus(

@@ -1,17 +1,18 @@
 //! `tidelog log journal`: prints the contents of the journal.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use serde_json::{Value, json};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use tidelog_replication::entry_kind_name;
+use tidelog_replication::journal_volume::locate;
 use tidelog_storage::journal::Record;
 use tidelog_storage::journal::inspect::{JournalBatch, JournalFile, files, read_file};
 
 #[derive(Debug, Args)]
 pub struct Journal {
-    /// The broker's data.dir, its journal directory, or one journal file
+    /// The broker's data.dir or journal.dir, a directory of journal files, or one such file
     pub path: PathBuf,
     /// Also print the records of each batch
     #[arg(long)]
@@ -21,20 +22,16 @@ pub struct Journal {
     group: Option<u64>,
 }
 
-/// The journal directory inside a data directory, or `path` itself.
-pub fn journal_dir(path: &Path) -> PathBuf {
-    let inside = path.join("journal");
-    if inside.is_dir() {
-        inside
-    } else {
-        path.to_owned()
-    }
+/// The directory of the journal files of a data directory or a `journal.dir`, or `path` itself.
+fn journal_dir(path: &Path) -> Result<PathBuf> {
+    let found = locate(path, None).map_err(|error| anyhow!("{error}"))?;
+    Ok(found.unwrap_or_else(|| path.to_owned()))
 }
 
 impl Journal {
     pub fn run(&self, json: bool) -> Result<()> {
         let paths = if self.path.is_dir() {
-            files(&journal_dir(&self.path))?
+            files(&journal_dir(&self.path)?)?
         } else {
             vec![self.path.clone()]
         };

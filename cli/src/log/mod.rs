@@ -55,6 +55,9 @@ enum Command {
     Verify {
         /// The broker's data.dir, the directory of one partition, or one segment
         path: PathBuf,
+        /// Where the broker's journal.dir is mounted, if not at the path of its last start
+        #[arg(long, value_name = "DIR")]
+        journal_dir: Option<PathBuf>,
     },
 }
 
@@ -69,7 +72,9 @@ impl Log {
             Command::List { folder: dir } => list::run(&dir, json),
             Command::Dump(dump) => dump.run(json),
             Command::Journal(journal) => journal.run(json),
-            Command::Verify { path } => verify::run(&path, json),
+            Command::Verify { path, journal_dir } => {
+                verify::run(&path, journal_dir.as_deref(), json)
+            }
         };
         match done {
             Err(error) if is_closed_pipe(&error) => Ok(()),
@@ -82,7 +87,7 @@ impl Command {
     /// The paths that the command reads.
     fn paths(&self) -> &[PathBuf] {
         match self {
-            Command::List { folder: path } | Command::Verify { path } => slice::from_ref(path),
+            Command::List { folder: path } | Command::Verify { path, .. } => slice::from_ref(path),
             Command::Dump(dump) => &dump.paths,
             Command::Journal(journal) => slice::from_ref(&journal.path),
         }

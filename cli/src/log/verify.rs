@@ -1,7 +1,6 @@
 //! `tidelog log verify`: reads all files and reports corruption, what the broker will repair by
 //! itself, and what the operator must do.
 
-use super::journal::journal_dir;
 use super::{name, partition_dirs};
 use anyhow::{Result, bail};
 use rustix::fs::{FlockOperation, flock};
@@ -11,6 +10,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tidelog_commands::progress::ProgressLine;
+use tidelog_replication::journal_volume::{JOURNAL, JournalDirError, locate};
 use tidelog_storage::journal::inspect::{JournalState, state};
 use tidelog_storage::log::inspect::{
     IndexedOffset, SegmentPart, SegmentReader, aborted_transactions, gaps_below, offset_index,
@@ -31,6 +31,8 @@ const REMEDY_NOT_OPENED: &str = "the broker will not open this partition but ser
      running and see docs/guides/recovery.md";
 const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
      brokers, which must be up. A single-broker cluster will not start; see docs/guides/recovery.md";
+const REMEDY_VOLUME: &str = "the broker does not start like this; if the journal's volume is mounted elsewhere, repeat \
+     this command with --journal-dir";
 
 /// A problem found at one location.
 struct Finding {
@@ -59,7 +61,8 @@ struct Report {
     progress: ProgressLine,
 }
 
-pub fn run(path: &Path, json: bool) -> Result<()> {
+/// `volume` replaces the `journal.dir` that the data directory has recorded.
+pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
     let mut report = Report {
         progress: ProgressLine::new(),
         ..Report::default()
@@ -72,8 +75,9 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
                 path.display()
             );
         }
-        let journal = path.join("journal").is_dir();
-        let journal = journal.then(|| state(&journal_dir(path))).transpose()?;
+        let journal_dir = report.locate_journal(path, volume)?;
+        let journal = journal_dir.as_ref().map(|dir| state(dir, path));
+        let journal = journal.transpose()?;
         if let Some(journal) = &journal {
             let referred = journal.referenced.iter();
             report.rewritten_from = referred.map(|(s, at)| (path.join(&**s), *at)).collect();
@@ -81,8 +85,8 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
         for dir in partition_dirs(path)? {
             report.partition(&dir)?;
         }
-        if let Some(journal) = journal {
-            report.journal(journal, &journal_dir(path));
+        if let Some((journal, dir)) = journal.zip(journal_dir) {
+            report.journal(journal, &dir);
         }
     } else if path.extension().is_none_or(|end| end != "log") {
         bail!(
@@ -114,6 +118,23 @@ impl Report {
             description,
             remedy,
         });
+    }
+
+    /// The directory of the journal's files. A volume that the broker would refuse is a finding.
+    fn locate_journal(&mut self, data: &Path, volume: Option<&Path>) -> Result<Option<PathBuf>> {
+        let stamp = data.join(JOURNAL);
+        match locate(data, volume) {
+            Ok(dir) => Ok(dir.filter(|dir| dir.is_dir())),
+            Err(error @ (JournalDirError::Io { .. } | JournalDirError::Storage(_))) => {
+                bail!("{error}")
+            }
+            Err(error) if !stamp.is_file() => bail!("{error}"),
+            Err(refusal) => {
+                let location = stamp.display().to_string();
+                self.add(true, location, refusal.to_string(), REMEDY_VOLUME);
+                Ok(None)
+            }
+        }
     }
 
     fn corrupt_count(&self) -> usize {

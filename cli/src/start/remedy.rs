@@ -4,6 +4,7 @@ use anyhow::anyhow;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use tidelog_broker::StartError;
+use tidelog_broker::data_dir::DataDirError;
 use tidelog_replication::ReplicationError;
 use tidelog_storage::error::{Shortage, StorageError};
 
@@ -23,12 +24,19 @@ pub fn explain(error: &StartError) -> anyhow::Error {
             ..
         })) => {
             let remedy = match cause {
-                Shortage::DiskSpace => "free up space outside data.dir, or enlarge the disk",
+                Shortage::DiskSpace => {
+                    "free up space outside data.dir and the journal's directory, or enlarge the disk"
+                }
                 Shortage::OpenFiles => "raise the limit (ulimit -n, or LimitNOFILE for systemd)",
             };
             return anyhow!("{error}: {remedy}");
         }
         // These messages already include the cause, so do not attach it again as the source.
+        StartError::DataDir(DataDirError::Journal(_)) if is_permission_denied(error) => {
+            return anyhow!(
+                "{error}: give the broker's user write access to journal.dir and data.dir"
+            );
+        }
         other if is_permission_denied(other) => {
             return anyhow!(
                 "{other}: give the broker's user write access, or set data.dir to another \
@@ -73,7 +81,6 @@ fn is_permission_denied(error: &StartError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_broker::data_dir::DataDirError;
 
     #[test]
     fn the_cause_appears_once_with_the_remedy() {

@@ -46,12 +46,13 @@ fn rejected(error: impl Display) -> ReplicationError {
 }
 
 impl StoredReplicas {
-    /// Blocks on the disk.
+    /// `journal_dir` is the directory of the journal's files. Blocks on the disk.
     ///
     /// # Errors
     /// Fails if the directory cannot be read, has a corrupt journal, or has been replaced.
     pub fn read(
         data_dir: &Path,
+        journal_dir: &Path,
         broker: BrokerId,
         incarnation: u128,
     ) -> Result<StoredReplicas, ReplicationError> {
@@ -63,7 +64,7 @@ impl StoredReplicas {
         if roster.is_replaced {
             return Err(rejected(replaced_message(broker)));
         }
-        let recovered = inspect::state(&data_dir.join("journal"))?.recovered;
+        let recovered = inspect::state(journal_dir, data_dir)?.recovered;
         if let Some(corruption) = recovered.corruption {
             return Err(rejected(format!(
                 "the journal cannot be read ({corruption}): if the broker is running, stop it and \

@@ -1,13 +1,16 @@
 //! Decides at the start whether the data directory is intact, new, or has lost its journal.
 
+use super::journal_progress;
 use crate::config::NodeConfig;
 use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::METADATA_GROUP;
+use crate::journal_volume::JOURNAL;
 use crate::registry::rebuild_marker::{self, Rebuild};
 use crate::transport::replaced_message;
 use crate::transport::roster::{self, Roster};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{Journal, JournalConfig, RecoveredGroup};
 
@@ -28,6 +31,10 @@ impl Directory {
     pub async fn open(host: &Host, config: &NodeConfig) -> Result<Directory, ReplicationError> {
         let roster = read_roster(config)?;
         let (journal, recovered) = open_journal(host, config, &roster).await?;
+        if let Err(error) = journal_progress::begin_run(host, config, &journal).await {
+            close(host, &journal).await;
+            return Err(error);
+        }
         // A clean stop checkpoints the metadata replica even if it is empty.
         let has_state = recovered.get(&METADATA_GROUP).is_some_and(|replica| {
             replica.vote.is_some() || replica.applied.is_some() || !replica.entries.is_empty()
@@ -71,8 +78,16 @@ fn is_alone(config: &NodeConfig, roster: &Roster) -> bool {
     roster.peers.is_empty() && config.seeds.iter().all(|s| s.broker == config.broker)
 }
 
+/// The directory of the journal's files.
+fn journal_dir(config: &NodeConfig) -> PathBuf {
+    match &config.journal_volume {
+        Some(volume) => volume.files_dir(),
+        None => config.data_dir.join(JOURNAL),
+    }
+}
+
 fn mark_missing_journal(config: &NodeConfig, roster: &Roster) -> Result<(), ReplicationError> {
-    let journal = config.data_dir.join("journal");
+    let journal = journal_dir(config);
     let journal = journal.display();
     if is_alone(config, roster) {
         return Err(ReplicationError::Rejected(format!(
@@ -104,7 +119,8 @@ async fn open_journal(
     roster: &Roster,
 ) -> Result<(Journal, BTreeMap<GroupId, RecoveredGroup>), ReplicationError> {
     let journal_config = JournalConfig {
-        dir: config.data_dir.join("journal"),
+        dir: journal_dir(config),
+        data_dir: Some(config.data_dir.clone()),
         file_bytes: config.journal_file_bytes,
         direct_io: config.journal_direct_io,
         ..JournalConfig::default()
@@ -124,6 +140,7 @@ async fn open_journal(
              records, and there is no other broker to rebuild them from"
         )));
     }
-    rebuild_marker::begin(&config.data_dir, &corruption.to_string())?;
+    let volume = config.journal_volume.as_deref();
+    rebuild_marker::begin(&config.data_dir, volume, &corruption.to_string())?;
     Box::pin(open_journal(host, config, roster)).await
 }

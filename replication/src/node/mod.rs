@@ -3,7 +3,7 @@
 //! `start` opens the journal and starts and stops the background tasks, whose shared state is in
 //! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
 //! `directory` checks the data directory at the start. A new one helps to form a cluster
-//! (`formation`) or is admitted to one (`admission`).
+//! (`formation`) or is admitted to one (`admission`). `journal_progress` tracks a journal volume.
 //! `recovery` closes replicas for a forced recovery.
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
@@ -17,6 +17,7 @@ pub mod disk_space;
 mod formation;
 pub mod in_sync;
 pub mod incoming;
+mod journal_progress;
 pub mod leader_transfer;
 pub mod membership;
 pub mod metadata_group;
@@ -36,6 +37,7 @@ pub(crate) use replicas::{malformed, start_group, take_recovered};
 use crate::group::{GroupContext, RaftGroup};
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::journal_volume::JournalVolume;
 use crate::partition::Partition;
 use crate::remote_reader::RemoteReader;
 use crate::transport::Handler;
@@ -231,10 +233,21 @@ impl Node {
         self.shared.transport.formation.has_met_cluster()
     }
 
-    /// Whether the data disk has enough free space. If not, producers get a retriable storage
-    /// error.
+    /// Whether the data disk and the journal's volume have enough free space. If not, producers get
+    /// a retriable storage error.
     pub fn disk_has_free_space(&self) -> bool {
-        self.disk.has_free_space()
+        self.disk.has_free_space() && !self.is_journal_volume_full()
+    }
+
+    /// The journal's volume, unless the journal is in the data directory.
+    pub fn journal_volume(&self) -> Option<&JournalVolume> {
+        self.config.journal_volume.as_deref()
+    }
+
+    /// Whether the journal is waiting for free space on a volume of its own.
+    pub fn is_journal_volume_full(&self) -> bool {
+        let is_waiting = self.shared.journal.is_out_of_space();
+        is_waiting && self.journal_volume().is_some_and(JournalVolume::is_full)
     }
 
     /// Free bytes on the data disk, cached briefly.

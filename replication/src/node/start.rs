@@ -6,6 +6,7 @@ use super::disk_space::DiskSpace;
 use super::formation::form_cluster;
 use super::in_sync;
 use super::incoming::Incoming;
+use super::journal_progress;
 use super::metadata_group::open_metadata;
 use super::quorum;
 use crate::boxed;
@@ -138,6 +139,10 @@ impl Node {
             transport.set_peer(BrokerId(*voter), address, &handler);
         }
         journal.start_checkpoints(shared.clone());
+        if let Some(volume) = config.journal_volume.clone() {
+            let recording = journal_progress::run(shared.clone(), volume, stopped.clone());
+            tasks::spawn(recording);
+        }
         if shared.rebuild.is_active() {
             rebuild::start(&shared, &metadata, &stopped);
         }
@@ -220,9 +225,13 @@ impl Node {
         self.shared.transport.close();
         let (shared, journal) = (self.shared.clone(), self.shared.journal.clone());
         let host = shared.transport.host.clone();
+        let volume = self.config.journal_volume.clone();
         let closed = host.spawn_blocking(move || {
             shared.checkpoint(&journal);
             journal.close();
+            if let Some(volume) = volume {
+                journal_progress::record(&shared, &volume);
+            }
         });
         let _ = closed.await;
     }

@@ -7,6 +7,7 @@ use crate::group::guard::Phase;
 use crate::group::log_store::GroupLog;
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
+use crate::journal_volume::{JOURNAL, JournalVolume, damaged_path};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -97,20 +98,29 @@ pub fn write(data_dir: &Path, cause: &str) -> io::Result<()> {
     File::open(data_dir)?.sync_all()
 }
 
-/// Writes the marker and moves the corrupt journal aside.
+/// Writes the marker and moves the corrupt journal aside, within its volume if it has one.
 ///
 /// # Errors
-/// Fails if the data directory cannot be written.
-pub fn begin(data_dir: &Path, corruption: &str) -> Result<(), ReplicationError> {
-    let moved_to = data_dir.join(format!("journal.damaged-{}", std::process::id()));
+/// Fails if the data directory or the volume cannot be written.
+pub fn begin(
+    data_dir: &Path,
+    volume: Option<&JournalVolume>,
+    corruption: &str,
+) -> Result<(), ReplicationError> {
+    let parent = volume.map_or(data_dir, JournalVolume::dir);
+    let journal = parent.join(JOURNAL);
+    let moved_to = damaged_path(&journal);
     let cause = format!(
         "The journal was corrupt ({corruption}), and is now in {}.",
         moved_to.display()
     );
     let move_aside = || -> io::Result<()> {
         write(data_dir, &cause)?;
-        std::fs::rename(data_dir.join("journal"), &moved_to)?;
-        File::open(data_dir)?.sync_all()
+        if let Some(volume) = volume {
+            volume.reset_progress().map_err(io::Error::other)?;
+        }
+        std::fs::rename(&journal, &moved_to)?;
+        File::open(parent)?.sync_all()
     };
     move_aside().map_err(|e| {
         ReplicationError::Rejected(format!("cannot move the corrupt journal aside: {e}"))
@@ -207,7 +217,7 @@ mod tests {
         let (journal, log) = open(dir.path());
         journal.close();
         assert!(!Rebuild::of(dir.path()).is_active());
-        begin(dir.path(), "file 1 at byte 7").expect("set aside");
+        begin(dir.path(), None, "file 1 at byte 7").expect("set aside");
         assert!(!dir.path().join("journal").exists());
         let rebuild = Rebuild::of(dir.path());
         let phase = |members| rebuild.phase(METADATA_GROUP, ME, &members, &log);

@@ -204,6 +204,7 @@ impl Member {
             cluster_id: String::new(),
             metadata_version: 1,
             data_dir: dir.clone(),
+            journal_volume: None,
             peer_listener: seeds[id as usize - 1].address.clone(),
             peer_address: seeds[id as usize - 1].address.clone(),
             seeds: seeds.to_vec(),

@@ -2,7 +2,7 @@
 
 use super::Record;
 use super::format::{BATCH_HEADER, BLOCK, DecodeError, FileHeader, RecordReader, blocks};
-use super::recovery::{self, JournalCorruption, Recovered, valid_batch};
+use super::recovery::{self, JournalCorruption, Progress, Recovered, valid_batch};
 use crate::error::StorageError;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -52,12 +52,32 @@ pub fn files(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Reads the whole journal and the batches that it references, as recovery does, but changes
-/// nothing. If a broker is running, referenced data may be gone.
+/// The last file and the last intact batch of a journal, also beyond a corrupt one. Reads the files
+/// from the newest to the first that has a batch.
+///
+/// # Errors
+/// [`StorageError::Io`].
+pub fn progress(dir: &Path) -> Result<Progress, StorageError> {
+    let files = recovery::list(dir)?;
+    let file = files.last().map_or(0, |(sequence, _)| *sequence);
+    for (_, path) in files.iter().rev() {
+        let bytes = std::fs::read(path).map_err(|e| StorageError::io(path, e))?;
+        let key = FileHeader::parse(&bytes).map(|head| head.key);
+        let positions = (BLOCK..bytes.len()).step_by(BLOCK);
+        let batches = positions.filter_map(|at| valid_batch(&bytes, at, key, 0));
+        if let Some(batch) = batches.map(|(head, _)| head.batch).max() {
+            return Ok(Progress { file, batch });
+        }
+    }
+    Ok(Progress { file, batch: 0 })
+}
+
+/// Reads the whole journal in `dir` and the batches that it references in `data_dir`, as recovery
+/// does, but changes nothing. If a broker is running, referenced data may be gone.
 ///
 /// # Errors
 /// [`StorageError::Io`]. Corruption is reported in the result, not as an error.
-pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
+pub fn state(dir: &Path, data_dir: &Path) -> Result<JournalState, StorageError> {
     let mut replayed = recovery::replay(dir)?;
     let mut referenced = BTreeMap::new();
     for ((group, index), reference) in &replayed.references {
@@ -70,7 +90,7 @@ pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
         let first = first.or_insert(reference.position);
         *first = reference.position.min(*first);
     }
-    recovery::read_bodies(dir, &mut replayed.recovered, replayed.references);
+    recovery::read_bodies(data_dir, &mut replayed.recovered, replayed.references);
     Ok(JournalState {
         recovered: replayed.recovered,
         unfinished: replayed.unfinished,

@@ -28,7 +28,7 @@ mod volumes;
 mod writer;
 
 pub use metrics::JournalMetrics;
-pub use recovery::{JournalCorruption, Recovered, RecoveredGroup, read_journal_bytes};
+pub use recovery::{JournalCorruption, Progress, Recovered, RecoveredGroup, read_journal_bytes};
 pub use stepped::JournalStepper;
 
 use crate::batch::{LENGTH_PREFIX_BYTES, UNCHECKED_BYTES};
@@ -42,7 +42,7 @@ use segment_sync::SegmentSyncs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use volumes::Volumes;
 use writer::Writer;
@@ -59,6 +59,9 @@ const DEFERRED_BYTES_MAX: u64 = 64 * 1024;
 pub struct JournalConfig {
     /// Directory of the journal's files.
     pub dir: PathBuf,
+    /// The data directory, to which the paths of referenced segments are relative. With `None`, it
+    /// is the parent of `dir`.
+    pub data_dir: Option<PathBuf>,
     /// Size of one file.
     pub file_bytes: u64,
     /// Bypass the page cache if the file system supports it.
@@ -71,10 +74,18 @@ impl Default for JournalConfig {
     fn default() -> Self {
         JournalConfig {
             dir: PathBuf::new(),
+            data_dir: None,
             file_bytes: 64 * 1024 * 1024,
             direct_io: true,
             max_batch_bytes: 4 * 1024 * 1024,
         }
+    }
+}
+
+impl JournalConfig {
+    fn data_dir(&self) -> &Path {
+        let data_dir = self.data_dir.as_deref().or(self.dir.parent());
+        data_dir.unwrap_or(&self.dir)
     }
 }
 
@@ -283,6 +294,12 @@ struct Shared {
     /// Pending requests for the checkpoint thread.
     file_requests: Mutex<FileRequests>,
     file_requests_changed: Condvar,
+    /// Sequence number of the file with which this run began.
+    first_file: u64,
+    /// Number of the last batch that is durable, as are all before it.
+    durable_batch: AtomicU64,
+    /// The next batch fits into no file, and none can be created.
+    is_out_of_space: AtomicBool,
 }
 
 impl Shared {
@@ -418,10 +435,22 @@ impl Journal {
         self.shared.volumes.backlog_bytes()
     }
 
-    /// The data directory, which holds the journal's and the partitions' directories.
+    /// The data directory, which holds the partitions' directories.
     pub fn data_dir(&self) -> &Path {
-        let dir = &self.shared.config.dir;
-        dir.parent().unwrap_or(dir)
+        self.shared.config.data_dir()
+    }
+
+    /// How far the journal is durable. After any crash, its files still include that progress.
+    pub fn progress(&self) -> Progress {
+        Progress {
+            file: self.shared.first_file,
+            batch: self.shared.durable_batch.load(Ordering::Acquire),
+        }
+    }
+
+    /// Whether records are waiting because no further file can be created.
+    pub fn is_out_of_space(&self) -> bool {
+        self.shared.is_out_of_space.load(Ordering::Relaxed)
     }
 
     /// Starts the thread that checkpoints when files fill up and recycles the older ones. The
@@ -533,13 +562,12 @@ fn open(
     is_measured: bool,
 ) -> Result<(Arc<Shared>, Writer, Recovered), StorageError> {
     std::fs::create_dir_all(&config.dir).map_err(|e| StorageError::io(&config.dir, e))?;
-    let (recovered, position) = recovery::recover(&config.dir)?;
+    let (recovered, position) = recovery::recover(&config.dir, config.data_dir())?;
     let submissions = entries_in_segments(&recovered);
     let needed = submissions.iter().map(|s| s.bytes as u64).sum();
     let (files, active) = FileSet::open(&config, &position, needed)?;
-    let data_dir = config.dir.parent().unwrap_or(&config.dir);
     let shared = Arc::new(Shared {
-        volumes: Volumes::new(&config.dir, data_dir, is_measured)?,
+        volumes: Volumes::new(&config.dir, config.data_dir(), is_measured)?,
         is_mostly_references: AtomicBool::new(false),
         config,
         queue: Mutex::default(),
@@ -549,6 +577,9 @@ fn open(
         counters: Counters::default(),
         file_requests: Mutex::default(),
         file_requests_changed: Condvar::new(),
+        first_file: active.sequence,
+        durable_batch: AtomicU64::new(position.last_batch),
+        is_out_of_space: AtomicBool::new(false),
     });
     let mut writer = Writer::new(shared.clone(), active, position.next_batch);
     inline_referenced_entries(&shared, &mut writer, submissions)?;

@@ -84,12 +84,36 @@ impl fmt::Display for JournalCorruption {
     }
 }
 
+/// How far a journal has come. Neither number ever decreases, so an older copy lacks one of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// Sequence number of a file. Every start creates one.
+    pub file: u64,
+    /// Number of a batch; 0 before the first.
+    pub batch: u64,
+}
+
+impl Progress {
+    /// Whether a journal with this progress has reached `other`.
+    pub fn includes(self, other: Progress) -> bool {
+        self.file >= other.file && self.batch >= other.batch
+    }
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "file {} and batch {}", self.file, self.batch)
+    }
+}
+
 /// Where writing resumes.
 #[derive(Debug, Default, Clone)]
 pub struct Position {
     /// Sequence number of the next file.
     pub next_file: u64,
     pub next_batch: u64,
+    /// Number of the last batch that was read; 0 if there is none.
+    pub last_batch: u64,
     /// Files that hold records, oldest first.
     pub files: Vec<(u64, PathBuf)>,
     /// The length to which each file can be truncated without losing a batch. Empty if the journal
@@ -122,14 +146,21 @@ pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
 }
 
 /// Replays all files in `dir`, loads the referenced batches, and truncates torn writes.
-pub fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
+pub fn recover(dir: &Path, data_dir: &Path) -> Result<(Recovered, Position), StorageError> {
     let Replayed {
         mut recovered,
         mut position,
         unfinished,
         references,
     } = replay(dir)?;
-    read_bodies(dir, &mut recovered, references);
+    read_bodies(data_dir, &mut recovered, references);
+    // A process that was killed before its sync has left its last batch in the page cache. That
+    // batch counts as durable from now on.
+    let mut used = position.used_bytes.iter();
+    if let Some((path, _)) = used.rfind(|(_, bytes)| *bytes > BLOCK as u64) {
+        let synced = std::fs::File::open(path).and_then(|file| file.sync_data());
+        synced.map_err(|e| StorageError::io(path, e))?;
+    }
     for torn in &unfinished {
         tracing::info!(
             "truncating an incomplete batch at the end of the journal, in {} at byte {}",
@@ -145,11 +176,10 @@ pub fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
 }
 
 /// Loads the entry bodies that are stored in segments, unless corruption was already found.
-pub fn read_bodies(dir: &Path, recovered: &mut Recovered, references: References) {
+pub fn read_bodies(data_dir: &Path, recovered: &mut Recovered, references: References) {
     if recovered.corruption.is_some() {
         return;
     }
-    let data_dir = dir.parent().unwrap_or(dir);
     match references::read(data_dir, &mut recovered.groups, references) {
         Ok(groups) => recovered.groups_with_references = groups,
         Err(corruption) => recovered.corruption = Some(corruption),
@@ -177,6 +207,7 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
     let mut position = Position {
         next_file: 1,
         next_batch: 1,
+        last_batch: 0,
         files: Vec::new(),
         used_bytes: Vec::new(),
     };
@@ -223,6 +254,7 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
         position.files.push((sequence, path));
     }
     replay.end();
+    position.last_batch = replay.last_batch;
     position.next_batch = replay.last_batch + RESTART_GAP;
     if replay.corruption.is_some() {
         broken.clear();

@@ -105,7 +105,9 @@ impl Writer {
     fn write_next(&mut self) -> bool {
         let batch = self.backlog.take(self.shared.config.max_batch_bytes);
         let bytes = batch.iter().map(|s| s.bytes).sum();
-        if bytes == 0 || self.roll_if_needed(bytes) {
+        let fits = bytes == 0 || self.roll_if_needed(bytes);
+        self.shared.is_out_of_space.store(!fits, Ordering::Relaxed);
+        if fits {
             self.commit_batch(batch, bytes);
             return true;
         }
@@ -223,6 +225,7 @@ impl Writer {
             .active
             .initialized_end
             .max(self.active.position + zeros_ahead);
+        (self.shared.durable_batch).store(self.next_batch, Ordering::Release);
         self.next_batch += 1;
         let written = batch.iter().flat_map(|s| &s.records);
         let referenced = written.map(Record::referenced_bytes).sum::<u64>();

@@ -84,6 +84,7 @@ impl Health {
         }
         let partitions = Partitions::of(cluster, &image);
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
+        notes.extend(journal_volume_note(cluster));
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
         if !pending.is_empty() {
             let line = format!(
@@ -317,7 +318,7 @@ fn remote_storage_notes(cluster: &Cluster, image: &MetadataImage, detail: Detail
 /// The note for a full disk, with which the broker keeps serving.
 fn full_disk_note(cluster: &Cluster) -> Option<String> {
     let node = &cluster.node;
-    (!node.disk_has_free_space()).then(|| {
+    (node.disk_free_bytes() < cluster.config.fixed.disk_reserve_bytes).then(|| {
         format!(
             "the data disk is nearly full, so produce requests are rejected: {} bytes are \
              free, and disk.reserve.bytes is {}; free disk space, delete topics or reduce their \
@@ -326,6 +327,21 @@ fn full_disk_note(cluster: &Cluster) -> Option<String> {
             cluster.config.fixed.disk_reserve_bytes
         )
     })
+}
+
+/// The note for a `journal.dir` that is full, or may become so.
+fn journal_volume_note(cluster: &Cluster) -> Option<String> {
+    let space = cluster.node.journal_volume()?.space()?;
+    let state = match cluster.node.is_journal_volume_full() {
+        true => "is full, so produce requests are rejected",
+        false if space.usable < space.needed => "is short of space",
+        false => return None,
+    };
+    Some(format!(
+        "the journal volume {state}: the journal can use {} bytes, and needs {}; delete other files \
+         from journal.dir, or enlarge its volume",
+        space.usable, space.needed
+    ))
 }
 
 /// `broker 2`, or `brokers 2, 3`.

@@ -298,6 +298,7 @@ impl BrokerConfig {
         };
         addresses::check(self).map_err(to_error)?;
         adapters::check(self).map_err(to_error)?;
+        self.check_journal_dir().map_err(to_error)?;
         per_listener::check(self)?;
         tls::check(self)?;
         sasl::check(self)?;
@@ -314,6 +315,23 @@ impl BrokerConfig {
             }
         }
         group::check_bounds(self).map_err(to_error)
+    }
+
+    /// Compares only the paths. The broker also follows symbolic links at its start.
+    fn check_journal_dir(&self) -> Result<(), (&'static str, String)> {
+        let absolute = |path: &str| std::path::absolute(path).ok();
+        let dirs = absolute(&self.fixed.journal_dir).zip(absolute(&self.fixed.data_dir));
+        if dirs
+            .is_some_and(|(journal, data)| journal.starts_with(&data) || data.starts_with(journal))
+        {
+            let reason = format!(
+                "must neither be inside data.dir ({}) nor contain it; without the setting, the \
+                 journal is in data.dir",
+                self.fixed.data_dir
+            );
+            return Err(("journal.dir", reason));
+        }
+        Ok(())
     }
 
     /// The explicitly configured value of a setting, or `None` if it has its default.

@@ -89,7 +89,9 @@ impl Survivor {
             "this is the data directory of broker {me}, which the list has as lost: run the command \
              on the survivors"
         );
-        let stored = StoredReplicas::read(&self.data_dir, me, self.identity.incarnation.as_u128())?;
+        let journal_dir = data_dir::journal_files_dir(&self.config)?;
+        let incarnation = self.identity.incarnation.as_u128();
+        let stored = StoredReplicas::read(&self.data_dir, &journal_dir, me, incarnation)?;
         let image = load_metadata(&stored)?;
         if let Some(latest) = repeated(&image, lost, &[]) {
             let response = RecoveryResponse {

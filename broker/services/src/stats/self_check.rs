@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
+use tidelog_replication::journal_volume::VolumeSpace;
 use tidelog_storage::journal::JournalMetrics;
 use tidelog_storage::volume::VolumeMetrics;
 use tidelog_values::clock::now_ms;
@@ -40,6 +41,8 @@ pub fn run(collector: &Collector) -> BrokerCheck {
     findings.extend(slow_syncs(&journal));
     findings.extend(limiting_disks(&journal));
     findings.extend(filling_disk(cluster.disk_space(), &stored));
+    let journal_space = cluster.node.journal_volume().and_then(|v| v.space());
+    findings.extend(journal_space.and_then(small_journal_volume));
     BrokerCheck {
         now_ms: now_ms(),
         findings,
@@ -183,6 +186,19 @@ fn filling_disk((total, free): (u64, u64), stored: &[f32]) -> Option<BrokerFindi
     };
     let remedy = "Enlarge the disk, add a broker, or lower retention.ms or retention.bytes.";
     Some(finding("disk", problem, remedy))
+}
+
+fn small_journal_volume(space: VolumeSpace) -> Option<BrokerFinding> {
+    (space.usable < space.needed).then(|| {
+        finding(
+            "disk",
+            format!(
+                "The journal can use only {} bytes of its volume, and needs {}.",
+                space.usable, space.needed
+            ),
+            "Delete other files from journal.dir, or enlarge its volume.",
+        )
+    })
 }
 
 /// Returns `None` unless the replicas have grown, over enough samples.

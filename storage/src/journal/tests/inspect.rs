@@ -1,6 +1,6 @@
 //! Inspecting the journal gives the same result as recovery, and changes nothing.
 
-use super::super::inspect::{files, read_file, state};
+use super::super::inspect::{files, progress, read_file, state};
 use super::*;
 
 #[test]
@@ -23,7 +23,7 @@ fn inspection_matches_recovery_and_changes_nothing() {
     bytes[last.position as usize + 60] ^= 1;
     std::fs::write(&file, &bytes).expect("written");
 
-    let seen = state(copy.path()).expect("readable");
+    let seen = state(copy.path(), copy.path()).expect("readable");
     assert_eq!(seen.recovered.corruption, None);
     assert_eq!(seen.unfinished.len(), 1);
     assert_eq!(seen.unfinished[0].position, last.position);
@@ -39,4 +39,35 @@ fn inspection_matches_recovery_and_changes_nothing() {
         bytes,
         "recovery truncated nothing"
     );
+}
+
+#[test]
+fn the_files_have_the_progress_that_the_journal_reports() {
+    let dir = scratch();
+    let mut reached = crate::journal::Progress::default();
+    // A run without a batch leaves the last one in an earlier file.
+    for votes in [0, 3, 0, 40] {
+        let (journal, _) = open(dir.path());
+        assert_eq!(journal.progress().batch, reached.batch);
+        assert!(!reached.includes(journal.progress()), "a start is progress");
+        for _ in 0..votes {
+            let before = journal.progress();
+            write(&journal, vec![vote(1, b"v")]);
+            assert!(journal.progress().batch > before.batch);
+        }
+        journal.close();
+        reached = progress(dir.path()).expect("readable");
+        assert!(reached.includes(journal.progress()));
+        assert_eq!(reached.batch, journal.progress().batch);
+    }
+    // Corruption before the last batch does not make the journal look older.
+    let file = files(dir.path()).expect("the directory").pop();
+    let file = file.expect("a file");
+    let mut bytes = std::fs::read(&file).expect("read");
+    assert!(read_file(&file).expect("a journal file").batches.len() > 1);
+    for at in [BLOCK + 10, 10] {
+        bytes[at] ^= 1;
+        std::fs::write(&file, &bytes).expect("written");
+        assert_eq!(progress(dir.path()).expect("readable"), reached);
+    }
 }

@@ -10,11 +10,12 @@ mod recycling;
 mod references;
 
 use super::format::{BATCH_HEADER, BLOCK, blocks, record_bytes};
-use super::recovery::{list, recover};
+use super::recovery::{self, Position, list};
 use super::{
     Checkpointer, EntryRecord, FILES_PER_CHECKPOINT_MAX, Journal, JournalConfig, Record, Recovered,
     RecoveredGroup,
 };
+use crate::error::StorageError;
 use crate::ids::GroupId;
 use crate::test_disk::scratch;
 use bytes::Bytes;
@@ -29,9 +30,15 @@ const FILE_BYTES: u64 = 64 * 1024;
 
 type Groups = BTreeMap<GroupId, RecoveredGroup>;
 
+/// Recovers a journal that is inside its data directory.
+fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
+    recovery::recover(dir, dir.parent().expect("a data directory"))
+}
+
 fn config(dir: &Path) -> JournalConfig {
     JournalConfig {
         dir: dir.to_owned(),
+        data_dir: None,
         file_bytes: FILE_BYTES,
         direct_io: false,
         max_batch_bytes: 16 * 1024,

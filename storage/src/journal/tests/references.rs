@@ -88,7 +88,7 @@ fn recovery_copies_bodies_from_segments_into_the_journal() {
     );
     journal.close();
 
-    let state = crate::journal::inspect::state(&journal_dir).expect("readable");
+    let state = crate::journal::inspect::state(&journal_dir, dir.path()).expect("readable");
     let referenced: Vec<(&str, u64)> = state.referenced.iter().map(|(s, at)| (&**s, *at)).collect();
     assert_eq!(referenced, [("topic-0/segment", 0)]);
     assert_eq!(
@@ -159,7 +159,7 @@ fn a_changed_or_missing_body_is_corruption() {
     };
     write(&journal, vec![checkpoint]);
     journal.close();
-    let state = crate::journal::inspect::state(&journal_dir).expect("readable");
+    let state = crate::journal::inspect::state(&journal_dir, dir.path()).expect("readable");
     assert_eq!(state.recovered.corruption, None);
     assert_eq!(
         state.referenced.len(),
@@ -311,4 +311,24 @@ fn small_ranges_of_many_segments_are_synced_concurrently() {
     assert!(journal.sync_barrier());
     assert_eq!(journal.metrics().referenced_bytes, 100 * entry.body_bytes());
     journal.close();
+}
+
+#[test]
+fn a_journal_on_another_volume_finds_its_segments_in_the_data_directory() {
+    let (data_dir, volume) = (scratch(), scratch());
+    let config = JournalConfig {
+        data_dir: Some(data_dir.path().to_owned()),
+        ..config(&volume.path().join("journal"))
+    };
+    let (journal, _) = Journal::open(config.clone()).expect("a new journal");
+    assert_eq!(journal.data_dir(), data_dir.path());
+    let (records, bodies) = written(data_dir.path(), 3);
+    write(&journal, records);
+    journal.close();
+
+    let (journal, recovered) = Journal::open(config).expect("the journal");
+    journal.close();
+    assert_eq!(recovered.corruption, None);
+    let entries = recovered.groups.values().flat_map(|group| &group.entries);
+    assert_eq!(Vec::from_iter(entries.map(|e| e.body.clone())), bodies);
 }

@@ -108,6 +108,7 @@ struct Replica {
 fn open_journal(root: &Path) -> (Journal, Recovered) {
     let config = JournalConfig {
         dir: root.join("journal"),
+        data_dir: None,
         file_bytes: 64 * 1024,
         direct_io: false,
         max_batch_bytes: 8 * 1024,

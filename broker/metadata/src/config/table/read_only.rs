@@ -344,6 +344,10 @@ settings! {
     /// accepted for compatibility: brokers connect to each other through `peer.listener`
     inter_broker_listener_name: String = "", Kind::Text, "inter.broker.listener.name";
 
+    /// directory of the journal, on [a volume of its own](../guides/deployment.md#a-journal-volume)
+    /// with at least eight times `journal.file.bytes`; empty: the journal is in `data.dir`
+    journal_dir: String = "", Kind::Text, "journal.dir";
+
     /// writes the journal with direct I/O, bypassing the page cache, if the file system supports it
     journal_direct_io: bool = true, Kind::Bool, "journal.direct.io";
 

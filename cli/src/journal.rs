@@ -1,0 +1,106 @@
+//! `tidelog journal`: moves the journal of a stopped broker, or gives up one that the broker refuses.
+
+use crate::start::Settings;
+use anyhow::{Result, anyhow, bail};
+use clap::Subcommand;
+use tidelog_broker::config::BrokerConfig;
+use tidelog_broker::data_dir::{DataDirError, StoppedBroker};
+use tidelog_broker::metadata::version::FIRST_WITH_JOURNAL_DIR;
+use tidelog_replication::journal_volume::{JournalDirError, JournalId, Moved};
+
+#[derive(Debug, Subcommand)]
+pub enum Journal {
+    /// Move the journal to journal.dir, or into data.dir if journal.dir is not set. After an
+    /// interruption, repeat the command
+    #[command(
+        after_help = "Examples:\n  tidelog journal move --config /etc/tidelog/broker.toml\n  \
+                      tidelog journal move --config broker.toml --set journal.dir=/mnt/journal"
+    )]
+    Move {
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Give up a journal that the broker refuses, so that its next start rebuilds every replica from
+    /// the other brokers. Partitions without another replica are lost
+    #[command(
+        after_help = "Example:\n  tidelog journal rebuild --config broker.toml --lost 5f0c9d1e7a3b2468"
+    )]
+    Rebuild {
+        #[command(flatten)]
+        settings: Settings,
+        /// The id of the journal, which the refused broker has printed
+        #[arg(long, value_name = "ID")]
+        lost: JournalId,
+    },
+}
+
+impl Journal {
+    pub fn run(self) -> Result<()> {
+        match self {
+            Journal::Move { settings } => move_journal(&settings.load()?),
+            Journal::Rebuild { settings, lost } => order_rebuild(&settings.load()?, lost),
+        }
+    }
+}
+
+/// These errors state their causes, so their sources are not attached again.
+fn explain(error: JournalDirError) -> anyhow::Error {
+    anyhow!("{error}")
+}
+
+fn lock(config: &BrokerConfig) -> Result<StoppedBroker> {
+    StoppedBroker::lock(config).map_err(|error| match error {
+        DataDirError::Locked(_) => anyhow!("{error}: stop the broker first"),
+        other => anyhow!("{other}"),
+    })
+}
+
+fn move_journal(config: &BrokerConfig) -> Result<()> {
+    let broker = lock(config)?;
+    let layout = &broker.layout;
+    if let Some(version) = broker.format_version
+        && version < FIRST_WITH_JOURNAL_DIR
+        && layout.journal_dir.is_some()
+        && layout.has_journal_in_data_dir()
+    {
+        bail!(
+            "journal.dir needs metadata.version {FIRST_WITH_JOURNAL_DIR}, and this data directory \
+             is at {version}: start the broker without journal.dir, and once every broker runs a \
+             build that supports it, raise it with `tidelog cluster feature set metadata.version \
+             {FIRST_WITH_JOURNAL_DIR}`"
+        );
+    }
+    match layout.move_journal().map_err(explain)? {
+        Moved::NoJournal => println!(
+            "{} has no journal, so there is nothing to move",
+            layout.data_dir.display()
+        ),
+        Moved::InPlace(dir) => println!("the journal is in {} already", dir.display()),
+        Moved::Done { from, to } => println!(
+            "moved the journal from {} to {}",
+            from.display(),
+            to.display()
+        ),
+    }
+    Ok(())
+}
+
+fn order_rebuild(config: &BrokerConfig, lost: JournalId) -> Result<()> {
+    let broker = lock(config)?;
+    let me = config.broker_id();
+    // An empty data directory that may not form a cluster waits for the brokers of its old one.
+    let awaits_cluster = broker.format_version.is_none() && !config.fixed.cluster_formation_enable;
+    let expects_others = awaits_cluster || config.seeds().iter().any(|seed| seed.broker != me);
+    let ordered = broker.layout.order_rebuild(lost, expects_others);
+    if let Some(kept) = ordered.map_err(explain)?.set_aside {
+        println!(
+            "the refused files are in {}; delete them when the cluster is healthy",
+            kept.display()
+        );
+    }
+    println!(
+        "journal {lost} is given up: start broker {me}, and keep all other brokers running until it \
+         is ready"
+    );
+    Ok(())
+}
