@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
+use tidelog_jepsen::run::disk::DiskOptions;
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::{self, Options, WORKLOADS, schedule};
 use tokio::signal::unix::{SignalKind, signal};
@@ -95,6 +96,11 @@ struct Run {
     /// Brokers to test: tidelog, or kafka from the jars in the directory that KAFKA_LIBS names
     #[arg(long, default_value = "tidelog", value_parser = ["tidelog", "kafka"])]
     peer: String,
+    #[command(flatten)]
+    disks: DiskOptions,
+    /// A setting for all brokers, with a TOML value; with an empty value, the broker's default applies
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
+    settings: Vec<(String, String)>,
     /// Partitions per topic
     #[arg(long, default_value_t = 4)]
     partitions: i32,
@@ -110,6 +116,11 @@ struct Run {
     /// Number of spin loops for the `busy` fault; default: 8 per CPU
     #[arg(long)]
     busy_loops: Option<usize>,
+}
+
+fn setting(text: &str) -> Result<(String, String)> {
+    let (name, value) = text.split_once('=').context("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn validated(names: Vec<String>, all: &[&str], what: &str) -> Result<BTreeSet<String>> {
@@ -133,6 +144,10 @@ async fn run(args: Run) -> Result<bool> {
         true => kinds.iter().map(|kind| (*kind).to_owned()).collect(),
         false => validated(args.faults, &kinds, "fault")?,
     };
+    ensure!(
+        args.peer == "tidelog" || !args.disks.journal_disk,
+        "--journal-disk needs --peer tidelog"
+    );
     let peer = if args.peer == "kafka" {
         Peer::kafka()?
     } else {
@@ -156,6 +171,8 @@ async fn run(args: Run) -> Result<bool> {
         stretch: args.stretch,
         is_tiered: args.tiered,
         peer,
+        disks: args.disks,
+        settings: args.settings,
         dir: out.canonicalize()?,
         partitions: args.partitions,
         many_partitions: args.many_partitions,

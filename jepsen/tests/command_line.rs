@@ -24,6 +24,12 @@ fn invalid_arguments_are_rejected_before_anything_starts() {
             "store-down",
         ),
         (["--workload", "appendix", "--binary", PROGRAM], "appendix"),
+        (["--file-system", "fat", "--binary", PROGRAM], "fat"),
+        (["--set", "journal.dir", "--binary", PROGRAM], "NAME=VALUE"),
+        (
+            ["--journal-disk", "--peer", "kafka", "--seed=1"],
+            "--journal-disk",
+        ),
         (["--faults", "none", "--binary", "/no/broker"], "/no/broker"),
     ] {
         let out = tempfile::tempdir().expect("a temporary directory");

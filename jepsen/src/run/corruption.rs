@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
+use super::process::Directories;
 use super::random::Random;
 
 /// The header is left intact, because a file that is not recognized as a journal is a different
@@ -55,11 +56,11 @@ fn flip(path: &Path, range: Range<usize>, random: &mut Random) -> Result<bool> {
 ///
 /// # Errors
 /// Fails if a file cannot be read or written.
-pub fn corrupt_files(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
+pub fn corrupt_files(directories: &Directories, random: &mut Random) -> Result<Vec<String>> {
     let mut done = Vec::new();
     let (mut segments, mut indexes) = (Vec::new(), Vec::new());
     // A broker that has just been wiped has no partitions yet.
-    let partitions = fs::read_dir(data_dir.join("partitions")).into_iter();
+    let partitions = fs::read_dir(directories.data.join("partitions")).into_iter();
     for partition in partitions.flatten().flatten() {
         segments.extend(closed(&partition.path(), "log"));
         indexes.extend(closed(&partition.path(), "index"));
@@ -86,7 +87,7 @@ pub fn corrupt_files(data_dir: &Path, random: &mut Random) -> Result<Vec<String>
         }
     }
     // Only half of the time, because this makes the broker rebuild all its replicas.
-    let journals = closed(&data_dir.join("journal"), "journal");
+    let journals = closed(&directories.journal(), "journal");
     if random.between(0, 2) == 0
         && let Some(path) = journals.last()
         && flip(path, JOURNAL_HEADER_BYTES..usize::MAX, random)?
@@ -101,10 +102,10 @@ pub fn corrupt_files(data_dir: &Path, random: &mut Random) -> Result<Vec<String>
 ///
 /// # Errors
 /// Fails if the file cannot be read or written.
-pub fn corrupt_journal(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
+pub fn corrupt_journal(directories: &Directories, random: &mut Random) -> Result<Vec<String>> {
     /// Later batches must follow: corruption of the last one looks like an interrupted write.
     const INTACT_FROM: usize = 256 * 1024;
-    let journals = files(&data_dir.join("journal"), "journal");
+    let journals = files(&directories.journal(), "journal");
     let Some(path) = journals.first() else {
         return Ok(Vec::new());
     };
@@ -132,9 +133,13 @@ mod tests {
             }
         }
         let mut random = Random::new(3);
+        let directories = Directories {
+            data: dir.clone(),
+            separate_journal: None,
+        };
         let mut changes = Vec::new();
         for _ in 0..20 {
-            changes.extend(corrupt_files(&dir, &mut random).unwrap());
+            changes.extend(corrupt_files(&directories, &mut random).unwrap());
         }
         assert!(
             changes.iter().any(|line| line.contains("00.log")),

@@ -71,6 +71,7 @@ use tokio::time::{Instant, sleep};
 
 use amqp::AMQP;
 use clients::Clients;
+use disk::{Disk, DiskKind, DiskOptions};
 use members::Members;
 use mqtt::MQTT;
 use nemesis::Nemesis;
@@ -78,6 +79,7 @@ use network::Network;
 use peer::Peer;
 use process::Process;
 use queue::{DEAD_LETTERS, QUEUE};
+use random::Random;
 use recorder::Recorder;
 use retention::RETENTION;
 use sqs::SQS;
@@ -125,6 +127,9 @@ pub struct Options {
     /// Whether the topics use tiered storage, unless they are compacted.
     pub is_tiered: bool,
     pub peer: Peer,
+    pub disks: DiskOptions,
+    /// Broker settings with TOML values, which replace those of the run. An empty value removes one.
+    pub settings: Vec<(String, String)>,
     /// The directory for logs, data and reports.
     pub dir: PathBuf,
     pub partitions: i32,
@@ -243,20 +248,7 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     if options.workloads.contains(SQS) && options.faults.remove("clock") {
         skipped.push("clock: the timeouts of SQS follow the wall clock".to_owned());
     }
-    let wants_disks = schedule::DISK_KINDS
-        .iter()
-        .any(|kind| options.faults.contains(*kind));
-    let has_disks = match wants_disks.then(|| disk::Disk::check(&options.dir)) {
-        Some(Ok(())) => true,
-        Some(Err(error)) => {
-            skipped.push(format!("disk faults: {error:#}"));
-            options
-                .faults
-                .retain(|kind| !schedule::DISK_KINDS.contains(&kind.as_str()));
-            false
-        }
-        None => false,
-    };
+    let disks = disk_kind(&mut options, &mut skipped)?;
     if options.faults.contains("clock")
         && let Err(error) = clock::Clock::library()
     {
@@ -266,7 +258,7 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     for line in &skipped {
         println!("skipped {line}");
     }
-    let mut nemesis = nemesis(&options, network, has_disks)?;
+    let mut nemesis = nemesis(&options, network, disks.as_ref())?;
     nemesis.start_all()?;
     let topics = topics(&options);
     create_topics(&nemesis.run, &topics).await?;
@@ -335,15 +327,39 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     Ok(verdict)
 }
 
-fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemesis> {
+/// The kind of the brokers' dedicated disks, if they need any. Removes the disk faults if this
+/// machine has no such disks.
+fn disk_kind(options: &mut Options, skipped: &mut Vec<String>) -> Result<Option<DiskKind>> {
+    let is_disk_fault = |kind: &String| schedule::DISK_KINDS.contains(&kind.as_str());
+    if !options.disks.is_explicit() && !options.faults.iter().any(is_disk_fault) {
+        return Ok(None);
+    }
+    match DiskKind::choose(&options.disks, &options.dir, skipped) {
+        Ok(kind) => Ok(Some(kind)),
+        Err(error) if options.disks.is_explicit() => Err(error).context("create a disk"),
+        Err(error) => {
+            skipped.push(format!("disk faults: {error:#}"));
+            options.faults.retain(|kind| !is_disk_fault(kind));
+            Ok(None)
+        }
+    }
+}
+
+fn disks_of(id: i32, kind: &DiskKind, options: &Options) -> Result<Vec<Disk>> {
+    let bytes = volume::disk_bytes(&options.workloads, options.duration);
+    let mut names = vec![format!("disk-{id}")];
+    names.extend(options.disks.journal_disk.then(|| format!("journal-{id}")));
+    let create = |name: &String| Disk::create(kind, &options.dir, name, bytes);
+    names.iter().map(create).collect()
+}
+
+fn nemesis(options: &Options, network: Network, disk_kind: Option<&DiskKind>) -> Result<Nemesis> {
     let count = options.brokers();
-    let disk_bytes = volume::disk_bytes(&options.workloads, options.duration);
     let store = options.is_tiered.then(|| Store::create(&options.dir));
     let store = store.transpose()?;
     let brokers: Result<Vec<Process>> = (1..=count)
         .map(|id| {
-            let name = format!("disk-{id}");
-            let disk = has_disks.then(|| disk::Disk::create(&options.dir, &name, disk_bytes));
+            let disks = disk_kind.map(|kind| disks_of(id, kind, options));
             let has_clock = options.faults.contains("clock");
             let clock =
                 has_clock.then(|| clock::Clock::create(options.dir.join(format!("clock-{id}"))));
@@ -353,7 +369,7 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
                 1..=BROKERS,
                 &options.dir,
                 &options.peer,
-                disk.transpose()?,
+                disks.transpose()?.unwrap_or_default(),
                 clock.transpose()?,
             )?;
             broker.not_joined = id == BROKERS_WITH_MOVES;
@@ -368,6 +384,9 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
             }
             if options.workloads.contains(SQS) {
                 broker.add_settings(&sqs::broker_settings())?;
+            }
+            for (name, value) in &options.settings {
+                broker.add_settings(&[(name.as_str(), value.clone())])?;
             }
             Ok(broker)
         })
@@ -398,6 +417,7 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
         network,
         store,
         off: BTreeSet::new(),
+        losses: Random::new(options.seed),
         busy_loops: options.busy_loops,
         busy: None,
         failures: Vec::new(),

@@ -1,7 +1,6 @@
 //! Injects the scheduled faults and heals them.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +13,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::Run;
 use super::busy::Busy;
 use super::corruption;
-use super::disk::Disk;
+use super::disk::{Disk, Loss};
 use super::members::Members;
 use super::network::Network;
 use super::peer::Peer;
-use super::process::Process;
+use super::process::{Directories, Process};
 use super::random::Random;
 use super::recorder::{Recorder, Span};
 use super::schedule::{Fault, Step, Target};
@@ -52,6 +51,8 @@ pub struct Nemesis {
     pub members: Members,
     /// Brokers whose disk is powered off.
     pub off: BTreeSet<i32>,
+    /// Chooses what each power loss does to the unflushed writes.
+    pub losses: Random,
     /// The number of spin loops for the `busy` fault. `busy` holds them while they run.
     pub busy_loops: usize,
     pub busy: Option<Busy>,
@@ -212,10 +213,12 @@ impl Nemesis {
             }
         };
         let affected = self.resolve(target).await;
-        // All disks lose power at the same moment.
+        if let Fault::PowerLoss(_) = fault {
+            self.cut_power(&affected)?;
+        }
         if let Fault::PowerLoss(_) | Fault::DiskError(_) = fault {
             for id in &affected {
-                self.broker(*id).disk_off()?;
+                self.broker(*id).disks_off()?;
                 self.off.insert(*id);
             }
         }
@@ -226,8 +229,10 @@ impl Nemesis {
                 Fault::Slow(_) => self.network.shape(*id, SLOW_LINK)?,
                 Fault::Lossy(_) => self.network.make_lossy(*id)?,
                 Fault::Restart(_) => self.restart(*id).await?,
-                Fault::DiskFull(_) if !self.off.contains(id) => self.disk(*id)?.fill()?,
-                Fault::DiskStall(_) if !self.off.contains(id) => self.disk(*id)?.freeze()?,
+                Fault::DiskFull(_) if !self.off.contains(id) => self.each_disk(*id, Disk::fill)?,
+                Fault::DiskStall(_) if !self.off.contains(id) => {
+                    self.each_disk(*id, Disk::freeze)?
+                }
                 Fault::Damage(_) => self.damage(*id, corruption::corrupt_files)?,
                 Fault::Clock(_, seconds) => self.broker(*id).set_clock(seconds)?,
                 _ => {}
@@ -240,9 +245,19 @@ impl Nemesis {
         &mut self.brokers[id as usize - 1]
     }
 
-    fn disk(&mut self, id: i32) -> Result<&mut Disk> {
-        let disk = self.broker(id).disk.as_mut();
-        disk.context("the broker has no dedicated disk")
+    fn each_disk(&mut self, id: i32, change: fn(&mut Disk) -> Result<()>) -> Result<()> {
+        self.broker(id).disks.iter_mut().try_for_each(change)
+    }
+
+    /// Cuts the power of all these brokers' disks at the same moment.
+    fn cut_power(&mut self, affected: &[i32]) -> Result<()> {
+        let loss = Loss::random(&mut self.losses);
+        // Thawing takes milliseconds, which must not separate the cuts.
+        for id in affected {
+            self.broker(*id).thaw();
+        }
+        let mut affected = affected.iter();
+        affected.try_for_each(|id| self.broker(*id).cut_power(loss))
     }
 
     fn store(&mut self) -> Result<&mut Store> {
@@ -258,9 +273,7 @@ impl Nemesis {
         // A paused broker would not handle the signal, and one that is blocked on its disk cannot
         // stop.
         broker.signal(Signal::CONT);
-        if let Some(disk) = &mut broker.disk {
-            disk.thaw();
-        }
+        broker.thaw();
         broker.signal(Signal::TERM);
         let deadline = Instant::now() + peer.stop_limit();
         while broker.is_running() {
@@ -308,15 +321,15 @@ impl Nemesis {
     fn damage(
         &mut self,
         id: i32,
-        damage: fn(&Path, &mut Random) -> Result<Vec<String>>,
+        damage: fn(&Directories, &mut Random) -> Result<Vec<String>>,
     ) -> Result<()> {
         // A broker that has not joined yet has no data.
         if self.off.contains(&id) || self.broker(id).not_joined {
             return Ok(());
         }
         let seed = self.recorder.now_ms();
-        self.kill_and_start(id, |data_dir| {
-            for line in damage(data_dir, &mut Random::new(seed))? {
+        self.kill_and_start(id, |directories| {
+            for line in damage(directories, &mut Random::new(seed))? {
                 println!("            {line}");
             }
             Ok(())
@@ -331,38 +344,36 @@ impl Nemesis {
             return Ok(Vec::new());
         }
         // A directory that has not been admitted would replace its successor when it returned.
-        let identity = std::fs::read_to_string(self.broker(id).data_dir.join("broker.json"));
+        let identity = self.broker(id).directories.data.join("broker.json");
+        let identity = std::fs::read_to_string(identity);
         let has_joined = identity.is_ok_and(|text| !text.contains(r#""cluster_id": """#));
         let returns = returns && has_joined;
-        self.kill_and_start(id, |data_dir| {
-            wipe::set_aside(data_dir)?;
+        self.kill_and_start(id, |directories| {
+            directories.each(wipe::set_aside)?;
             match returns {
                 true => Ok(()),
-                false => wipe::delete_aside(data_dir),
+                false => directories.each(wipe::delete_aside),
             }
         })?;
         if returns {
             let delay_ms = Random::new(self.recorder.now_ms()).between(0, RETURN_DELAY_MAX_MS);
             sleep(Duration::from_millis(delay_ms)).await;
-            self.kill_and_start(id, wipe::exchange)?;
+            self.kill_and_start(id, |directories| directories.each(wipe::exchange))?;
             self.broker(id).has_old_data_dir = true;
         }
         Ok(vec![id])
     }
 
-    /// Kills a broker, runs `meanwhile` on its data directory, and starts it again.
+    /// Kills a broker, runs `meanwhile` on its directories, and starts it again.
     fn kill_and_start(
         &mut self,
         id: i32,
-        meanwhile: impl FnOnce(&Path) -> Result<()>,
+        meanwhile: impl FnOnce(&Directories) -> Result<()>,
     ) -> Result<()> {
         let peer = self.peer.clone();
         let broker = self.broker(id);
         broker.kill();
-        if let Some(disk) = &mut broker.disk {
-            disk.thaw();
-        }
-        meanwhile(&broker.data_dir)?;
+        meanwhile(&broker.directories)?;
         broker.start(&peer)
     }
 
@@ -374,11 +385,11 @@ impl Nemesis {
             .filter(|id| !self.off.contains(id))
             .collect();
         for id in &on {
-            self.disk(*id)?.freeze()?;
+            self.each_disk(*id, Disk::freeze)?;
         }
         sleep(Duration::from_millis(150)).await;
         for id in &on {
-            self.disk(*id)?.thaw();
+            self.broker(*id).thaw();
         }
         sleep(Duration::from_millis(50)).await;
         Ok(())
@@ -432,17 +443,17 @@ impl Nemesis {
             store.heal()?;
         }
         for id in std::mem::take(&mut self.off) {
-            self.broker(id).disk_on()?;
+            self.broker(id).disks_on()?;
         }
         for broker in &mut self.brokers {
-            if let Some(disk) = &mut broker.disk {
+            for disk in &mut broker.disks {
                 disk.thaw();
                 disk.empty();
             }
             if std::mem::take(&mut broker.has_old_data_dir) {
                 broker.kill();
-                wipe::exchange(&broker.data_dir)?;
-                wipe::delete_aside(&broker.data_dir)?;
+                broker.directories.each(wipe::exchange)?;
+                broker.directories.each(wipe::delete_aside)?;
             }
             broker.set_clock(0)?;
             broker.signal(Signal::CONT);

@@ -9,9 +9,34 @@ use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::clock::Clock;
-use super::disk::Disk;
+use super::disk::{Disk, Loss, LostBlocks};
 use super::network::{Host, Network};
 use super::peer::{BrokerLocation, Peer};
+
+/// Where a broker keeps its data.
+pub struct Directories {
+    pub data: PathBuf,
+    /// The value of `journal.dir`, if that is set.
+    pub separate_journal: Option<PathBuf>,
+}
+
+impl Directories {
+    /// The directory of the journal's files.
+    #[must_use]
+    pub fn journal(&self) -> PathBuf {
+        let parent = self.separate_journal.as_ref().unwrap_or(&self.data);
+        parent.join("journal")
+    }
+
+    /// Applies `change` to the data directory, and to a separate journal directory.
+    ///
+    /// # Errors
+    /// Fails if `change` does.
+    pub fn each(&self, change: fn(&Path) -> Result<()>) -> Result<()> {
+        change(&self.data)?;
+        self.separate_journal.as_deref().map_or(Ok(()), change)
+    }
+}
 
 /// A broker's paths and address, and its process while it runs.
 pub struct Process {
@@ -19,14 +44,14 @@ pub struct Process {
     /// The address of its Kafka listener.
     pub address: String,
     pub log_path: PathBuf,
-    pub data_dir: PathBuf,
-    /// Its dedicated disk, if any.
-    pub disk: Option<Disk>,
+    pub directories: Directories,
+    /// Its dedicated disks, if any: one for its data, and possibly a second for its journal.
+    pub disks: Vec<Disk>,
     /// Its adjustable clock, if any.
     pub clock: Option<Clock>,
     /// The broker has not joined yet, so starting it does nothing.
     pub not_joined: bool,
-    /// Whether `data_dir` is a directory that has been wiped before, and has returned.
+    /// Whether its data directory is one that has been wiped before, and has returned.
     pub has_old_data_dir: bool,
     /// Byte ranges of its log that were written while its disk was failing.
     pub disk_failure_log_ranges: Vec<Range<usize>>,
@@ -47,13 +72,13 @@ impl Process {
         seeds: RangeInclusive<i32>,
         dir: &Path,
         peer: &Peer,
-        disk: Option<Disk>,
+        disks: Vec<Disk>,
         clock: Option<Clock>,
     ) -> Result<Self> {
         let first_seed = *seeds.start();
         let hosts: Vec<String> = seeds.map(|id| network.address(Host::Broker(id))).collect();
         let host = network.address(Host::Broker(id));
-        let data_dir = match &disk {
+        let data_dir = match disks.first() {
             Some(disk) => disk.dir().join("data"),
             None => dir.join(format!("data-{id}")),
         };
@@ -67,12 +92,16 @@ impl Process {
             config_path: &config_path,
         };
         peer.configure(&location)?;
-        Ok(Self {
+        let separate_journal = disks.get(1).map(|disk| disk.dir().join("volume"));
+        let broker = Self {
             id,
             address: location.address(),
             log_path: dir.join(format!("broker-{id}.log")),
-            data_dir,
-            disk,
+            directories: Directories {
+                data: data_dir,
+                separate_journal,
+            },
+            disks,
             clock,
             not_joined: false,
             has_old_data_dir: false,
@@ -80,10 +109,15 @@ impl Process {
             namespace: network.namespace(id),
             config_path,
             child: None,
-        })
+        };
+        if let Some(journal) = &broker.directories.separate_journal {
+            broker.add_settings(&[("journal.dir", format!("\"{}\"", journal.display()))])?;
+        }
+        Ok(broker)
     }
 
-    /// Adds settings, with TOML values, to the broker's configuration, or replaces them.
+    /// Adds settings, with TOML values, to the broker's configuration, or replaces them. An empty
+    /// value removes the setting.
     ///
     /// # Errors
     /// Fails if the file cannot be written.
@@ -96,6 +130,7 @@ impl Process {
         let kept = old.lines().filter(is_kept).map(|line| format!("{line}\n"));
         let added = settings
             .iter()
+            .filter(|(_, value)| !value.is_empty())
             .map(|(name, value)| format!("{name} = {value}\n"));
         fs::write(&self.config_path, String::from_iter(kept.chain(added)))
             .context("write a broker's configuration")
@@ -113,7 +148,7 @@ impl Process {
             .create(true)
             .append(true)
             .open(&self.log_path)?;
-        let command = peer.command(&self.data_dir, &self.config_path)?;
+        let command = peer.command(&self.directories.data, &self.config_path)?;
         let child = Command::new("ip")
             .args([
                 "netns",
@@ -172,38 +207,61 @@ impl Process {
         fs::metadata(&self.log_path).map_or(0, |log| log.len() as usize)
     }
 
-    /// Makes the broker's disk fail.
+    /// Begins a power loss of the broker's disks. [`disks_off`](Self::disks_off) must follow.
     ///
     /// # Errors
-    /// Fails if the broker has no dedicated disk or the file system rejects the shutdown.
-    pub fn disk_off(&mut self) -> Result<()> {
-        let from = self.log_bytes();
-        self.disk_failure_log_ranges.push(from..usize::MAX);
-        let disk = self.disk.as_mut();
-        disk.context("the broker has no dedicated disk")?
-            .power_off()
+    /// Fails if a device has exited.
+    pub fn cut_power(&mut self, loss: Loss) -> Result<()> {
+        self.expect_disk_errors();
+        let mut disks = self.disks.iter_mut();
+        disks.try_for_each(|disk| disk.cut_power(loss))
     }
 
-    /// Kills the broker if it is alive, and remounts its disk.
+    /// Makes the broker's disks fail.
     ///
     /// # Errors
-    /// Fails if the disk cannot be mounted.
-    pub fn disk_on(&mut self) -> Result<()> {
+    /// Fails if a file system rejects the shutdown.
+    pub fn disks_off(&mut self) -> Result<()> {
+        self.expect_disk_errors();
+        self.disks.iter_mut().try_for_each(Disk::shut_down)
+    }
+
+    fn expect_disk_errors(&mut self) {
+        let last = self.disk_failure_log_ranges.last();
+        if last.is_none_or(|range| range.end != usize::MAX) {
+            let from = self.log_bytes();
+            self.disk_failure_log_ranges.push(from..usize::MAX);
+        }
+    }
+
+    /// Kills the broker if it is alive, and remounts its disks.
+    ///
+    /// # Errors
+    /// Fails if a disk cannot be mounted.
+    pub fn disks_on(&mut self) -> Result<()> {
         self.kill();
         let until = self.log_bytes();
         if let Some(off) = self.disk_failure_log_ranges.last_mut() {
             off.end = off.end.min(until);
         }
-        let disk = self.disk.as_mut();
-        disk.context("the broker has no dedicated disk")?.power_on()
+        for disk in &mut self.disks {
+            if let Some(LostBlocks { lost, cached }) = disk.power_on()? {
+                let name = disk.dir().file_name().unwrap_or_default().display();
+                println!("            {name} lost {lost} of {cached} unflushed blocks");
+            }
+        }
+        Ok(())
+    }
+
+    /// Unblocks the writes to its disks.
+    pub fn thaw(&mut self) {
+        self.disks.iter_mut().for_each(Disk::thaw);
     }
 
     /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         // A process that is blocked on a frozen disk cannot be killed.
-        if let Some(disk) = &mut self.disk {
-            disk.thaw();
-        }
+        self.thaw();
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
             let _ = child.wait();

@@ -55,7 +55,7 @@ impl Sites {
                     ids.clone(),
                     dir,
                     &sites.peer,
-                    None,
+                    Vec::new(),
                     None,
                 );
                 sites.brokers.push(broker?);

@@ -17,6 +17,7 @@ use tidelog_broker::config::{BrokerConfig, Service, Source};
 use tidelog_broker::{Broker, RunningBroker};
 use tidelog_jepsen::check;
 use tidelog_jepsen::run::amqp::{self, AMQP};
+use tidelog_jepsen::run::disk::DiskOptions;
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::recorder::Recorder;
 use tidelog_jepsen::{Kind, run as jepsen};
@@ -94,6 +95,8 @@ impl Cluster {
             peer: Peer::Tidelog {
                 binary: PathBuf::new(),
             },
+            disks: DiskOptions::default(),
+            settings: Vec::new(),
             dir: options.dir.clone(),
             partitions: PARTITIONS,
             many_partitions: 0,
