@@ -11,6 +11,7 @@ mod backup;
 mod backup_contents;
 mod bad_input;
 mod balance;
+mod bench_disk;
 mod catch_up;
 mod changed_settings;
 mod client;

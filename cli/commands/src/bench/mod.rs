@@ -1,14 +1,17 @@
 //! `tidelog bench`: benchmarks a cluster. `records` produces and consumes records, `transactions`
 //! commits transactions, `topic` provides their topic and `latencies` computes percentiles.
+//! `disk` benchmarks a local disk instead.
 
+mod disk;
 mod latencies;
 mod records;
 mod topic;
 mod transactions;
 
-use crate::output::Target;
+use crate::output::{self, Target};
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use disk::Disk;
 use records::Records;
 use transactions::Transactions;
 
@@ -17,7 +20,8 @@ use transactions::Transactions;
     args_conflicts_with_subcommands = true,
     after_help = "Examples:\n  tidelog bench --records 1000000 --record-bytes 1024\n  \
                   tidelog bench --rate 5000 --records 50000 --compression zstd --output json\n  \
-                  tidelog bench transactions --producers 8 --size 100"
+                  tidelog bench transactions --producers 8 --size 100\n  \
+                  tidelog bench disk /var/lib/tidelog"
 )]
 pub struct Bench {
     #[command(flatten)]
@@ -35,14 +39,22 @@ enum Load {
         after_help = "Example:\n  tidelog bench transactions --producers 8 --size 100 --seconds 10"
     )]
     Transactions(Transactions),
+    /// Measure a local disk, and estimate a broker's rate and latency on it; needs no cluster
+    #[command(after_help = "Examples:\n  tidelog bench disk /var/lib/tidelog\n  \
+                            tidelog bench disk /mnt/volume --seconds 10m --space 4GiB --json")]
+    Disk(Disk),
 }
 
 impl Bench {
     pub fn run(self) -> Result<()> {
-        self.target.administer(async |admin, _| match self.load {
-            Some(Load::Transactions(load)) => load.run(&self.target, admin).await,
-            None => self.records.run(&self.target, admin).await,
-        })
+        let target = &self.target;
+        match self.load {
+            Some(Load::Disk(disk)) => output::run(disk.run(target.json())),
+            Some(Load::Transactions(load)) => {
+                target.administer(async |admin, _| load.run(target, admin).await)
+            }
+            None => target.administer(async |admin, _| self.records.run(target, admin).await),
+        }
     }
 }
 
@@ -50,12 +62,17 @@ impl Bench {
 fn value(bytes: u32, noise: &mut u64) -> Vec<u8> {
     let mut value = vec![b'x'; bytes as usize];
     for word in value.chunks_exact_mut(16) {
-        *noise ^= *noise << 13;
-        *noise ^= *noise >> 7;
-        *noise ^= *noise << 17;
-        word[..8].copy_from_slice(&noise.to_le_bytes());
+        word[..8].copy_from_slice(&next_noise(noise).to_le_bytes());
     }
     value
+}
+
+/// Advances a xorshift generator, whose state must not be 0.
+fn next_noise(state: &mut u64) -> u64 {
+    *state ^= *state << 13;
+    *state ^= *state >> 7;
+    *state ^= *state << 17;
+    *state
 }
 
 #[cfg(test)]
