@@ -505,7 +505,8 @@ mod tests {
             file_bytes: 4 << 20,
             ..JournalConfig::default()
         };
-        let (_, position) = super::super::recovery::recover(&config.dir).unwrap();
+        let (_, position) =
+            super::super::recovery::recover(&config.dir, config.data_dir()).unwrap();
         let (files, first) = FileSet::open(&config, &position, 0).unwrap();
         assert_eq!(first.initialized_end, BLOCK as u64);
         let records = Aligned::copy_of(&vec![7; 1 << 20]);

@@ -212,6 +212,20 @@ pub trait ReferencedFile: Send + Sync {
     /// # Errors
     /// Fails if durability is uncertain. The journal then aborts the process.
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError>;
+
+    /// The first half of a sync: writes `range` to the device, without making it durable. Returns
+    /// false if that is not possible, and the caller must then call [`ReferencedFile::sync`].
+    fn write_out(&self, _range: Range<u64>) -> bool {
+        false
+    }
+
+    /// The second half of a sync, after [`ReferencedFile::write_out`] has returned true for `range`.
+    ///
+    /// # Errors
+    /// Same as [`ReferencedFile::sync`].
+    fn commit(&self, range: Range<u64>) -> Result<(), StorageError> {
+        self.sync(range)
+    }
 }
 
 /// Runs on the journal's thread once the submission is durable.
@@ -303,10 +317,10 @@ struct Shared {
 }
 
 impl Shared {
-    /// Whether initializing fresh blocks is worth its bytes. It is not if the volume is short of
-    /// bandwidth, or if references will end the file long before it is full.
+    /// Whether initializing the next file is worth its bytes. It is not if references will end that
+    /// file long before it is full.
     fn wants_zeros(&self) -> bool {
-        self.volumes.backlog_bytes().is_none() && !self.is_mostly_references.load(Ordering::Relaxed)
+        self.volumes.has_room_for_zeros() && !self.is_mostly_references.load(Ordering::Relaxed)
     }
 
     /// Queues a submission for the writer. A closed journal drops it.

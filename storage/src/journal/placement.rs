@@ -9,9 +9,9 @@
 use std::time::{Duration, Instant};
 
 /// The load is evaluated in periods of at least this length.
-const PERIOD: Duration = Duration::from_millis(200);
+const PERIOD: Duration = Duration::from_millis(100);
 /// The weight of one period in the average load.
-const PERIOD_WEIGHT: f64 = 0.4;
+const PERIOD_WEIGHT: f64 = 0.35;
 /// Bandwidth is short once writing all batches to the journal would take this share of it, and
 /// until that would take less than the second share.
 const SHORT_FROM: f64 = 0.85;
@@ -23,7 +23,7 @@ const LACKS_OPERATIONS_BELOW: f64 = 0.5;
 /// The backlog that is worth a segment sync: its bounds, and its change in one period.
 const BACKLOG_BYTES_MIN: f64 = 12.0 * 1024.0;
 const BACKLOG_BYTES_MAX: f64 = 1024.0 * 1024.0;
-const BACKLOG_STEP: f64 = 1.25;
+const BACKLOG_STEP: f64 = 1.12;
 /// Segments relieve a journal on its own volume only if their volume is faster by this factor.
 const FASTER_FACTOR: f64 = 1.5;
 
@@ -46,14 +46,24 @@ pub struct Observation {
     pub segments: SegmentVolume,
 }
 
+/// The bytes that journal writes have made durable.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Durable {
+    pub journal_bytes: u64,
+    /// Bytes of batches that are in segments only.
+    pub referenced_bytes: u64,
+}
+
 /// The decision for one journal.
 #[derive(Debug)]
 pub struct Placement {
     period_began: Instant,
-    period_bytes: u64,
+    period: Durable,
     transferred_bytes: u64,
     /// The average bytes per second that become durable, in the journal or in segments.
     load: f64,
+    /// The part of `load` that is in the journal.
+    journal_load: f64,
     /// `Some` while bandwidth is short.
     backlog_bytes: Option<f64>,
 }
@@ -62,9 +72,10 @@ impl Placement {
     pub fn new(now: Instant, transferred_bytes: u64) -> Placement {
         Placement {
             period_began: now,
-            period_bytes: 0,
+            period: Durable::default(),
             transferred_bytes,
             load: 0.0,
+            journal_load: 0.0,
             backlog_bytes: None,
         }
     }
@@ -75,15 +86,20 @@ impl Placement {
         self.backlog_bytes.map(|bytes| bytes as u64)
     }
 
-    /// Records a journal write that made `bytes` durable, including the bytes that it references.
-    /// Calls `observe` and returns true if the write has ended a period.
+    /// The average bytes per second of the journal's records.
+    pub fn journal_load(&self) -> f64 {
+        self.journal_load
+    }
+
+    /// Records a journal write. Calls `observe` and returns true if the write has ended a period.
     pub fn record(
         &mut self,
-        bytes: u64,
+        write: Durable,
         now: Instant,
         observe: impl FnOnce() -> Observation,
     ) -> bool {
-        self.period_bytes += bytes;
+        self.period.journal_bytes += write.journal_bytes;
+        self.period.referenced_bytes += write.referenced_bytes;
         let length = now.saturating_duration_since(self.period_began);
         if length < PERIOD {
             return false;
@@ -91,14 +107,16 @@ impl Placement {
         let volume = observe();
         let per_second = |bytes: u64| bytes as f64 / length.as_secs_f64();
         let weight = (PERIOD_WEIGHT * length.div_duration_f64(PERIOD)).min(1.0);
-        self.load += (per_second(self.period_bytes) - self.load) * weight;
+        let period = std::mem::take(&mut self.period);
+        let journal_load = per_second(period.journal_bytes);
+        self.load += (journal_load + per_second(period.referenced_bytes) - self.load) * weight;
+        self.journal_load += (journal_load - self.journal_load) * weight;
         let used = per_second(volume.transferred_bytes - self.transferred_bytes);
         self.backlog_bytes = volume
             .bandwidth
             .filter(|bandwidth| self.is_short(*bandwidth, volume.segments))
             .map(|bandwidth| self.adjusted_backlog(used / bandwidth));
         self.period_began = now;
-        self.period_bytes = 0;
         self.transferred_bytes = volume.transferred_bytes;
         true
     }
@@ -164,7 +182,11 @@ mod tests {
                 self.now += Duration::from_millis(10);
                 self.volume.transferred_bytes += transferred * 10_000;
                 let volume = self.volume;
-                self.placement.record(load * 10_000, self.now, || volume);
+                let write = Durable {
+                    journal_bytes: load * 10_000,
+                    referenced_bytes: 0,
+                };
+                self.placement.record(write, self.now, || volume);
             }
             self.placement.backlog_bytes().map(|bytes| bytes / 1024)
         }

@@ -1,12 +1,16 @@
 //! Reports the journal's writes to its volumes, and publishes the [`Placement`] that follows.
 
-use super::placement::{Observation, Placement, SegmentVolume};
+use super::placement::{Durable, Observation, Placement, SegmentVolume};
 use crate::error::StorageError;
 use crate::volume::{Transfer, Volume};
 use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
+
+/// Zeros are a third copy of every record. They are written only while the journal's records take
+/// less than this share of the bandwidth.
+const ZEROS_LOAD_MAX: f64 = 0.17;
 
 /// The volumes of the journal and of the segments, which may be the same.
 pub struct Volumes {
@@ -16,6 +20,7 @@ pub struct Volumes {
     placement: Option<Mutex<Placement>>,
     /// A copy of [`Placement::backlog_bytes`] that appends can read without a lock; 0 for `None`.
     backlog_bytes: AtomicU64,
+    has_room_for_zeros: AtomicBool,
 }
 
 impl Volumes {
@@ -28,6 +33,7 @@ impl Volumes {
             data: Volume::of(data)?,
             placement: is_measured.then(|| Mutex::new(placement())),
             backlog_bytes: AtomicU64::new(0),
+            has_room_for_zeros: AtomicBool::new(true),
         })
     }
 
@@ -40,8 +46,12 @@ impl Volumes {
         Some(self.backlog_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
-    /// Records a journal write that made `durable_bytes` of records and referenced batches durable.
-    pub fn record_write(&self, write: Transfer, durable_bytes: u64) {
+    /// Whether the volume has the bandwidth to initialize the journal's fresh blocks.
+    pub fn has_room_for_zeros(&self) -> bool {
+        self.has_room_for_zeros.load(Ordering::Relaxed)
+    }
+
+    pub fn record_write(&self, write: Transfer, durable: Durable) {
         self.journal.count_written(write.bytes);
         let Some(placement) = &self.placement else {
             return;
@@ -54,11 +64,15 @@ impl Volumes {
             self.data.record_latency(took);
         }
         let mut placement = placement.lock();
-        if placement.record(durable_bytes, write.ended, || self.observe(write.ended)) {
+        if placement.record(durable, write.ended, || self.observe(write.ended)) {
             let backlog_bytes = placement.backlog_bytes();
             self.backlog_bytes
                 .store(backlog_bytes.unwrap_or(0), Ordering::Relaxed);
-            self.journal.set_short_of_bandwidth(backlog_bytes.is_some());
+            let share = placement.journal_load() / self.journal.likely_bandwidth();
+            self.has_room_for_zeros
+                .store(share < ZEROS_LOAD_MAX, Ordering::Relaxed);
+            self.journal
+                .record_journal_load(placement.journal_load(), backlog_bytes.is_some());
         }
     }
 

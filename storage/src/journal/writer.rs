@@ -4,6 +4,7 @@
 use super::backlog::Backlog;
 use super::files::{ActiveFile, Aligned};
 use super::format::{BATCH_HEADER, JournalBatchHeader, blocks, write_record};
+use super::placement::Durable;
 use super::{Record, Shared, Submission};
 use crate::defect::Defect;
 use crate::error::is_resource_shortage;
@@ -186,7 +187,10 @@ impl Writer {
         let total = blocks(BATCH_HEADER + bytes);
         let records = batch.iter().map(|s| s.records.len()).sum::<usize>();
         let is_fresh = self.active.position + total as u64 > self.active.initialized_end;
-        let zeros_ahead = self.active.zeros_ahead(total as u64);
+        let zeros_ahead = match self.shared.volumes.has_room_for_zeros() {
+            true => self.active.zeros_ahead(total as u64),
+            false => 0,
+        };
         self.assemble(batch, bytes, total + zeros_ahead as usize, records);
         let started = Instant::now();
         let written = self
@@ -237,7 +241,13 @@ impl Writer {
             ended: started + took,
             round_trips: Some(if is_fresh { FRESH_ROUND_TRIPS } else { 1 }),
         };
-        (self.shared.volumes).record_write(write, total as u64 + referenced);
+        (self.shared.volumes).record_write(
+            write,
+            Durable {
+                journal_bytes: total as u64,
+                referenced_bytes: referenced,
+            },
+        );
         let is_mostly_references = self.referenced_bytes > self.active.position;
         (self.shared.is_mostly_references).store(is_mostly_references, Ordering::Relaxed);
         self.staging.shrink(STAGING_KEPT);

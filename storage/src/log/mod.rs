@@ -48,6 +48,7 @@ mod segment;
 mod shares;
 mod slice;
 mod speculative;
+mod split_sync;
 mod start;
 mod synced;
 mod transactions;

@@ -5,6 +5,7 @@
 //! the end of the file. [`super::seek`] finds the batches.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
+use super::split_sync;
 use super::synced::SyncState;
 use super::txn_index::TxnIndex;
 use super::window::{View, Windows};
@@ -453,16 +454,20 @@ impl Segment {
         }
     }
 
-    /// Makes the speculative write to `part` of the segment's `file` durable.
+    /// Makes the speculative write to `part` of the segment's `file` durable. `is_written_out` is the
+    /// result of [`split_sync::write_out`].
     pub fn sync_speculative(
         &self,
         file: &File,
         part: Range<u64>,
+        is_written_out: bool,
         caching: Caching,
     ) -> Result<(), StorageError> {
         let follows = part.start <= self.bytes() || self.synced.lock().is_contiguous_at(part.start);
-        if !Defect::ReferenceWithoutFlush.is_on() {
-            self.sync_part(file, part.clone())?;
+        match is_written_out {
+            _ if Defect::ReferenceWithoutFlush.is_on() => {}
+            true => split_sync::commit(file).map_err(|e| StorageError::io(&self.path, e))?,
+            false => self.sync_part(file, part.clone())?,
         }
         if caching == Caching::Drop {
             // Otherwise an earlier batch has yet to be written to the first page.

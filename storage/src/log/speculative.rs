@@ -13,6 +13,7 @@ use super::append::{Accepted, assign_offset, fits_offsets};
 use super::dir_guard::DirGuard;
 use super::files::DirSync;
 use super::segment::Segment;
+use super::split_sync;
 use super::write::Caching;
 use super::{PartitionLog, Writer};
 use crate::batch::BatchHeader;
@@ -449,8 +450,22 @@ impl ReferencedFile for SegmentFile {
     }
 
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError> {
+        self.make_durable(range, false)
+    }
+
+    fn write_out(&self, range: Range<u64>) -> bool {
+        split_sync::write_out(&self.file, range)
+    }
+
+    fn commit(&self, range: Range<u64>) -> Result<(), StorageError> {
+        self.make_durable(range, true)
+    }
+}
+
+impl SegmentFile {
+    fn make_durable(&self, range: Range<u64>, is_written_out: bool) -> Result<(), StorageError> {
         self.segment
-            .sync_speculative(&self.file, range, self.caching)?;
+            .sync_speculative(&self.file, range, is_written_out, self.caching)?;
         loop {
             match self
                 .dir_guard

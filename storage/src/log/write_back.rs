@@ -174,19 +174,23 @@ pub fn start_write_back(file: &File, range: Range<u64>) {
 
 /// Waits for the writeback of a range that has been started.
 fn wait_for_write_back(file: &File, range: Range<u64>) {
-    // The kernel reports a failed write once to each open file. Waiting on `file` itself would
-    // consume the error, and its next sync would then succeed although the data is lost.
-    if let Ok(other) = File::open(format!("/proc/self/fd/{}", file.as_raw_fd())) {
+    if let Ok(other) = reopen(file) {
         call_sync_file_range(&other, range, libc::SYNC_FILE_RANGE_WAIT_BEFORE);
     }
 }
 
-fn call_sync_file_range(file: &File, range: Range<u64>, flags: c_uint) {
+/// Opens a file again, to wait for its writeback. The kernel reports a failed write once to each
+/// open file. Waiting on `file` itself would consume the error, and its next sync would then
+/// succeed although the data is lost.
+pub fn reopen(file: &File) -> std::io::Result<File> {
+    File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
+/// Returns whether the call has succeeded.
+pub fn call_sync_file_range(file: &File, range: Range<u64>, flags: c_uint) -> bool {
+    let (from, bytes) = (range.start as i64, (range.end - range.start) as i64);
     // The kernel interprets a length of 0 as the rest of the file.
-    if !range.is_empty() {
-        let (from, bytes) = (range.start as i64, (range.end - range.start) as i64);
-        sync_file_range(file.as_raw_fd(), from, bytes, flags);
-    }
+    bytes == 0 || sync_file_range(file.as_raw_fd(), from, bytes, flags) == 0
 }
 
 /// Tracks how far writeback of a growing file has been requested. The data is not durable until a

@@ -19,7 +19,7 @@ use speed::SpeedEstimate;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// A step is charged at least this much for each file, because volumes limit operations too. Their
@@ -50,6 +50,8 @@ struct State {
     pacer: Pacer,
     overload: Overload,
     transferred_bytes: u64,
+    /// The journal avoids writing batches twice, so the volume is at its limit without a queue.
+    is_short_of_bandwidth: bool,
 }
 
 /// One file system. All journals and logs of the process that are on it share this value.
@@ -59,8 +61,6 @@ pub(crate) struct Volume {
     turns: [Mutex<()>; Priority::COUNT],
     /// A copy of [`SpeedEstimate::step_bytes`] that appends can read without a lock.
     step_bytes: AtomicU64,
-    /// The journal avoids writing batches twice, so the volume is at its limit without a queue.
-    is_short_of_bandwidth: AtomicBool,
     appended_bytes: AtomicU64,
     written_bytes: AtomicU64,
 }
@@ -71,7 +71,6 @@ impl Default for Volume {
             state: Mutex::default(),
             turns: Default::default(),
             step_bytes: AtomicU64::new(SpeedEstimate::default().step_bytes()),
-            is_short_of_bandwidth: AtomicBool::new(false),
             appended_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
         }
@@ -100,6 +99,11 @@ impl Volume {
     /// The bandwidth to plan with, in bytes per second. `None` unless it has been measured.
     pub fn bandwidth(&self, now: Instant) -> Option<f64> {
         self.state.lock().speed.bandwidth(now)
+    }
+
+    /// The last measured bandwidth, or else a guess.
+    pub fn likely_bandwidth(&self) -> f64 {
+        self.state.lock().speed.likely_bandwidth()
     }
 
     /// The bytes of all recorded transfers.
@@ -169,7 +173,7 @@ impl Volume {
         let is_needed = state
             .pacer
             .is_contended(Priority::Background, transfer.ended);
-        let is_short = window.is_busy && self.is_short_of_bandwidth.load(Ordering::Relaxed);
+        let is_short = window.is_busy && state.is_short_of_bandwidth;
         let is_at_limit = is_needed && (window.is_saturated || is_short);
         (state.overload).record(window.length, is_at_limit, transfer.ended);
     }
@@ -179,9 +183,12 @@ impl Volume {
         self.state.lock().speed.record_latency(took);
     }
 
-    pub fn set_short_of_bandwidth(&self, is_short: bool) {
-        self.is_short_of_bandwidth
-            .store(is_short, Ordering::Relaxed);
+    /// Records the bytes per second of a journal on this volume, and whether it has found the volume
+    /// short of bandwidth.
+    pub fn record_journal_load(&self, load: f64, is_short_of_bandwidth: bool) {
+        let mut state = self.state.lock();
+        state.pacer.journal_load = load;
+        state.is_short_of_bandwidth = is_short_of_bandwidth;
     }
 
     /// Counts batches that were appended to a log.

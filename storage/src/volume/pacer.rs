@@ -8,6 +8,10 @@ use std::time::{Duration, Instant};
 
 /// The share of the bandwidth that paced work fills up to.
 const BUDGET_SHARE: f64 = 0.8;
+/// The share of the bandwidth that any work gets, however busy the volume is.
+const GUARANTEED_SHARE: f64 = 0.15;
+/// Write-back also gets this multiple of the journal's rate, with which it must keep up.
+const WRITE_BACK_FACTOR: f64 = 1.5;
 /// Older charges are forgiven, so that paced work resumes soon after a burst of commits.
 const DEBT_MAX: Duration = Duration::from_millis(100);
 /// Unused budget is kept for this long, which makes up for late wake-ups.
@@ -28,16 +32,6 @@ pub enum Priority {
 
 impl Priority {
     pub const COUNT: usize = 3;
-
-    /// The share of the bandwidth that the work gets, however busy the volume is. Write-back never
-    /// needs more than half, because the journal has written the same bytes.
-    fn guaranteed_share(self) -> f64 {
-        match self {
-            Priority::Commit => 1.0,
-            Priority::WriteBack => 0.6,
-            Priority::Background => 0.15,
-        }
-    }
 }
 
 /// The budget of one volume.
@@ -48,6 +42,8 @@ pub struct Pacer {
     /// For each priority, the time at which its guaranteed share covers its own charges.
     guaranteed_at: [Option<Instant>; Priority::COUNT],
     last_active: [Option<Instant>; Priority::COUNT],
+    /// The bytes per second that the journal writes to this volume.
+    pub journal_load: f64,
 }
 
 impl Pacer {
@@ -74,7 +70,11 @@ impl Pacer {
         let earliest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
         let from = self.paid_until.unwrap_or(earliest);
         self.paid_until = Some(from.clamp(earliest, now + DEBT_MAX) + at_share(BUDGET_SHARE));
-        self.guaranteed_at[priority as usize] = Some(now + at_share(priority.guaranteed_share()));
+        let needed = match priority {
+            Priority::WriteBack => WRITE_BACK_FACTOR * self.journal_load / bandwidth,
+            _ => 0.0,
+        };
+        self.guaranteed_at[priority as usize] = Some(now + at_share(needed.max(GUARANTEED_SHARE)));
     }
 }
 
@@ -89,6 +89,7 @@ mod tests {
     /// `commit_percent`.
     fn percent_beside(priority: Priority, commit_percent: u64) -> u64 {
         let (mut pacer, start, mut steps) = (Pacer::default(), Instant::now(), 0);
+        pacer.journal_load = 10e6;
         for tick in 0..100_000 {
             let now = start + Duration::from_micros(100 * tick);
             if tick % 50 == 0 {

@@ -6,7 +6,9 @@
 use std::time::{Duration, Instant};
 
 /// Transfers are evaluated in windows of at least this length.
-const WINDOW: Duration = Duration::from_millis(200);
+const WINDOW: Duration = Duration::from_millis(125);
+/// A longer window includes a pause between two transfers.
+const BUSY_WINDOW_MAX: Duration = Duration::from_secs(1);
 /// The latency before the first measurement.
 const LATENCY_DEFAULT: Duration = Duration::from_micros(250);
 /// A shorter transfer never counts as queued, because the scheduler causes such delays too.
@@ -20,7 +22,7 @@ const SMALL_TRANSFER_BYTES: u64 = 16 * 1024;
 /// The lowest estimate in bytes per second, so that a stalled volume does not stop paced work.
 const BANDWIDTH_MIN: f64 = 4e6;
 /// The weight of a new sample in the estimate.
-const SAMPLE_WEIGHT: f64 = 0.3;
+const SAMPLE_WEIGHT: f64 = 0.2;
 /// An estimate that is not confirmed doubles in this time. The broker therefore tries a higher
 /// load eventually, and notices a volume that has become faster.
 const DOUBLING_TIME: Duration = Duration::from_secs(120);
@@ -101,15 +103,20 @@ impl SpeedEstimate {
         (age < ESTIMATE_AGE_MAX).then(|| known.bytes_per_second * doublings.exp2())
     }
 
+    /// The last measured bandwidth, or else a guess.
+    pub fn likely_bandwidth(&self) -> f64 {
+        let assumed = ASSUMED_BYTES_PER_LATENCY / self.latency().as_secs_f64();
+        self.measured_bandwidth().unwrap_or(assumed.max(self.peak))
+    }
+
     /// The size of one step of work that a journal write may have to wait for.
     pub fn step_bytes(&self) -> u64 {
-        let assumed = ASSUMED_BYTES_PER_LATENCY / self.latency().as_secs_f64();
-        let bandwidth = self.measured_bandwidth();
-        let bandwidth = bandwidth.unwrap_or(assumed.max(self.peak));
+        let bandwidth = self.likely_bandwidth();
         let duration = (self.latency() * STEP_LATENCIES).max(QUEUED_MIN);
         let bytes = (bandwidth * duration.as_secs_f64()) as u64;
         // Whole multiples keep the steps aligned to pages.
-        bytes.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX) / STEP_BYTES_MIN * STEP_BYTES_MIN
+        let whole = (bytes + STEP_BYTES_MIN / 4) / STEP_BYTES_MIN * STEP_BYTES_MIN;
+        whole.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX)
     }
 
     /// Records the duration of a synchronous write. The estimate falls quickly and rises slowly,
@@ -183,7 +190,7 @@ impl SpeedEstimate {
         ClosedWindow {
             length,
             is_saturated,
-            is_busy: length < 4 * WINDOW,
+            is_busy: length < BUSY_WINDOW_MAX,
         }
     }
 }
@@ -247,7 +254,7 @@ mod tests {
         assert_eq!(volume.megabytes_per_second(), Some(25));
         assert_eq!(volume.speed.step_bytes(), 256 * 1024);
         // The volume has used up its burst credits.
-        volume.run(40, 1_000_000, 100 * MS, Duration::ZERO);
+        volume.run(60, 1_000_000, 100 * MS, Duration::ZERO);
         assert_eq!(volume.megabytes_per_second(), Some(10));
     }
 

@@ -293,20 +293,31 @@ fn small_ranges_of_many_segments_are_synced_concurrently() {
     let [Record::Reference { entry, .. }] = &records[..] else {
         panic!("one reference");
     };
-    let gate = Arc::new(parking_lot::RwLock::new(()));
-    let closed = gate.write();
+    let [first_gate, gate] = [(); 2].map(|()| Arc::new(parking_lot::RwLock::new(())));
+    let (first_closed, closed) = (first_gate.write(), gate.write());
     let (begun, in_flight) = std::sync::mpsc::channel();
-    for group in (1..=100).map(GroupId) {
+    let submit = |group: u64, gate: &Arc<parking_lot::RwLock<()>>| {
         let (begun, gate, entry) = (begun.clone(), gate.clone(), entry.clone());
+        let group = GroupId(group);
         let records = vec![Record::Reference { group, entry }];
         journal.submit_after(Arc::new(Gated { begun, gate }), records, None);
-    }
+    };
+    let has_begun = || {
+        in_flight
+            .recv_timeout(std::time::Duration::from_secs(20))
+            .is_ok()
+    };
+    // The other ranges gather during the round of the first one.
+    submit(1, &first_gate);
+    assert!(has_begun());
+    (2..=100).for_each(|group| submit(group, &gate));
+    assert_eq!(journal.metrics().referenced_bytes, 0, "none is synced");
+    drop(first_closed);
     for count in 0..32 {
-        let next = in_flight.recv_timeout(std::time::Duration::from_secs(20));
-        assert!(next.is_ok(), "only {count} at once");
+        assert!(has_begun(), "only {count} at once");
     }
     assert!(!journal.is_sync_queue_full());
-    assert_eq!(journal.metrics().referenced_bytes, 0, "none is synced");
+    assert!(journal.metrics().referenced_bytes <= entry.body_bytes());
     drop(closed);
     assert!(journal.sync_barrier());
     assert_eq!(journal.metrics().referenced_bytes, 100 * entry.body_bytes());
