@@ -142,7 +142,8 @@ has_namespaces() {
 # partition_failures MINUTES [OPTION...]: all workloads and all faults that this machine supports, against brokers in
 # network namespaces. The limit is generous: other work may share the machine. Each step keeps its own report.
 partition_failures() {
-  system_packages libfaketime || echo "without libfaketime clocks are not moved"
+  system_packages libfaketime libfuse3-dev ||
+    echo "without libfaketime clocks are not moved, and without libfuse3-dev a power loss keeps the devices' unflushed writes"
   target/debug/tidelog-jepsen run --minutes "$1" --seed "${JEPSEN_SEED:-1}" --recovery-limit-ms 20000 --binary "$TIDELOG" \
     --out "target/jepsen/step-${#TABLE[@]}" "${@:2}"
 }

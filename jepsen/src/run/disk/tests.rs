@@ -39,6 +39,12 @@ fn on_each_file_system(test: impl Fn(&mut Disk)) {
     with_disk(FileSystem::Xfs, true, &test);
 }
 
+/// Includes the disk of a machine without FUSE.
+fn on_each_kind(test: impl Fn(&mut Disk)) {
+    with_disk(FileSystem::Ext4, false, &test);
+    on_each_file_system(test);
+}
+
 fn lose_power(disk: &mut Disk, loss: Loss) {
     disk.cut_power(loss).unwrap();
     disk.shut_down().unwrap();
@@ -122,7 +128,7 @@ fn no_flush_succeeds_between_the_cut_and_the_shutdown() {
 
 #[test]
 fn unsynced_data_is_lost_when_the_file_system_shuts_down() {
-    on_each_file_system(|disk| {
+    on_each_kind(|disk| {
         for (name, is_synced) in [("synced", true), ("not-synced", false)] {
             let mut file = File::create(disk.dir().join(name)).unwrap();
             file.write_all(b"bytes").unwrap();
@@ -142,7 +148,7 @@ fn unsynced_data_is_lost_when_the_file_system_shuts_down() {
 
 #[test]
 fn a_full_disk_takes_writes_again_once_it_is_emptied() {
-    on_each_file_system(|disk| {
+    on_each_kind(|disk| {
         let mut file = File::create(disk.dir().join("file")).unwrap();
         disk.fill().unwrap();
         assert!(file.write_all(&[1; 1 << 16]).is_err());
