@@ -72,6 +72,8 @@ pub struct ClusterOptions {
     pub settings: Vec<(String, String)>,
     /// Brokers whose data directory is elsewhere, for example on a small file system.
     pub data_dirs: Vec<(BrokerId, PathBuf)>,
+    /// The peer ports of the first brokers, for data directories whose metadata has them.
+    pub peer_ports: Vec<u16>,
     /// Whether no other cluster may run at the same time, for tests whose load needs the whole
     /// machine.
     pub exclusive: bool,
@@ -92,6 +94,7 @@ impl Default for ClusterOptions {
             brokers: 3,
             settings: Vec::new(),
             data_dirs: Vec::new(),
+            peer_ports: Vec::new(),
             exclusive: false,
             previous: None,
             listeners: &[],
@@ -171,6 +174,9 @@ impl Cluster {
             let ports = [free_port()?, free_port()?, free_port()?];
             let mut broker = Broker::new(id, dir.path(), ports);
             broker.data_bytes_max = options.data_bytes_max;
+            if let Some(port) = options.peer_ports.get(brokers.len()) {
+                broker.peer.set_port(*port);
+            }
             for setting in options.listeners {
                 broker
                     .listeners

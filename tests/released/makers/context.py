@@ -1,5 +1,6 @@
 """What the makers share: the running broker, its command line, and the manifest."""
 
+import base64
 import json
 import subprocess
 import time
@@ -75,13 +76,21 @@ class Context:
     def url(self, listener: str) -> str:
         return f"http://{HOST}:{self.ports[listener]}"
 
-    def http(self, listener: str, line: str, body: object = None) -> Any:
-        """Sends `METHOD PATH` with a JSON body, and returns the JSON response, if any."""
+    def http(
+        self, listener: str, line: str, body: object = None, user: str = ""
+    ) -> Any:
+        """Sends `METHOD PATH` with a JSON body, and returns the JSON response, if any.
+
+        `user` has the credentials, as `NAME:PASSWORD`.
+        """
         method, path = line.split()
         headers = {"Content-Type": "application/json"}
         if listener == "amqp.management.listeners":
-            # guest:guest
-            headers["Authorization"] = "Basic Z3Vlc3Q6Z3Vlc3Q="
+            user = user or "guest:guest"
+        if user:
+            headers["Authorization"] = (
+                "Basic " + base64.b64encode(user.encode()).decode()
+            )
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(
             self.url(listener) + path, data, headers, method=method

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use tidelog_tests::{Cluster, ClusterOptions};
 
 use super::{Fixture, fixtures_dir, tiering};
+use crate::mqtt::client::{self as mqtt, Client as _};
 use crate::rest::receiver::{Receiver, status};
 use crate::tour::{Step, cluster_and_dir, matches, run, steps};
 
@@ -176,6 +177,40 @@ async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<
     let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
     check_page_with("v7/cli.md", 34, dir.path(), &bootstrap, &variables)?;
     check_page_with("v7/json.md", 55, dir.path(), &bootstrap, &variables)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<()> {
+    let fixture = Fixture::unpack(8)?;
+    let options = || {
+        let settings = [
+            ("offsets.topic.num.partitions", "1"),
+            ("remote.storage.takeover.wait.ms", "0"),
+            ("schema.registry.enable", "true"),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        ClusterOptions {
+            brokers: 1,
+            settings: settings.into(),
+            listeners: &["amqp.management.listeners", "mqtt.listeners"],
+            ..ClusterOptions::default()
+        }
+    };
+    let mut tiered = options();
+    let store = fixture.directory("former-store");
+    tiered.settings.extend(tiering::broker_settings(&store));
+    let [cluster, standby] = Cluster::start_linked([tiered, options()]).await?;
+    let mut session = mqtt::connect(&cluster, 1, mqtt::persistent("sensor-17")).await?;
+    session.disconnect().await?;
+    let broker = cluster.broker(1);
+    let management = broker.listener("amqp.management.listeners")?;
+    let variables = [
+        ("TIDELOG_REGISTRY", format!("http://{}", broker.http)),
+        ("MANAGEMENT", format!("http://{management}")),
+        ("STANDBY", standby.bootstrap()),
+    ];
+    let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
+    check_page_with("v8/cli.md", 20, dir.path(), &bootstrap, &variables)
 }
 
 #[test]

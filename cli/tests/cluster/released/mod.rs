@@ -4,6 +4,7 @@
 
 mod access;
 mod commands;
+mod descriptions;
 mod queues;
 pub(crate) mod tiering;
 mod v7;
@@ -13,6 +14,19 @@ mod v7;
 )]
 #[path = "../../../../tests/released/v7/api.rs"]
 mod v7_api;
+mod v8;
+#[allow(
+    warnings,
+    reason = "released code is never edited, and this module is only compiled"
+)]
+#[path = "../../../../tests/released/v8/api.rs"]
+mod v8_api;
+#[allow(
+    warnings,
+    reason = "released code is never edited, even if it uses deprecated items"
+)]
+#[path = "../../../../tests/released/v8/examples.rs"]
+mod v8_examples;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -111,6 +125,12 @@ impl Fixture {
             return Ok((cluster, Some(services)));
         }
         Ok((Cluster::start_with(self.options("data")?).await?, None))
+    }
+
+    /// A value that the release chose, such as an id or a secret.
+    fn value(&self, name: &str) -> Result<&Value> {
+        let value = self.manifest["values"].get(name);
+        value.with_context(|| format!("the manifest has no value {name}"))
     }
 
     fn list(&self, name: &str) -> Result<&Vec<Value>> {

@@ -3,7 +3,6 @@
 
 mod access_keys;
 mod amqp;
-mod descriptions;
 mod link;
 mod mqtt;
 mod pubsub;
@@ -17,19 +16,19 @@ mod webhooks;
 
 use std::net::SocketAddr;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::Value;
 use tidelog_client::{Admin, Isolation};
 use tidelog_tests::Cluster;
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::cluster::free_port;
 
-use super::{Fixture, read_all, text};
+use super::{Fixture, descriptions, read_all, text};
 use crate::amqp::run_all;
 use crate::rest::receiver::{Receiver, status};
 
 /// The release wrote most state twice, under these names: before a clean stop, and before its kill.
-const STAGES: [&str; 2] = ["checkpoint", "journal"];
+pub(super) const STAGES: [&str; 2] = ["checkpoint", "journal"];
 const LISTENERS: &[&str] = &[
     "amqp.listeners",
     "amqp.management.listeners",
@@ -82,10 +81,8 @@ struct Opened<'a> {
 }
 
 impl Opened<'_> {
-    /// A value that the release chose, such as an id or a secret.
     fn value(&self, name: &str) -> Result<&Value> {
-        let value = self.fixture.manifest["values"].get(name);
-        value.with_context(|| format!("the manifest has no value {name}"))
+        self.fixture.value(name)
     }
 
     fn text(&self, name: &str) -> Result<String> {
@@ -93,10 +90,7 @@ impl Opened<'_> {
     }
 
     fn listener(&self, setting: &str) -> Result<SocketAddr> {
-        match setting {
-            "http.listener" => Ok(self.cluster.broker(1).http),
-            _ => self.cluster.broker(1).listener(setting),
-        }
+        self.cluster.broker(1).listener(setting)
     }
 
     /// Runs a command whose arguments have no spaces.
@@ -122,7 +116,7 @@ pub(super) async fn check(cluster: &Cluster, services: &Services, fixture: &Fixt
         fixture,
         admin: Admin::new(client(&cluster.bootstrap())).await?,
     };
-    descriptions::check(opened).await?;
+    descriptions::check(cluster, fixture.list("descriptions")?).await?;
     run_all(vec![
         ("access keys", Box::pin(access_keys::check(opened))),
         ("AMQP", Box::pin(amqp::check(opened))),

@@ -12,7 +12,7 @@ use crate::registry::{Registry, avro};
 const INVALID_RECORD: ErrorCode = ErrorCode(87);
 
 pub(super) async fn check(opened: &Opened<'_>) -> Result<()> {
-    let http = opened.listener("http.listener")?;
+    let http = opened.cluster.broker(1).http;
     let client = client(&opened.cluster.bootstrap());
     for stage in STAGES {
         let topic = format!("{stage}-typed");

@@ -2,9 +2,9 @@
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use tidelog_tests::wait;
+use tidelog_tests::{Cluster, wait};
 
-use super::{Opened, text};
+use super::text;
 use crate::RECOVERY_TIMEOUT;
 use crate::released::commands::contains_documented;
 use crate::rest::client::Rest;
@@ -12,25 +12,29 @@ use crate::rest::client::Rest;
 /// The management API needs Basic credentials. These are `guest:guest`.
 const GUEST: &str = "Basic Z3Vlc3Q6Z3Vlc3Q=";
 
-async fn response(opened: &Opened<'_>, description: &Value) -> Result<Value> {
+async fn response(cluster: &Cluster, description: &Value) -> Result<Value> {
     if let Some(command) = description["command"].as_str() {
-        let printed = opened.run(&format!("{command} --json"))?;
+        let printed = cluster.command(&Vec::from_iter(command.split(' ').chain(["--json"])))?;
         let objects = printed.lines().map(serde_json::from_str::<Value>);
         return Ok(objects.collect::<Result<_, _>>()?);
     }
     let listener = text(&description["listener"])?;
-    let mut client = Rest::at(opened.listener(&listener)?).with("accept", "application/json");
+    let address = match &*listener {
+        "http.listener" => cluster.broker(1).http,
+        setting => cluster.broker(1).listener(setting)?,
+    };
+    let mut client = Rest::at(address).with("accept", "application/json");
     if listener == "amqp.management.listeners" {
         client = client.with("authorization", GUEST);
     }
     client.get(&text(&description["path"])?).await
 }
 
-pub(super) async fn check(opened: &Opened<'_>) -> Result<()> {
-    for description in opened.fixture.list("descriptions")? {
+pub(super) async fn check(cluster: &Cluster, descriptions: &[Value]) -> Result<()> {
+    for description in descriptions {
         // Counts and offsets are missing until their partitions have leaders.
         wait::until(&description.to_string(), RECOVERY_TIMEOUT, async || {
-            let found = response(opened, description).await?;
+            let found = response(cluster, description).await?;
             let is_same = contains_documented(&found, &description["response"]);
             ensure!(is_same, "found {found}");
             Ok(Some(()))

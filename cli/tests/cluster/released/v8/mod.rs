@@ -1,0 +1,153 @@
+//! The stored formats that `metadata.version` 8 added. Each module checks what the module of the
+//! same name in `tests/released/makers/v8/` wrote.
+
+mod documents;
+mod mqtt;
+mod owners;
+mod queues;
+mod rabbitmq;
+mod recovery;
+mod standby;
+mod streams;
+mod tiering;
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use tidelog_tests::cluster::free_port;
+use tidelog_tests::{Cluster, ClusterOptions, wait};
+
+use super::v7::STAGES;
+use super::{Fixture, descriptions, v8_examples};
+use crate::RECOVERY_TIMEOUT;
+use crate::amqp::client::Client as Amqp;
+use crate::amqp::{run_all, same};
+use crate::features::{METADATA, NEWEST, level};
+
+const VERSION: u32 = 8;
+const LISTENERS: &[&str] = &[
+    "amqp.management.listeners",
+    "mqtt.listeners",
+    "pubsub.listeners",
+    "redis.listeners",
+    "sqs.listeners",
+];
+
+/// Runs a command whose arguments have no spaces.
+fn run(cluster: &Cluster, line: &str) -> Result<String> {
+    cluster.command(&Vec::from_iter(line.split(' ')))
+}
+
+fn fails(cluster: &Cluster, line: &str, reason: &str) -> Result<()> {
+    let error = cluster.failing_command(&Vec::from_iter(line.split(' ')))?;
+    ensure!(error.contains(reason), "{line}: {error}");
+    Ok(())
+}
+
+async fn version_of(cluster: &Cluster) -> Result<u32> {
+    Ok(u32::try_from(level(cluster, 1, METADATA).await?.0)?)
+}
+
+/// Raises `metadata.version` from that of the release to the newest, and then kills and restarts
+/// broker 1.
+async fn raise_and_kill(cluster: &mut Cluster) -> Result<()> {
+    same(version_of(cluster).await?, VERSION)?;
+    for to in VERSION + 1..=NEWEST {
+        // A broker reports its supported levels shortly after its start.
+        wait::until("the next level", RECOVERY_TIMEOUT, async || {
+            if version_of(cluster).await? < to {
+                run(cluster, &format!("cluster feature set {METADATA} {to}"))?;
+                return Ok(None);
+            }
+            Ok(Some(()))
+        })
+        .await?;
+    }
+    cluster.broker_mut(1).kill()?;
+    cluster.restart(1).await
+}
+
+/// The options of the cluster that has the features, with the store of its recovered topics.
+fn active_options(fixture: &Fixture) -> Result<ClusterOptions> {
+    let mut options = fixture.options("active")?;
+    options.listeners = LISTENERS;
+    let store = super::tiering::broker_settings(&fixture.directory("former-store"));
+    options.settings.extend(store);
+    Ok(options)
+}
+
+/// The running directory `active`, as the checks see it.
+struct Opened<'a> {
+    cluster: &'a Cluster,
+    fixture: &'a Fixture,
+    amqp: SocketAddr,
+    /// An AMQP listener that authenticates.
+    sasl_amqp: SocketAddr,
+}
+
+impl Opened<'_> {
+    async fn amqp(&self, vhost: &str) -> Result<Amqp> {
+        Amqp::log_in(self.amqp, "guest\0guest", vhost, 0).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<()> {
+    let fixture = &Fixture::unpack(VERSION)?;
+    let [amqp, sasl_amqp] =
+        [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let listeners = format!("'PLAINTEXT://{amqp},SASL_PLAINTEXT://{sasl_amqp}'");
+    let mut options = active_options(fixture)?;
+    options.settings.extend([
+        ("amqp.listeners".into(), listeners),
+        ("sasl.enabled.mechanisms".into(), "'PLAIN'".into()),
+    ]);
+    let mut cluster = Cluster::start_with(options).await?;
+    let described = fixture.list("active_descriptions")?;
+    descriptions::check(&cluster, described).await?;
+    raise_and_kill(&mut cluster).await?;
+    descriptions::check(&cluster, described).await?;
+
+    let opened = &Opened {
+        cluster: &cluster,
+        fixture,
+        amqp,
+        sasl_amqp,
+    };
+    for stage in STAGES {
+        let checked = run_all(vec![
+            ("documents", Box::pin(documents::check(opened, stage))),
+            ("MQTT", Box::pin(mqtt::check(opened, stage))),
+            ("owners", Box::pin(owners::check(opened, stage))),
+            ("queues", Box::pin(queues::check(opened, stage))),
+            ("RabbitMQ", Box::pin(rabbitmq::check(opened, stage))),
+            ("streams", Box::pin(streams::check(opened, stage))),
+            ("tiering", Box::pin(tiering::check(opened, stage))),
+        ]);
+        checked.await.map_err(|error| error.context(stage))?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_examples_of_version_8_still_work() -> Result<()> {
+    let cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let bootstrap = &cluster.bootstrap();
+    run_all(vec![
+        ("group", Box::pin(v8_examples::example_group(bootstrap))),
+        (
+            "once",
+            Box::pin(v8_examples::example_exactly_once(bootstrap)),
+        ),
+        ("outbox", Box::pin(v8_examples::example_outbox(bootstrap))),
+        ("queue", Box::pin(v8_examples::example_queue(bootstrap))),
+        ("retry", Box::pin(v8_examples::example_retry_dlq(bootstrap))),
+        ("saga", Box::pin(v8_examples::example_saga(bootstrap))),
+    ])
+    .await
+}

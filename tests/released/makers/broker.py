@@ -1,0 +1,96 @@
+"""A broker of the release."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from .context import HOST, TIMEOUT_SECONDS, CommandLine, until
+
+Settings = dict[str, str | int]
+
+
+def free_port() -> int:
+    with socket.socket() as listener:
+        listener.bind((HOST, 0))
+        port: int = listener.getsockname()[1]
+        return port
+
+
+class Broker:
+    """Its configuration, its log and its directory `data` are in `room`.
+
+    It is a cluster of its own, unless `settings` has its id and its peers.
+    """
+
+    def __init__(
+        self, binary: Path, room: Path, settings: Settings, has_users: bool = False
+    ) -> None:
+        self.binary, self.room, self.data = binary, room, room / "data"
+        self.config = room / "broker.toml"
+        self.has_users = has_users
+        kafka, login, peer, self.http = (free_port() for _ in range(4))
+        self.bootstrap = f"{HOST}:{kafka}"
+        self.tidelog = CommandLine(binary, self.bootstrap)
+        # The address of the SASL listener.
+        self.login = (HOST, login)
+        all_settings = {
+            "broker.id": 1,
+            "listeners": self.bootstrap,
+            "peer.listener": f"{HOST}:{peer}",
+            "http.listener": f"{HOST}:{self.http}",
+            "seed.brokers": f"1@{HOST}:{peer}",
+            "data.dir": str(self.data),
+        } | settings
+        if has_users:
+            listeners = f"PLAINTEXT://{self.bootstrap},SASL_PLAINTEXT://{HOST}:{login}"
+            all_settings |= {
+                "listeners": listeners,
+                "sasl.enabled.mechanisms": "SCRAM-SHA-256,PLAIN",
+            }
+        room.mkdir(exist_ok=True)
+        self.add_settings(all_settings)
+
+    def add_settings(self, settings: Settings) -> None:
+        with self.config.open("a") as file:
+            file.writelines(f"{k} = {json.dumps(v)}\n" for k, v in settings.items())
+
+    def is_ready(self) -> bool:
+        url = f"http://{HOST}:{self.http}/readyz"
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with opener.open(url, timeout=5) as response:
+                return bool(response.status == 200)
+        except OSError:
+            return False
+
+    @contextmanager
+    def started(
+        self, end: signal.Signals, env: dict[str, str] | None = None
+    ) -> Iterator[None]:
+        """Starts the broker, and ends it with this signal."""
+        command = [self.binary, "start", "--config", self.config]
+        with (self.room / "broker.log").open("a") as log:
+            environment = os.environ | (env or {})
+            process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+        try:
+            yield
+            process.send_signal(end)
+            process.wait(TIMEOUT_SECONDS)
+        finally:
+            process.kill()
+            process.wait()
+
+    @contextmanager
+    def running(
+        self, end: signal.Signals, env: dict[str, str] | None = None
+    ) -> Iterator[None]:
+        """Like `started`, but waits until the broker is ready."""
+        with self.started(end, env):
+            until("the broker", self.is_ready)
+            yield
