@@ -78,7 +78,7 @@ async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/run upgrade` runs it"]
+#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
 async fn an_upgraded_cluster_admits_an_empty_directory_only_at_the_new_version() -> Result<()> {
     let options = ClusterOptions {
         previous: Some(7),

@@ -15,7 +15,7 @@ use crate::features::NEWEST;
 use crate::released::tiering;
 
 /// The `metadata.version` of the latest release, as in `.ci/run`.
-const LATEST: u32 = 7;
+const LATEST: u32 = 8;
 
 /// Moves the records that the topic has now to the store. Later ones follow in larger objects,
 /// because each object costs the final reads a download on every broker.
@@ -43,6 +43,11 @@ async fn tier_present_records(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the latest release: `.ci/run` runs it"]
 async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
+    upgrade_and_roll_back(LATEST).await
+}
+
+/// `version` is that of a release with the messaging protocols.
+pub(super) async fn upgrade_and_roll_back(version: u32) -> Result<()> {
     let store = TempDir::new()?;
     let messaging = Messaging::new().await?;
     let mut settings = messaging.settings();
@@ -54,7 +59,7 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
         listeners: messaging::LISTENERS,
         ..ClusterOptions::default()
     };
-    let mut loaded = LoadedCluster::start(LATEST, options).await?;
+    let mut loaded = LoadedCluster::start(version, options).await?;
     messaging.declare(loaded.cluster()).await?;
     tier_present_records(loaded.cluster()).await?;
 
@@ -79,9 +84,9 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     rolling_restart(cluster, 1).await?;
     loaded.ensure_version_unchanged().await?;
     let cluster = loaded.cluster_mut();
-    if NEWEST > LATEST {
+    if NEWEST > version {
         raise_metadata_version(cluster).await?;
-        ensure_release_rejected(cluster, 1, LATEST).await?;
+        ensure_release_rejected(cluster, 1, version).await?;
     }
     work.finish(cluster).await.context("after the upgrade")?;
     tier_present_records(cluster).await?;

@@ -313,6 +313,12 @@ async fn mixed_builds_run_together_until_all_support_the_next_level() -> Result<
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+async fn the_release_of_version_7_upgrades_and_rolls_back_under_load() -> Result<()> {
+    latest::upgrade_and_roll_back(7).await
+}
+
 /// Raises `metadata.version` one level at a time, as soon as all brokers support it, and waits
 /// until every broker uses the newest level.
 async fn raise_metadata_version(cluster: &Cluster) -> Result<()> {
