@@ -1,6 +1,7 @@
 //! Loads the parts of segments that have left the page cache, in steps that yield to producers.
 
 use super::PartitionLog;
+use super::index::INDEX_STEP_MAX;
 use super::segment::Segment;
 use crate::ids::Offset;
 use crate::volume::{Priority, StepSize};
@@ -27,7 +28,8 @@ pub enum Residency {
 impl Residency {
     /// Probes some pages of `range`.
     pub(super) fn of(file: &File, range: Range<u64>) -> Residency {
-        for position in range.step_by(PROBE_INTERVAL_BYTES) {
+        // The start of the range is often cached, because the previous read has ended there.
+        for position in range.rev().step_by(PROBE_INTERVAL_BYTES) {
             let mut byte = [0];
             let buffers = &mut [IoSliceMut::new(&mut byte)];
             match preadv2(file, buffers, position, ReadWriteFlags::NOWAIT) {
@@ -67,21 +69,17 @@ impl PartitionLog {
     /// cause. Blocks, also while producers need the volume. Returns the bytes that the caller should
     /// read, which are fewer if the volume is busy. Errors surface when a page is accessed.
     pub fn prefetch(&self, offset: Offset, bytes: usize) -> usize {
+        // The read begins at an index entry, because finding the exact position would fault pages in.
+        let total = (bytes as u64).saturating_add(INDEX_STEP_MAX);
         let (began, mut loaded) = (Instant::now(), 0);
         for segment in self.segments_from(offset) {
-            if loaded == bytes as u64 {
-                break;
-            }
-            let Ok(Some(mut from)) = segment.position_of(offset.max(segment.base_offset)) else {
-                continue;
-            };
-            let left = bytes as u64 - loaded;
+            let (mut from, left) = (segment.position_before(offset), total - loaded);
             let end = segment.bytes().min(from.saturating_add(left));
             while from < end
                 && let Ok(view) = segment.view(from, from + 1)
             {
                 if loaded > 0 && began.elapsed() >= PREFETCH_TIME_MAX {
-                    return loaded as usize;
+                    return bytes.min(loaded as usize);
                 }
                 let to = end.min(view.end()).min(from + self.volume.step_bytes());
                 let populate = || view.populate(from, to);
@@ -109,7 +107,6 @@ impl PartitionLog {
 
     /// Whether the volume is so slow that it limits a cold reader long before the processors do.
     pub fn is_on_slow_volume(&self) -> bool {
-        const SLOW_STEP_BYTES: u64 = 1 << 20;
-        self.volume.step_bytes() < SLOW_STEP_BYTES
+        self.volume.is_slow()
     }
 }

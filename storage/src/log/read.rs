@@ -67,6 +67,10 @@ impl PartitionLog {
         let segments = self.segments_from(from);
         self.check_local(from)?;
         read.is_behind = segments.get(1).is_some_and(|next| next.base_offset < upper);
+        // Finding the position may read from the disk.
+        if max_bytes == 0 && !min_one_batch {
+            return Ok(read);
+        }
         for segment in segments {
             let left = max_bytes.saturating_sub(read.bytes);
             let allow_oversized = min_one_batch && read.bytes == 0;

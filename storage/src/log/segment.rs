@@ -258,6 +258,9 @@ impl Segment {
             .truncate(false)
             .open(&self.path)
             .map_err(|e| StorageError::io(&self.path, e))?;
+        // The kernel would read megabytes ahead of a cold reader, past the pacing of `cold_read`.
+        // This is only a hint.
+        let _ = rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::Random);
         let opened = Arc::new(SharedFile::from(opened));
         file.handle = Some(opened.clone());
         Ok(opened)

@@ -55,12 +55,17 @@ impl View {
     /// Reads `[from, to)` of the file from disk in a few large requests and maps the pages
     /// immediately. The range must lie within the view.
     pub fn populate(&self, from: u64, to: u64) {
-        let Some(length) = NonZeroU64::new(to - from) else {
+        let begin = from - from % PAGE_BYTES;
+        let Some(length) = NonZeroU64::new(to - begin) else {
             return;
         };
         // If the kernel supports neither call, the pages are faulted in one at a time.
-        let _ = rustix::fs::fadvise(&self.file, from, Some(length), rustix::fs::Advice::WillNeed);
-        let begin = from - from % PAGE_BYTES;
+        let _ = rustix::fs::fadvise(
+            &self.file,
+            begin,
+            Some(length),
+            rustix::fs::Advice::WillNeed,
+        );
         let (at, length) = ((begin - self.base) as usize, (to - begin) as usize);
         let _ = self
             .mapping

@@ -26,6 +26,9 @@ use std::time::{Duration, Instant};
 /// providers typically allow one operation for every 32 to 64 KiB of bandwidth.
 pub(crate) const OPERATION_BYTES: u64 = 32 * 1024;
 
+/// A volume with smaller steps is slow.
+const FAST_STEP_BYTES: u64 = 1024 * 1024;
+
 /// The volumes that this process has used, by device number.
 static VOLUMES: Mutex<BTreeMap<u64, &'static Volume>> = Mutex::new(BTreeMap::new());
 
@@ -89,6 +92,11 @@ impl Volume {
     /// The most bytes that one [`Volume::step`] should transfer.
     pub fn step_bytes(&self) -> u64 {
         self.step_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether the volume limits sequential work long before the processors do.
+    pub fn is_slow(&self) -> bool {
+        self.step_bytes() < FAST_STEP_BYTES
     }
 
     /// The duration of a small synchronous write.

@@ -8,8 +8,6 @@ use crate::ids::Offset;
 use crate::log::cold_read::Residency;
 use crate::log::segment::Segment;
 use crate::volume::{Priority, StepSize, Volume};
-use rustix::fs::{Advice, fadvise};
-use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
@@ -93,11 +91,10 @@ impl<'a> BatchReader<'a> {
         let (from, size) = (range.start, StepSize::of_one_file(range.end - range.start));
         let (file, buffer) = (&self.file, &mut self.buffer[buffered..]);
         let read = match Residency::of(file, range) {
-            Residency::Evicted => self.volume.step(Priority::Background, size, || {
-                // Otherwise the kernel would read ahead of the step. This is only a hint.
-                let _ = fadvise(file, from, NonZeroU64::new(size.bytes), Advice::WillNeed);
-                file.read_exact_at(buffer, from)
-            }),
+            Residency::Evicted => {
+                let read = || file.read_exact_at(buffer, from);
+                self.volume.step(Priority::Background, size, read)
+            }
             _ => file.read_exact_at(buffer, from),
         };
         read.map_err(|e| StorageError::io(self.segment.path(), e))

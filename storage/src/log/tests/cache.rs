@@ -130,3 +130,26 @@ fn opening_a_log_reads_only_the_tail_of_a_closed_segment() {
     let bytes = read * rustix::param::page_size() as u64;
     assert!((1..=128 << 10).contains(&bytes), "{bytes} bytes");
 }
+
+#[test]
+fn the_kernel_reads_nothing_ahead_of_a_cold_reader() {
+    let Some(dir) = on_disk() else { return };
+    let log = open_with(dir.path(), LogConfig::default(), None).expect("the log opens");
+    let batch = Sample::of(1, 10_000, 1).build();
+    for index in 1..=800 {
+        apply_entry(&log, index, &batch);
+    }
+    flush(&log);
+    let file = File::open(&log.segments()[0].path).expect("the segment");
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("dropped");
+
+    let mut next = 0;
+    while next < 200 {
+        let bytes = log.prefetch_evicted(next, 300_000);
+        let read = log.read(next, Offset::MAX, bytes, true).expect("a read");
+        next = read.next_offset;
+    }
+    log.read(600, Offset::MAX, 0, false).expect("an empty read");
+    let end = next as u64 * batch.len() as u64;
+    assert!(pages(&log, end + (256 << 10)..8 << 20).is_none_or(|pages| pages == 0));
+}
