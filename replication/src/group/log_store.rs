@@ -317,7 +317,7 @@ impl GroupLog {
         };
         let is_worthwhile = self.write_speculatively.is_worthwhile(
             backlog,
-            self.journal.reference_backlog_bytes(),
+            self.journal.reference_backlog_bytes(self.group),
             &mut self.backlog_history.lock(),
         );
         if !is_worthwhile

@@ -443,10 +443,11 @@ impl Journal {
         self.shared.segment_syncs.is_full()
     }
 
-    /// While the volume lacks the bandwidth to write all batches twice: the backlog from which a
-    /// partition should use [`Journal::submit_after`].
-    pub fn reference_backlog_bytes(&self) -> Option<u64> {
-        self.shared.volumes.backlog_bytes()
+    /// While the volume lacks the bandwidth to write all batches twice: the backlog from which
+    /// `group` should use [`Journal::submit_after`].
+    pub fn reference_backlog_bytes(&self, group: GroupId) -> Option<u64> {
+        let bytes = self.shared.volumes.backlog_bytes()?;
+        Some(placement::backlog_bytes_of(group, bytes))
     }
 
     /// The data directory, which holds the partitions' directories.

@@ -6,6 +6,7 @@
 //! runs short of bandwidth. From then on, the partitions with the largest backlog move to their
 //! segments, as far as the volume has operations for them.
 
+use crate::ids::GroupId;
 use std::time::{Duration, Instant};
 
 /// The load is evaluated in periods of at least this length.
@@ -16,14 +17,16 @@ const PERIOD_WEIGHT: f64 = 0.35;
 /// until that would take less than the second share.
 const SHORT_FROM: f64 = 0.85;
 const SHORT_UNTIL: f64 = 0.75;
+/// The load must stay below that for this long, because it also drops while the volume stalls.
+const SHORT_FOR: Duration = Duration::from_secs(1);
 /// While bandwidth is short, a volume that is used above this share lacks bytes, and one that is
 /// used below the second share lacks operations.
 const LACKS_BYTES_ABOVE: f64 = 0.75;
 const LACKS_OPERATIONS_BELOW: f64 = 0.5;
 /// The backlog that is worth a segment sync: its bounds, and its change in one period.
-const BACKLOG_BYTES_MIN: f64 = 12.0 * 1024.0;
+const BACKLOG_BYTES_MIN: f64 = 6.0 * 1024.0;
 const BACKLOG_BYTES_MAX: f64 = 1024.0 * 1024.0;
-const BACKLOG_STEP: f64 = 1.12;
+const BACKLOG_STEP: f64 = 1.08;
 /// Segments relieve a journal on its own volume only if their volume is faster by this factor.
 const FASTER_FACTOR: f64 = 1.5;
 
@@ -46,6 +49,15 @@ pub struct Observation {
     pub segments: SegmentVolume,
 }
 
+/// The backlog from which the batches of `group` go to its segment, given the journal's
+/// [`Placement::backlog_bytes`]. It is up to four times that, by a factor that is fixed for each
+/// group. Equally busy partitions therefore move one by one, and then stay where they are.
+pub fn backlog_bytes_of(group: GroupId, backlog_bytes: u64) -> u64 {
+    // Fibonacci hashing spreads consecutive ids evenly.
+    let spread = group.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 56;
+    backlog_bytes + backlog_bytes * 3 * spread / 256
+}
+
 /// The bytes that journal writes have made durable.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Durable {
@@ -64,6 +76,9 @@ pub struct Placement {
     load: f64,
     /// The part of `load` that is in the journal.
     journal_load: f64,
+    /// The average bytes per second of all transfers on the volume.
+    used: f64,
+    last_short: Option<Instant>,
     /// `Some` while bandwidth is short.
     backlog_bytes: Option<f64>,
 }
@@ -76,6 +91,8 @@ impl Placement {
             transferred_bytes,
             load: 0.0,
             journal_load: 0.0,
+            used: 0.0,
+            last_short: None,
             backlog_bytes: None,
         }
     }
@@ -112,10 +129,15 @@ impl Placement {
         self.load += (journal_load + per_second(period.referenced_bytes) - self.load) * weight;
         self.journal_load += (journal_load - self.journal_load) * weight;
         let used = per_second(volume.transferred_bytes - self.transferred_bytes);
-        self.backlog_bytes = volume
-            .bandwidth
-            .filter(|bandwidth| self.is_short(*bandwidth, volume.segments))
-            .map(|bandwidth| self.adjusted_backlog(used / bandwidth));
+        self.used += (used - self.used) * weight;
+        let is_short = |bandwidth| self.is_short(bandwidth, volume.segments);
+        if volume.bandwidth.is_some_and(is_short) {
+            self.last_short = Some(now);
+        }
+        let was_short = self.last_short.is_some_and(|at| now - at < SHORT_FOR);
+        let bandwidth = volume.bandwidth.filter(|_| was_short);
+        self.backlog_bytes =
+            bandwidth.map(|bandwidth| self.adjusted_backlog(self.used / bandwidth));
         self.period_began = now;
         self.transferred_bytes = volume.transferred_bytes;
         true
@@ -175,10 +197,10 @@ mod tests {
             }
         }
 
-        /// Runs for two seconds, with the load and the volume's transfers in MB/s. Returns the
+        /// Runs for four seconds, with the load and the volume's transfers in MB/s. Returns the
         /// backlog threshold in KiB.
         fn run(&mut self, load: u64, transferred: u64) -> Option<u64> {
-            for _ in 0..200 {
+            for _ in 0..400 {
                 self.now += Duration::from_millis(10);
                 self.volume.transferred_bytes += transferred * 10_000;
                 let volume = self.volume;
@@ -196,8 +218,8 @@ mod tests {
     fn batches_leave_the_journal_only_while_two_copies_do_not_fit() {
         let mut journal = Timeline::new(Shared);
         assert_eq!(journal.run(10, 20), None);
-        assert_eq!(journal.run(12, 25), Some(12));
-        assert_eq!(journal.run(20, 20), Some(12));
+        assert_eq!(journal.run(12, 25), Some(6));
+        assert_eq!(journal.run(20, 20), Some(6));
         assert!(journal.run(10, 15).is_some(), "the decision has hysteresis");
         assert_eq!(journal.run(8, 8), None);
     }
@@ -212,18 +234,28 @@ mod tests {
     #[test]
     fn the_threshold_rises_while_operations_are_short_and_falls_while_bytes_are() {
         let mut journal = Timeline::new(Shared);
-        assert_eq!(journal.run(12, 25), Some(12));
+        assert_eq!(journal.run(12, 25), Some(6));
         let raised = journal.run(11, 11);
         assert!(raised > Some(64), "{raised:?}");
         assert_eq!(journal.run(13, 17), raised, "both limits are in balance");
-        assert_eq!(journal.run(13, 25), Some(12));
+        assert_eq!(journal.run(13, 25), Some(6));
+    }
+
+    #[test]
+    fn equally_busy_partitions_move_one_by_one() {
+        let in_segments = |threshold: u64| {
+            let all = (100..124).map(|group| backlog_bytes_of(GroupId(group), threshold));
+            all.filter(|bytes| *bytes <= 80).count()
+        };
+        assert_eq!((in_segments(20), in_segments(81)), (24, 0));
+        assert!((10..=14).contains(&in_segments(32)));
     }
 
     #[test]
     fn a_journal_on_its_own_volume_is_relieved_only_by_a_faster_one() {
         assert_eq!(Timeline::new(Separate(None)).run(15, 15), None);
         assert_eq!(Timeline::new(Separate(Some(25e6))).run(25, 25), None);
-        assert_eq!(Timeline::new(Separate(Some(99e6))).run(25, 25), Some(12));
-        assert_eq!(Timeline::new(Separate(None)).run(25, 25), Some(12));
+        assert_eq!(Timeline::new(Separate(Some(99e6))).run(25, 25), Some(6));
+        assert_eq!(Timeline::new(Separate(None)).run(25, 25), Some(6));
     }
 }

@@ -10,13 +10,15 @@ use std::ffi::{c_int, c_uint};
 use std::fs::File;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock, Weak};
 
 /// A file's write-back is due after one step, or after this many bytes on a fast volume. Files that
 /// grow less between checkpoints are left to the checkpoint ([`super::batch_flush`]).
 const DUE_BYTES_MAX: u64 = 1024 * 1024;
+/// The first write-back of a file comes earlier, but not before this many bytes.
+const FIRST_BYTES_MIN: u64 = 64 * 1024;
 /// Maximum number of queued ranges. Further ranges are left to checkpoints.
 const PARTS_MAX: usize = 4096;
 /// Maximum number of files in one step.
@@ -149,9 +151,10 @@ impl WriteBackStep {
 }
 
 /// Writes a range back that a compaction or a copy has written. Blocks until that is done if
-/// producers use the volume, which slows the caller down to what they leave.
+/// producers use the volume, which slows the caller down to what they leave. On a slow volume it
+/// always blocks, because the next producer would find a long queue.
 pub fn write_back_in_background(volume: &Volume, file: &File, dirty: DirtyRange) {
-    match volume.is_contended(Priority::Background) {
+    match volume.is_slow() || volume.is_contended(Priority::Background) {
         true => write_back_in_steps(volume, Priority::Background, file, dirty),
         false => start_write_back(file, dirty.range),
     }
@@ -195,24 +198,51 @@ pub fn call_sync_file_range(file: &File, range: Range<u64>, flags: c_uint) -> bo
 
 /// Tracks how far writeback of a growing file has been requested. The data is not durable until a
 /// sync.
-#[derive(Default)]
 pub struct WriteBack {
+    /// How much earlier the first request after a sync is due, in 256ths. Files that grow at the
+    /// same rate would otherwise all be due at once.
+    phase: u8,
+    is_first: AtomicBool,
     sent: AtomicU64,
     /// Bytes accumulated towards the next request. Speculative writes do not count, because they
     /// are synced.
     pending_bytes: AtomicU64,
 }
 
+impl Default for WriteBack {
+    fn default() -> WriteBack {
+        /// Chosen so that its multiples are spread evenly modulo 256.
+        const PHASE_STEP: u8 = 159;
+        static NEXT_PHASE: AtomicU8 = AtomicU8::new(0);
+        WriteBack {
+            phase: NEXT_PHASE.fetch_add(PHASE_STEP, Ordering::Relaxed),
+            is_first: AtomicBool::new(true),
+            sent: AtomicU64::new(0),
+            pending_bytes: AtomicU64::new(0),
+        }
+    }
+}
+
 impl WriteBack {
     /// Records that `bytes` were appended, up to `end`. Returns the range that is due for
     /// writeback, if any.
     pub fn written(&self, volume: &Volume, bytes: u64, end: u64) -> Option<DirtyRange> {
-        let due_bytes = volume.step_bytes().min(DUE_BYTES_MAX);
+        let mut due_bytes = volume.step_bytes().min(DUE_BYTES_MAX);
+        if self.is_first.load(Ordering::Relaxed) {
+            // On a fast volume, a small file is cheaper to leave to the checkpoint.
+            let first_min = if volume.is_slow() {
+                FIRST_BYTES_MIN
+            } else {
+                due_bytes / 2
+            };
+            due_bytes -= due_bytes.saturating_sub(first_min) * u64::from(self.phase) / 256;
+        }
         let pending = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if pending < due_bytes {
             return None;
         }
         self.pending_bytes.store(0, Ordering::Relaxed);
+        self.is_first.store(false, Ordering::Relaxed);
         // Skip the last page, which is about to be written again.
         let whole = page_start(end);
         let sent = self.sent.swap(whole, Ordering::Relaxed);
@@ -229,6 +259,7 @@ impl WriteBack {
     /// Records that the file is synced up to `end`.
     pub fn synced(&self, end: u64) {
         self.sent.store(end, Ordering::Relaxed);
+        self.is_first.store(true, Ordering::Relaxed);
         self.pending_bytes.store(0, Ordering::Relaxed);
     }
 }

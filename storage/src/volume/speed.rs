@@ -15,9 +15,9 @@ const LATENCY_DEFAULT: Duration = Duration::from_micros(250);
 const QUEUED_MIN: Duration = Duration::from_millis(4);
 /// A window is saturated if transfers were queued for this share of it.
 const SATURATED_SHARE: f64 = 0.8;
-/// With smaller transfers on average, a saturated volume may lack operations instead of bandwidth.
+/// With smaller operations on average, a saturated volume may lack operations instead of bandwidth.
 const LARGE_TRANSFER_BYTES: u64 = 64 * 1024;
-/// With smaller transfers on average, a slow write shows a higher latency instead of a queue.
+/// With smaller operations on average, a slow write shows a higher latency instead of a queue.
 const SMALL_TRANSFER_BYTES: u64 = 16 * 1024;
 /// The lowest estimate in bytes per second, so that a stalled volume does not stop paced work.
 const BANDWIDTH_MIN: f64 = 4e6;
@@ -51,7 +51,7 @@ pub struct Transfer {
 struct Window {
     began: Instant,
     bytes: u64,
-    transfers: u64,
+    operations: u64,
     /// The time during which at least one transfer was queued, and the end of the last such one.
     queued: Duration,
     queued_until: Instant,
@@ -77,7 +77,8 @@ struct Bandwidth {
 pub struct SpeedEstimate {
     latency: Option<Duration>,
     bandwidth: Option<Bandwidth>,
-    /// The highest rate of any window, in bytes per second.
+    /// The average rate of the latest windows and its highest value, in bytes per second.
+    average: f64,
     peak: f64,
     window: Option<Window>,
     was_saturated: bool,
@@ -141,7 +142,7 @@ impl SpeedEstimate {
         }
         let window = self.window.get_or_insert(Window::new(transfer.began));
         window.bytes += transfer.bytes;
-        window.transfers += 1;
+        window.operations += u64::from(transfer.round_trips.unwrap_or(1));
         let is_queued = |trips: u32| took >= (latency * (trips + 1)).max(QUEUED_MIN);
         if transfer.round_trips.is_some_and(is_queued) {
             let from = transfer.began.max(window.queued_until);
@@ -158,14 +159,15 @@ impl SpeedEstimate {
     fn evaluate(&mut self, window: &Window, now: Instant) -> ClosedWindow {
         let length = now - window.began;
         let rate = window.bytes as f64 / length.as_secs_f64();
-        let transfer_bytes = window.bytes / window.transfers;
+        let transfer_bytes = window.bytes / window.operations;
         let is_saturated = window.queued >= length.mul_f64(SATURATED_SHARE);
         // The first saturated window may be a single stall, or include a burst allowance.
         let is_sample =
             is_saturated && self.was_saturated && transfer_bytes >= LARGE_TRANSFER_BYTES;
         self.was_saturated = is_saturated;
         self.has_large_transfers = transfer_bytes >= SMALL_TRANSFER_BYTES;
-        self.peak = self.peak.max(rate);
+        self.average += (rate - self.average) * SAMPLE_WEIGHT;
+        self.peak = self.peak.max(self.average);
         if self.bandwidth(now).is_none() {
             self.bandwidth = None;
         }
@@ -175,17 +177,15 @@ impl SpeedEstimate {
                 known.bytes_per_second = blended.max(BANDWIDTH_MIN);
                 known.confirmed = now;
             }
-            // Any rate that the volume has reached is a lower bound.
-            Some(known) if rate > known.bytes_per_second => {
-                known.bytes_per_second += (rate - known.bytes_per_second) * SAMPLE_WEIGHT;
-            }
+            // Any rate that the volume has sustained is a lower bound.
+            Some(known) => known.bytes_per_second = known.bytes_per_second.max(self.average),
             None if is_sample => {
                 self.bandwidth = Some(Bandwidth {
                     bytes_per_second: rate.max(BANDWIDTH_MIN),
                     confirmed: now,
                 });
             }
-            _ => {}
+            None => {}
         }
         ClosedWindow {
             length,
@@ -200,7 +200,7 @@ impl Window {
         Window {
             began,
             bytes: 0,
-            transfers: 0,
+            operations: 0,
             queued: Duration::ZERO,
             queued_until: began,
         }

@@ -43,6 +43,8 @@ const IDLE: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct State {
     schedule: Schedule,
+    /// When the first write-out of the current round began.
+    round_began: Option<Instant>,
     threads: usize,
     /// Threads waiting for work or for capacity.
     idle: usize,
@@ -219,6 +221,7 @@ fn run_task(shared: &Shared, task: Task) -> MutexGuard<'_, State> {
                 record_transfer(shared, &part, began);
             }
             let mut state = lock();
+            state.round_began.get_or_insert(began);
             state.schedule.record_write_out(part, is_written);
             state
         }
@@ -229,9 +232,17 @@ fn run_task(shared: &Shared, task: Task) -> MutexGuard<'_, State> {
             }
             let mut state = release(shared, lock(), &part);
             if state.schedule.is_round_ending() && shared.volumes.backlog_bytes().is_some() {
-                // The journal's write of the references must not queue behind the next round.
-                let pause = shared.volumes.journal.latency();
+                let volume = shared.volumes.data;
+                let took = state.round_began.map_or(Duration::ZERO, |at| at.elapsed());
+                let pause = (state.schedule).gathering_time(
+                    took,
+                    volume.latency(),
+                    volume.likely_bandwidth(),
+                );
                 MutexGuard::unlocked(&mut state, || std::thread::sleep(pause));
+            }
+            if state.schedule.is_round_ending() {
+                state.round_began = None;
             }
             state.schedule.record_commit();
             state

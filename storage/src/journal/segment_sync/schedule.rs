@@ -13,6 +13,7 @@ use crate::journal::{Record, ReferencedFile, Submission};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Maximum concurrent syncs, and ranges of a round. They share disk cache flushes, and when each
 /// has little to write, many are needed to keep the disk busy.
@@ -20,6 +21,9 @@ pub const SYNCS_MAX: usize = 32;
 /// Beyond this many syncs, only half of the waiting groups have one in flight, so that more data
 /// accumulates for the others.
 const SYNCS_BASE: usize = 4;
+/// The bounds of the pause between two rounds, as multiples of the volume's latency.
+const GATHERING_LATENCIES_MIN: u32 = 3;
+const GATHERING_LATENCIES_MAX: u32 = 7;
 
 pub struct PendingSubmission {
     pub submission: Submission,
@@ -102,6 +106,7 @@ pub enum Task {
 struct Round {
     /// The ranges that are not durable yet; 0 between two rounds.
     ranges: usize,
+    bytes: u64,
     /// The tasks that no thread has taken.
     ready: VecDeque<Task>,
     /// The commits, which wait until all ranges are written out.
@@ -137,13 +142,14 @@ impl Schedule {
         if first.bytes() >= limits.small_bytes {
             return Some(Task::Sync(first));
         }
-        self.round.ranges = 1;
+        (self.round.ranges, self.round.bytes) = (1, first.bytes());
         while self.round.ranges < SYNCS_MAX
             && let Some(part) = self.range_at(0, limits)
             && self.fits(&part, limits)
         {
             self.start(0, &part);
             self.round.ranges += 1;
+            self.round.bytes += part.bytes();
             self.round.ready.push_back(Task::WriteOut(part));
         }
         Some(Task::WriteOut(first))
@@ -167,6 +173,25 @@ impl Schedule {
     /// Whether only one range of the round is left.
     pub fn is_round_ending(&self) -> bool {
         self.round.ranges == 1
+    }
+
+    /// How long the next round should gather after this one, which has taken `took` on a volume of
+    /// `bandwidth` bytes per second.
+    ///
+    /// The journal's write of the references must not queue behind the next round, and producers
+    /// send their next batches only after that write. The longer the round has waited for
+    /// operations instead of bytes, the more of those batches are worth waiting for.
+    pub fn gathering_time(&self, took: Duration, latency: Duration, bandwidth: f64) -> Duration {
+        if self.due.len() >= SYNCS_MAX {
+            // Partitions gather while they wait for their turn.
+            return latency;
+        }
+        let for_bytes = Duration::from_secs_f64(self.round.bytes as f64 / bandwidth);
+        let for_operations = took.saturating_sub(for_bytes);
+        for_operations.clamp(
+            latency * GATHERING_LATENCIES_MIN,
+            latency * GATHERING_LATENCIES_MAX,
+        )
     }
 
     /// Records the end of a [`Task::Commit`]. The next round may start after the last one.
@@ -295,6 +320,23 @@ mod tests {
         add(&mut schedule, 1, 1_000);
         (2..5).for_each(|group| add(&mut schedule, group, 400_000));
         assert_eq!(describe(&take_all(&mut schedule)), ["sync 2", "sync 3"]);
+    }
+
+    #[test]
+    fn the_next_round_gathers_for_longer_when_operations_are_short() {
+        let mut schedule = Schedule::default();
+        (0..10).for_each(|group| add(&mut schedule, group, 99_000));
+        take_all(&mut schedule);
+        let ms = Duration::from_millis;
+        // The bytes of the round take 40 ms.
+        let after =
+            |schedule: &Schedule, took| schedule.gathering_time(ms(took), ms(4), 25e6).as_millis();
+        assert_eq!(
+            [45, 60, 500].map(|took| after(&schedule, took)),
+            [12, 20, 28]
+        );
+        (10..50).for_each(|group| add(&mut schedule, group, 1_000));
+        assert_eq!(after(&schedule, 500), 4);
     }
 
     proptest::proptest! {
