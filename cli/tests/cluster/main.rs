@@ -53,6 +53,7 @@ mod http;
 mod idempotence;
 mod in_sync;
 mod joining;
+mod journal_dir;
 mod leaders;
 mod link;
 mod listener_limits;
