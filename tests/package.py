@@ -55,6 +55,7 @@ cd /
 dpkg --no-triggers --install tidelog.deb
 dpkg --verify tidelog
 test "$(stat -c %U:%a /var/lib/tidelog)" = tidelog:750
+test "$(stat -c %U:%a /var/lib/tidelog-journal)" = tidelog:750
 ! command -v systemd-analyze || systemd-analyze verify --man=no tidelog.service
 
 # What the service does.
@@ -74,12 +75,16 @@ grep '# mine' /etc/tidelog/broker.toml
 tidelog health --ready
 kill "$broker"
 wait "$broker"
+sed -i 's/^# journal.dir/journal.dir/' /etc/tidelog/broker.toml
+tidelog journal move --config /etc/tidelog/broker.toml
+test "$(stat -c %U /var/lib/tidelog-journal/owner)" = tidelog
 dpkg --no-triggers --remove tidelog
 test ! -e /usr/bin/tidelog
 test -e /var/lib/tidelog/broker.json
 test -e /etc/tidelog/broker.toml
 dpkg --purge tidelog
 test ! -e /var/lib/tidelog
+test ! -e /var/lib/tidelog-journal
 test ! -e /etc/tidelog
 """
 

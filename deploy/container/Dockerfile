@@ -10,7 +10,7 @@ COPY . .
 ARG TIDELOG_COMMIT
 RUN cargo build --profile dist --locked --package tidelog \
  && install -D target/dist/tidelog /image/usr/local/bin/tidelog \
- && install -d -o 65532 -g 65532 -m 0750 /image/var/lib/tidelog
+ && install -d -o 65532 -g 65532 -m 0750 /image/var/lib/tidelog /image/var/lib/tidelog-journal
 
 FROM scratch
 COPY --from=build /image/ /

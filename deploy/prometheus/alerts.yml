@@ -64,6 +64,16 @@ groups:
           description: >-
             Less than 20% of the disk is free, or it will be full within two days at the current rate.
 
+      - alert: TidelogJournalVolumeShort
+        expr: tidelog_journal_volume_usable_bytes < tidelog_journal_volume_needed_bytes
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "The journal of {{ $labels.instance }} can use only {{ $value | humanize1024 }}B of its volume"
+          description: >-
+            Produce requests are rejected while the journal waits for space. Delete other files from
+            journal.dir, or enlarge its volume.
+
       - alert: TidelogDiskSlow
         expr: >-
           histogram_quantile(0.99,

@@ -107,6 +107,25 @@ tests:
           - labels: '{alertname="TidelogDiskFull", instance="a"}'
             value: 1
 
+  - name: other files fill a journal volume
+    interval: 1m
+    input_series:
+      - series: 'tidelog_journal_volume_usable_bytes{instance="a"}'
+        values: '1000x10 100x10'
+      - series: 'tidelog_journal_volume_needed_bytes{instance="a"}'
+        values: '512x21'
+      # A broker without journal.dir.
+      - series: 'tidelog_journal_volume_usable_bytes{instance="b"}'
+        values: '0x21'
+      - series: 'tidelog_journal_volume_needed_bytes{instance="b"}'
+        values: '0x21'
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - labels: '{alertname="TidelogJournalVolumeShort", instance="a"}'
+            value: 1
+
   - name: retention deletes unprocessed jobs
     interval: 1m
     input_series:

@@ -88,11 +88,15 @@ class PodWorker:
         self.environment = container_environment(
             self.container, self.metadata, secrets, config_maps
         ) | {"PATH": os.environ["PATH"]}
-        arguments = [expand(word, self.environment) for word in self.container["args"]]
-        with open(self.log_path, "a") as log:
-            self.process = subprocess.Popen(
-                self.entry + arguments, env=self.environment, stdout=log, stderr=log
-            )
+        # The chart's init containers differ from the broker's only in their arguments.
+        for container in [*self.spec.get("initContainers", []), self.container]:
+            arguments = [expand(word, self.environment) for word in container["args"]]
+            with open(self.log_path, "a") as log:
+                self.process = subprocess.Popen(
+                    self.entry + arguments, env=self.environment, stdout=log, stderr=log
+                )
+            if container is not self.container and self.process.wait():
+                break
 
     def mount_volumes(self, secrets, config_maps):
         group = self.spec["securityContext"]["fsGroup"]

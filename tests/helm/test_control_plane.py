@@ -74,6 +74,49 @@ class Updates(Installation):
         self.wait_replicated()
         self.verify()
 
+    def change_claims(self, *assignments: str) -> None:
+        with self.assertRaisesRegex(CommandError, "with seedBrokers=3"):
+            self.upgrade(*assignments)
+        self.kubectl("delete", "statefulset", "tidelog", "--cascade=orphan")
+        self.upgrade("seedBrokers=3", *assignments)
+
+    def test_journals_move_to_volumes_of_their_own_and_back(self) -> None:
+        def journal_of(n: int) -> str:
+            return self.tidelog("log journal /var/lib/tidelog/data", n).split()[1]
+
+        self.install()
+        self.wait_ready()
+        self.start_load()
+        self.change_claims("storage.journal.enabled=true")
+        self.wait_for_writes()
+        for n in (2, 1, 0):
+            self.assertNotIn("initContainers", self.pod(n).spec)
+            self.delete_pod(n)
+            self.until(f"pod {n} is ready", lambda n=n: self.pod(n).is_ready)
+            self.assertIn("/var/lib/tidelog-journal/", journal_of(n))
+        self.wait_ready()
+
+        self.kubectl("delete", "pvc", "journal-tidelog-0", "--wait=false")
+        self.delete_pod(0)
+        refused = self.pod(0)
+        self.until("pod 0 refuses", lambda: "is missing or empty" in refused.log())
+        self.kubectl("delete", "pvc", "journal-tidelog-0", "--wait=false")
+        self.replace_volume(0)
+        self.wait_ready()
+
+        self.roll(lambda: self.upgrade("storage.journal.moveBack=true"))
+        self.assertIn("/var/lib/tidelog/data/", journal_of(0))
+        self.change_claims(
+            "storage.journal.enabled=false", "storage.journal.moveBack=false"
+        )
+        self.until(
+            "no pod has a journal volume",
+            lambda: all("initContainers" not in self.pod(n).spec for n in range(3)),
+        )
+        self.wait_ready()
+        self.wait_replicated()
+        self.verify(crashed=[refused])
+
     def test_updates_and_drains_stop_one_broker_at_a_time(self):
         self.install()
         self.wait_ready()

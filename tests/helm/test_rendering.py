@@ -153,6 +153,38 @@ class Rendering(unittest.TestCase):
         self.assertEqual(upgrade(five, {"decommissioned": [3, 4]}).set, three.set)
         self.assertEqual(upgrade(five, {"replicas": 0}).template, three.template)
 
+    def test_a_journal_volume_is_claimed_and_filled_before_the_broker_starts(
+        self,
+    ) -> None:
+        def values(**journal: object) -> dict[str, object]:
+            journal = {"enabled": True} | journal
+            return {"storage": {"storageClass": "large", "journal": journal}}
+
+        def claim(release: Release) -> tuple[str, str]:
+            _, journal = release.set["volumeClaimTemplates"]
+            spec = journal["spec"]
+            return spec["storageClassName"], spec["resources"]["requests"]["storage"]
+
+        helm("lint", "--strict", CHART, values=values())
+        release = Release(values() | {"racks": {"names": ["a", "b", "c"]}})
+        self.assertEqual(claim(release), ("large", "4Gi"))
+        own = Release(values(size="1Gi", storageClass="fast"))
+        self.assertEqual(claim(own), ("fast", "1Gi"))
+        mounts = {m["name"]: m["mountPath"] for m in release.container["volumeMounts"]}
+        directory = Path(release.environment()["TIDELOG_JOURNAL_DIR"])
+        self.assertEqual(directory.parent, Path(mounts["journal"]))
+        (move,) = release.template["spec"]["initContainers"]
+        self.assertEqual(move["args"][2:], release.container["args"][1:])
+        for field in ("image", "env", "volumeMounts", "securityContext"):
+            self.assertEqual(move[field], release.container[field])
+
+        back = upgrade(release, values(moveBack=True))
+        self.assertEqual(claim(back), claim(release))
+        self.assertNotIn("TIDELOG_JOURNAL_DIR", back.environment())
+        for installed, wanted in [(Release({}), values()), (back, {})]:
+            with self.assertRaisesRegex(CommandError, "with seedBrokers=3"):
+                upgrade(installed, wanted)
+
     def test_an_upgrade_forbids_forming_a_cluster_without_a_restart(self):
         installed = Release({})
         name = "cluster.formation.enable"
@@ -252,6 +284,15 @@ class Rendering(unittest.TestCase):
             (
                 {"external": node_port | {"sourceRanges": ["10.0.0.0/8"]}},
                 "LoadBalancer",
+            ),
+            ({"storage": {"journal": {"enable": True}}}, "enable"),
+            ({"storage": {"journal": {"moveBack": True}}}, "needs storage.journal"),
+            (
+                {
+                    "storage": {"journal": {"enabled": True}},
+                    "settings": {"journal.dir": "/a"},
+                },
+                "sets journal.dir",
             ),
             ({"seedBrokers": 5}, "removes broker 3"),
             ({"racks": {"names": ["a"]}}, "each of the 3 brokers"),

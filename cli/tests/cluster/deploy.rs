@@ -136,6 +136,25 @@ fn the_containers_variables_are_settings() -> Result<()> {
     Ok(())
 }
 
+/// The unit, the Debian package, the image and the Compose file provide the same `journal.dir`.
+#[test]
+fn the_packages_provide_one_journal_dir() -> Result<()> {
+    let read = |name: &str| std::fs::read_to_string(deploy().join(name));
+    let compose = read("container/compose.journal.yaml")?;
+    let set = from_environment(&variables(&compose))?;
+    let dir = set.get("TIDELOG_JOURNAL_DIR").context("journal.dir")?;
+    ensure!(compose.matches(&format!(":{dir}\"")).count() == 3);
+    ensure!(read("container/Dockerfile")?.contains(&format!("/image{dir}")));
+    ensure!(read("packages/broker.toml")?.contains(&format!("journal.dir = {dir:?}")));
+    let unit = read("systemd/tidelog.service")?;
+    let state = dir.strip_prefix("/var/lib/").context("a state directory")?;
+    for (key, value) in [("StateDirectory=", state), ("RequiresMountsFor=", dir)] {
+        let values = unit.lines().find_map(|line| line.strip_prefix(key));
+        ensure!(values.context(key)?.split(' ').any(|word| word == value));
+    }
+    Ok(())
+}
+
 /// The variables that the chart derives from its values are valid settings too.
 #[test]
 fn the_charts_variables_are_settings() -> Result<()> {
@@ -148,7 +167,7 @@ fn the_charts_variables_are_settings() -> Result<()> {
         .filter(|name| !name.contains('{') && *name != "LOG")
         .map(|name| format!("TIDELOG_{name}"))
         .collect();
-    ensure!(names.len() == 7, "{names:?}");
+    ensure!(names.len() == 8, "{names:?}");
     let (_, settings) = values.split_once("\nsettings:\n").context("settings")?;
     let settings: BTreeMap<String, String> = settings
         .lines()
@@ -169,6 +188,7 @@ fn the_charts_variables_are_settings() -> Result<()> {
         ),
         ("SEED_BROKERS", "0@a:9192,1@b:9192,2@c:9192"),
         ("DATA_DIR", "/var/lib/tidelog/data"),
+        ("JOURNAL_DIR", "/var/lib/tidelog-journal/data"),
         ("LISTENERS", "0.0.0.0:9092"),
         ("PEER_LISTENER", "0.0.0.0:9192"),
         ("HTTP_LISTENER", "0.0.0.0:9292"),

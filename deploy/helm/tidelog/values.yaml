@@ -23,6 +23,14 @@ storage:
   storageClass: ""  # the cluster's default
   # What happens to the volumes when the release is deleted: Retain or Delete.
   whenDeleted: Retain
+  # A second volume for each broker's journal. For an installed release, follow "A journal volume" in
+  # docs/guides/kubernetes.md, because Kubernetes rejects a change to the claims of a StatefulSet.
+  journal:
+    enabled: false
+    size: 4Gi  # at least eight times journal.file.bytes
+    storageClass: ""  # that of the data volume
+    # Moves the journals back to the data volumes, and keeps the claims. Do this before disabling them.
+    moveBack: false
 
 resources:
   requests:

@@ -1,8 +1,9 @@
-{{- /* The numbers of brokers, ready brokers and seed brokers of the installed StatefulSet. Empty without access to the cluster. */}}
+{{- /* The numbers of brokers, ready brokers and seed brokers of the installed StatefulSet, and whether it has journal volumes. Empty without access to the cluster. */}}
 {{- define "tidelog.installed" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tidelog.name" .) }}
 {{- $found := dict "replicas" (.spec.replicas | default (dig "annotations" "tidelog/stopped-brokers" 0 .metadata) | int) }}
 {{- $_ := set $found "ready" (dig "status" "readyReplicas" 0 .) }}
+{{- range .spec.volumeClaimTemplates }}{{ if eq .metadata.name "journal" }}{{ $_ := set $found "journal" true }}{{ end }}{{ end }}
 {{- range .spec.template.spec.containers }}{{ range .env }}
 {{- if and (eq .name "TIDELOG_SEED_BROKERS") .value }}
 {{- $_ := merge $found (dict "seeds" (splitList "," .value | len)) }}

@@ -17,6 +17,16 @@
 {{- fail (printf "podLabels cannot change %s, by which the StatefulSet selects its pods" $name) }}
 {{- end }}
 {{- end }}
+{{- $journal := .Values.storage.journal | default dict }}
+{{- if and $journal.moveBack (not $journal.enabled) }}
+{{- fail "storage.journal.moveBack needs storage.journal.enabled, because the move reads the journal volume" }}
+{{- end }}
+{{- if and $journal.enabled (hasKey (merge (dict) (.Values.settings | default dict) (.Values.secretSettings | default dict)) "journal.dir") }}
+{{- fail "storage.journal.enabled sets journal.dir: remove it from the settings" }}
+{{- end }}
+{{- with include "tidelog.installed" . | fromYaml }}{{ if ne (empty .journal) (empty $journal.enabled) }}
+{{- fail (printf "storage.journal.enabled changes the claims of the StatefulSet, which Kubernetes rejects: follow \"A journal volume\" in docs/guides/kubernetes.md, with seedBrokers=%v" .seeds) }}
+{{- end }}{{ end }}
 {{- with .Values.external }}
 {{- if and .sourceRanges (ne (.type | default "LoadBalancer") "LoadBalancer") }}
 {{- fail "external.sourceRanges takes effect only with external.type LoadBalancer" }}

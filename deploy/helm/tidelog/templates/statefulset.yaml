@@ -1,6 +1,7 @@
 {{- /* New sections are read as (.Values.section).key, because `helm upgrade --reuse-values` omits their defaults. */}}
 {{- include "tidelog.validate" . }}
 {{- $files := include "tidelog.files" . | fromYaml }}
+{{- $journal := .Values.storage.journal | default dict }}
 {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
 {{- if $files }}{{ $_ := set $annotations "checksum/config" (toJson $files | sha256sum) }}{{ end }}
 {{- if (.Values.tls).secretName }}{{ $_ := merge $annotations (dict "prometheus.io/scheme" "https") }}{{ end -}}
@@ -81,14 +82,15 @@ spec:
       {{- end }}
       containers:
         - name: tidelog
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          {{- $image := printf "%v:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) }}
+          image: {{ quote $image }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- if or (.Values.external).addresses (.Values.racks).names }}
           args: ["start", "--config", "/etc/tidelog/config/broker-$(TIDELOG_BROKER_ID).toml"]
           {{- else }}
           args: ["start"]
           {{- end }}
-          env:
+          env:{{ if $journal.enabled }} &env{{ end }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -105,6 +107,10 @@ spec:
               value: {{ include "tidelog.seeds" . | quote }}
             - name: TIDELOG_DATA_DIR
               value: /var/lib/tidelog/data
+            {{- if and $journal.enabled (not $journal.moveBack) }}
+            - name: TIDELOG_JOURNAL_DIR
+              value: /var/lib/tidelog-journal/data
+            {{- end }}
             - name: TIDELOG_LISTENERS
               value: "{{ include "tidelog.scheme" . }}0.0.0.0:9092{{ if (.Values.external).addresses }},EXTERNAL://0.0.0.0:9094{{ end }}"
             - name: TIDELOG_PEER_LISTENER
@@ -164,14 +170,18 @@ spec:
             timeoutSeconds: {{ .Values.probes.timeoutSeconds }}
             failureThreshold: {{ .Values.probes.failureThreshold }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
+          securityContext:{{ if $journal.enabled }} &security{{ end }}
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: ["ALL"]
-          volumeMounts:
+          volumeMounts:{{ if $journal.enabled }} &mounts{{ end }}
             - name: data
               mountPath: /var/lib/tidelog
+            {{- if $journal.enabled }}
+            - name: journal
+              mountPath: /var/lib/tidelog-journal
+            {{- end }}
             {{- $volumes := include "tidelog.volumes" . | fromYamlArray }}
             {{- range $volumes }}
             - name: {{ .name }}
@@ -179,6 +189,22 @@ spec:
               readOnly: true
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      {{- if $journal.enabled }}
+      # Moves an existing journal to where the broker's settings say. It never gives a journal up.
+      initContainers:
+        - name: move-journal
+          image: {{ quote $image }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if or (.Values.external).addresses (.Values.racks).names }}
+          args: ["journal", "move", "--config", "/etc/tidelog/config/broker-$(TIDELOG_BROKER_ID).toml"]
+          {{- else }}
+          args: ["journal", "move"]
+          {{- end }}
+          env: *env
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext: *security
+          volumeMounts: *mounts
+      {{- end }}
       {{- with concat $volumes (.Values.extraVolumes | default list) }}
       volumes: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -193,3 +219,15 @@ spec:
         resources:
           requests:
             storage: {{ .Values.storage.size }}
+    {{- if $journal.enabled }}
+    - metadata:
+        name: journal
+      spec:
+        accessModes: ["ReadWriteOnce"]
+        {{- with $journal.storageClass | default .Values.storage.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $journal.size | default "4Gi" }}
+    {{- end }}
