@@ -450,8 +450,7 @@ async fn tier_topics(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
     Ok(())
 }
 
-async fn check_upgrade(version: u32) -> Result<()> {
-    let fixture = Fixture::unpack(version)?;
+async fn check_upgrade(version: u32, fixture: Fixture) -> Result<()> {
     let (mut cluster, services) = fixture.open().await?;
     let found = level(&cluster, 1, METADATA).await?.0;
     ensure!(
@@ -528,8 +527,12 @@ async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
         (1..NEWEST).all(|version| versions.contains(&version)),
         "fixtures exist only for {versions:?}: run tests/released/make to create the others"
     );
-    let all = versions.into_iter().map(|version| async move {
-        let opened = check_upgrade(version).await;
+    // Unpacking blocks the thread, which would use up the deadlines of checks that have begun.
+    let fixtures = versions.iter().map(|version| Fixture::unpack(*version));
+    let fixtures = fixtures.collect::<Result<Vec<_>>>()?;
+    let all = versions.into_iter().zip(fixtures);
+    let all = all.map(|(version, fixture)| async move {
+        let opened = check_upgrade(version, fixture).await;
         opened.with_context(|| format!("the data directory of metadata.version {version}"))
     });
     try_join_all(all).await?;
