@@ -195,7 +195,8 @@ impl Dev {
         }
         let run = async {
             for (member, file) in members.iter_mut().zip(&prepared.files) {
-                member.start(file, &self.set, on_parent_exit)?;
+                let set = settings::overrides_for(member, &self.set);
+                member.start(file, &set, on_parent_exit)?;
             }
             let deadline = Instant::now() + READY_TIMEOUT;
             for member in members.iter_mut() {

@@ -66,8 +66,7 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
             .chain(remote_url.clone())
             .chain(optional_tls.clone());
         let defaults = defaults.map(|(name, value)| format!("{name}={value}"));
-        let own = overrides.iter().map(|a| for_member(a, member));
-        let all: Vec<String> = defaults.chain(own).collect();
+        let all: Vec<String> = defaults.chain(overrides_for(member, overrides)).collect();
         let config = BrokerConfig::load(None, std::iter::empty(), &all)?;
         crate::frontends::check(&config)?;
         checked.push((format!("broker {}", member.id), config));
@@ -89,18 +88,19 @@ pub fn prepare(members: &[Member], overrides: &[String], kind: Kind<'_>) -> Resu
     })
 }
 
-/// Brokers cannot share a `journal.dir`, so each gets the subdirectory with its id.
-fn for_member(assignment: &str, member: &Member) -> String {
-    match assignment.split_once('=') {
+/// The user's settings for one member. Brokers cannot share a `journal.dir`, so each gets the
+/// subdirectory with its id.
+pub fn overrides_for(member: &Member, overrides: &[String]) -> Vec<String> {
+    let own = |assignment: &String| match assignment.split_once('=') {
         Some((name, dir)) if name.trim() == "journal.dir" && !dir.trim().is_empty() => {
-            format!(
-                "journal.dir={}/{}",
-                dir.trim().trim_end_matches('/'),
-                member.id
-            )
+            let dir = PathBuf::from(dir.trim()).join(member.id.to_string());
+            // The member's file must also work from another directory.
+            let dir = std::path::absolute(&dir).unwrap_or(dir);
+            format!("journal.dir={}", dir.display())
         }
-        _ => assignment.to_owned(),
-    }
+        _ => assignment.clone(),
+    };
+    overrides.iter().map(own).collect()
 }
 
 fn certificates_for_service_bus(

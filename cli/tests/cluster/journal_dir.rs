@@ -341,6 +341,30 @@ async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dev_gives_each_broker_a_journal_dir_of_its_own() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (root, port) = (dir.path().display(), dev::free_base_port()?);
+    let args = format!(
+        "--brokers 2 --base-port {port} --data {root}/data --set journal.dir={root}/journals \
+         --set journal.file.bytes=1048576"
+    );
+    let mut cluster = dev::Dev::start(&Vec::from_iter(args.split(' ')), &dir.path().join("out"))?;
+    wait::until(
+        "both brokers have a journal",
+        RECOVERY_TIMEOUT,
+        async || {
+            for id in [1, 2] {
+                let printed = log("journal", &dir.path().join(format!("data/{id}")))?;
+                ensure!(printed.contains(&format!("journals/{id}/")), "{printed}");
+            }
+            Ok(Some(()))
+        },
+    )
+    .await?;
+    cluster.stop().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older release: `.ci/full upgrades` runs it"]
 async fn the_previous_release_refuses_a_journal_volume_until_it_is_moved_back() -> Result<()> {
     let mut cluster = start_plain(3, Some(8)).await?;
