@@ -89,7 +89,7 @@ class Updates(Installation):
         self.start_load()
         self.change_claims("storage.journal.enabled=true")
         self.wait_for_writes()
-        for n in (2, 1, 0):
+        for n in range(3):
             self.assertNotIn("initContainers", self.pod(n).spec)
             self.delete_pod(n)
             self.until(f"pod {n} is ready", lambda n=n: self.pod(n).is_ready)
