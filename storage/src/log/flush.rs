@@ -9,6 +9,7 @@ use super::segment::Segment;
 use super::write::Caching;
 use super::{PartitionLog, Writer};
 use crate::error::StorageError;
+use crate::volume::Volume;
 use prost::Message as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub struct FlushTicket {
     epochs: Option<(LeaderEpochs, Arc<AtomicBool>)>,
     remote_changes: Option<Unwritten>,
     dir: PathBuf,
+    volume: &'static Volume,
     topic_id: [u8; 16],
     dir_guard: Arc<DirGuard>,
     dir_sync: Arc<DirSync>,
@@ -68,6 +70,7 @@ impl PartitionLog {
                 .then(|| (writer.epochs.clone(), writer.epochs_dirty.clone())),
             remote_changes,
             dir: self.dir.clone(),
+            volume: self.volume,
             topic_id: self.topic_id,
             dir_guard: self.dir_guard.clone(),
             dir_sync: self.dir_sync.clone(),
@@ -126,7 +129,7 @@ impl FlushTicket {
     fn sync(&self) -> Result<(), StorageError> {
         let _guard = self.dir_guard.hold()?;
         for segment in &self.segments {
-            segment.sync(self.caching)?;
+            self.volume.count_sync(|| segment.sync(self.caching))?;
             let is_active = self
                 .active
                 .as_ref()

@@ -410,7 +410,8 @@ impl PartitionLog {
                 .collect()
         };
         for segment in &open {
-            segment.sync(self.caching_for_full_sync())?;
+            let caching = self.caching_for_full_sync();
+            self.volume.count_sync(|| segment.sync(caching))?;
             segment.close_file();
         }
         Ok(!open.is_empty())

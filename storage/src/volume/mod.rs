@@ -161,6 +161,15 @@ impl Volume {
         result
     }
 
+    /// Runs the sync of a segment whose data has been written back. It takes operations and few
+    /// bytes, and the delays that it causes must not be taken for a lack of bandwidth.
+    pub fn count_sync<T>(&self, sync: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let result = sync();
+        self.state.lock().speed.record_sync(began.elapsed());
+        result
+    }
+
     /// Records a transfer that an acknowledgement has waited for.
     pub fn record_commit(&self, transfer: Transfer) {
         let mut state = self.state.lock();

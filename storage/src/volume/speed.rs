@@ -19,6 +19,8 @@ const SATURATED_SHARE: f64 = 0.8;
 const LARGE_TRANSFER_BYTES: u64 = 64 * 1024;
 /// With smaller operations on average, a slow write shows a higher latency instead of a queue.
 const SMALL_TRANSFER_BYTES: u64 = 16 * 1024;
+/// The operations of a segment's sync: its last pages, its indexes, and the file system's commits.
+const SYNC_OPERATIONS: u64 = 8;
 /// The lowest estimate in bytes per second, so that a stalled volume does not stop paced work.
 const BANDWIDTH_MIN: f64 = 4e6;
 /// The weight of a new sample in the estimate.
@@ -130,6 +132,15 @@ impl SpeedEstimate {
             Some(latency) if self.has_large_transfers => latency,
             Some(latency) => took.min(latency * 65 / 64),
         });
+    }
+
+    /// Records the sync of a segment, unless it was too quick to have reached the device.
+    pub fn record_sync(&mut self, took: Duration) {
+        if took >= self.latency() / 2
+            && let Some(window) = &mut self.window
+        {
+            window.operations += SYNC_OPERATIONS;
+        }
     }
 
     /// Records a transfer. Returns the window that it has ended, if any.
@@ -270,6 +281,16 @@ mod tests {
             volume.run(count, bytes, took * MS, pause * MS);
             assert_eq!(volume.megabytes_per_second(), None, "{reason}");
         }
+    }
+
+    #[test]
+    fn the_syncs_of_a_checkpoint_are_not_taken_for_the_bandwidth() {
+        let mut volume = Timeline::new();
+        for _ in 0..50 {
+            volume.run(1, 300_000, 20 * MS, Duration::ZERO);
+            volume.speed.record_sync(20 * MS);
+        }
+        assert_eq!(volume.megabytes_per_second(), None);
     }
 
     #[test]
