@@ -11,7 +11,7 @@ use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
 use tidelog_replication::BrokerId;
 use tidelog_replication::journal_volume::{
-    DataDirIdentity, JOURNAL, JournalDirError, JournalVolume, Layout,
+    DataDirIdentity, JOURNAL, JournalDirError, JournalVolume, Layout, OWNER,
 };
 use uuid::Uuid;
 
@@ -56,6 +56,12 @@ pub enum DataDirError {
         .0.display()
     )]
     KafkaLogDir(PathBuf),
+    #[error(
+        "data.dir {} is a journal volume: check that the volumes of data.dir and journal.dir are not \
+         swapped",
+        .0.display()
+    )]
+    JournalVolume(PathBuf),
     #[error(transparent)]
     Journal(#[from] JournalDirError),
 }
@@ -89,6 +95,7 @@ impl DataDir {
     pub fn open(config: &BrokerConfig) -> Result<DataDir, DataDirError> {
         let (path, broker) = (Path::new(&config.fixed.data_dir), config.broker_id());
         reject_kafka_log_dir(path)?;
+        reject_journal_volume(path)?;
         if !path.join("broker.json").exists() && !path.join(JOURNAL).exists() {
             // The data volume may be mounted later, and its mount point must stay empty until then.
             layout(config, None)?.check_before_creation()?;
@@ -107,7 +114,13 @@ impl DataDir {
             }
         }
         let pid = path.join("broker.pid");
-        std::fs::write(&pid, format!("{}\n", std::process::id())).map_err(|e| io_error(&pid, e))?;
+        match std::fs::write(&pid, format!("{}\n", std::process::id())) {
+            // Only a running broker can free space.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                tracing::warn!("cannot write {}: {error}", pid.display());
+            }
+            written => written.map_err(|e| io_error(&pid, e))?,
+        }
         Ok(DataDir {
             path: path.to_owned(),
             incarnation: identity.incarnation,
@@ -226,6 +239,7 @@ impl StoppedBroker {
     /// Fails if the broker is running, or the directory belongs to another one.
     pub fn lock(config: &BrokerConfig) -> Result<StoppedBroker, DataDirError> {
         let (path, broker) = (Path::new(&config.fixed.data_dir), config.broker_id());
+        reject_journal_volume(path)?;
         let lock = read(path, broker)?.map(|_| lock(path)).transpose()?;
         let identity = read(path, broker)?.filter(|_| lock.is_some());
         if identity.is_none() && path.join(JOURNAL).exists() {
@@ -236,6 +250,13 @@ impl StoppedBroker {
             format_version: identity.map(|identity| identity.format_version),
             _lock: lock,
         })
+    }
+}
+
+fn reject_journal_volume(path: &Path) -> Result<(), DataDirError> {
+    match path.join(OWNER).is_file() && !path.join("broker.json").exists() {
+        true => Err(DataDirError::JournalVolume(path.to_owned())),
+        false => Ok(()),
     }
 }
 
@@ -409,6 +430,16 @@ mod tests {
         let opened = open(dir.path(), 1);
         assert!(matches!(opened, Err(DataDirError::NoIdentity(_))));
         assert!(!dir.path().join("broker.json").exists());
+    }
+
+    #[test]
+    fn a_journal_volume_is_not_taken_for_a_data_directory() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        std::fs::create_dir(dir.path().join(JOURNAL)).expect("created");
+        std::fs::write(dir.path().join(OWNER), "").expect("written");
+        let opened = open(dir.path(), 1);
+        assert!(matches!(opened, Err(DataDirError::JournalVolume(_))));
+        assert!(!dir.path().join("broker.lock").exists());
     }
 
     #[test]

@@ -29,7 +29,7 @@ use tidelog_storage::journal::{Journal, Progress};
 /// that file, whereas they would rebuild a missing directory.
 pub const JOURNAL: &str = "journal";
 /// The name of the stamp on the volume.
-const OWNER: &str = "owner";
+pub const OWNER: &str = "owner";
 /// How many journal files a volume must have space for: four full ones before a checkpoint, two that
 /// fill up during it, the active one and the next.
 pub const FILES_NEEDED: u64 = 8;

@@ -93,6 +93,7 @@ impl Layout {
                             | JournalDirError::Foreign { .. }
                     ) =>
             {
+                self.reject_copy(&recorded)?;
                 let lock = files::lock(&recorded.journal_dir)?;
                 locate(&self.data_dir, None)?;
                 Ok(Source {
@@ -102,6 +103,26 @@ impl Layout {
             }
             _ => Err(refusal),
         }
+    }
+
+    /// Fails if the data directory is a copy of one that still uses the journal, which the move
+    /// would take away from it.
+    fn reject_copy(&self, recorded: &Stamp) -> Result<(), JournalDirError> {
+        let original = &recorded.data_dir;
+        let has_journal =
+            |entry| matches!(entry, Entry::Stamp(s) if s.journal_id == recorded.journal_id);
+        if files::is_same_dir(original, &self.data_dir)
+            || !Entry::read(&original.join(JOURNAL)).is_ok_and(has_journal)
+        {
+            return Ok(());
+        }
+        Err(JournalDirError::Rejected(format!(
+            "data.dir {} is a copy of {}, which still uses the journal in {}: rename or remove the \
+             original first if the copy replaces it",
+            self.data_dir.display(),
+            original.display(),
+            recorded.journal_dir.display()
+        )))
     }
 
     /// Stamps the volume `dir`, copies the journal there, and returns the volume's lock.

@@ -235,6 +235,23 @@ fn a_missing_or_empty_volume_is_refused_until_it_is_mounted() {
 }
 
 #[test]
+fn a_copy_of_the_data_directory_cannot_take_the_journal_of_its_original() {
+    let disks = Disks::new();
+    disks.run(Some("a"), 3);
+    disks.copy("data", "copy");
+    let of_copy = Layout {
+        data_dir: disks.path("copy"),
+        ..disks.layout(None)
+    };
+    let before = contents(disks.0.path());
+    let refusal = of_copy.move_journal().expect_err("refused").to_string();
+    assert!(refusal.contains("is a copy of"), "{refusal}");
+    assert!(before == contents(disks.0.path()));
+    fs::remove_dir_all(disks.path("data")).expect("removed");
+    assert!(matches!(of_copy.move_journal(), Ok(Moved::Done { .. })));
+}
+
+#[test]
 fn a_copy_of_either_directory_is_refused_once_later_progress_is_recorded() {
     let check = |disks: &Disks| {
         for dir in ["a", "data"] {

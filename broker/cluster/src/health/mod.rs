@@ -337,11 +337,17 @@ fn journal_volume_note(cluster: &Cluster) -> Option<String> {
         false if space.usable < space.needed => "is short of space",
         false => return None,
     };
-    Some(format!(
-        "the journal volume {state}: the journal can use {} bytes, and needs {}; delete other files \
-         from journal.dir, or enlarge its volume",
-        space.usable, space.needed
-    ))
+    let cause = match space.usable < space.needed {
+        true => format!(
+            "the journal can use {} bytes, and needs {}; delete other files from journal.dir, or \
+             enlarge its volume",
+            space.usable, space.needed
+        ),
+        false => "checkpoints do not release the journal's files in time; check whether the data \
+                  disk is full or too slow"
+            .to_owned(),
+    };
+    Some(format!("the journal volume {state}: {cause}"))
 }
 
 /// `broker 2`, or `brokers 2, 3`.
