@@ -31,7 +31,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 29] = [
+pub const GAUGES: [Metric; 28] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -149,11 +149,6 @@ pub const GAUGES: [Metric; 29] = [
             last_run_ms.load(Ordering::Relaxed).unsigned_abs()
         },
     ),
-    (
-        "journal_busy_permille",
-        "Share of recent time that the journal has spent writing, in thousandths",
-        |sources| (sources.broker.cluster.node.journal_load() * 1000.0).round() as u64,
-    ),
     ("journal_files", "Journal files in use", |sources| {
         sources.node.journal.files
     }),
@@ -175,7 +170,7 @@ pub const GAUGES: [Metric; 29] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 19] = [
+pub const COUNTERS: [Metric; 20] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -233,6 +228,11 @@ pub const COUNTERS: [Metric; 19] = [
     ("peer_bytes_out", "Bytes to other brokers", |sources| {
         sources.node.peer_bytes_out
     }),
+    (
+        "journal_busy_ms",
+        "Milliseconds that the journal has spent writing; a rate of 1000 is always busy",
+        |sources| sources.node.journal.sync_total_us / 1000,
+    ),
     ("journal_bytes", "Bytes written to the journal", |sources| {
         sources.node.journal.bytes
     }),
