@@ -20,6 +20,7 @@ pub mod inspect;
 mod maintenance;
 mod metrics;
 mod placement;
+mod processor_wait;
 mod recovery;
 mod references;
 mod segment_sync;

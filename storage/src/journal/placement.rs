@@ -37,6 +37,9 @@ pub enum SegmentVolume {
     Shared,
     /// It is another volume, whose bandwidth in bytes per second may be known.
     Separate(Option<f64>),
+    /// It is another volume, which does not keep up with the journal. Batches that go to their
+    /// segments make producers wait for it, and keep the journal from growing.
+    Lagging,
 }
 
 /// The state of the journal's volume at the end of a period.
@@ -47,6 +50,8 @@ pub struct Observation {
     /// The bytes of all transfers so far.
     pub transferred_bytes: u64,
     pub segments: SegmentVolume,
+    /// Whether the processors limit the broker, so that saving bytes would gain nothing.
+    pub lacks_processors: bool,
 }
 
 /// The backlog from which the batches of `group` go to its segment, given the journal's
@@ -130,14 +135,16 @@ impl Placement {
         self.journal_load += (journal_load - self.journal_load) * weight;
         let used = per_second(volume.transferred_bytes - self.transferred_bytes);
         self.used += (used - self.used) * weight;
+        let is_lagging = matches!(volume.segments, SegmentVolume::Lagging);
         let is_short = |bandwidth| self.is_short(bandwidth, volume.segments);
-        if volume.bandwidth.is_some_and(is_short) {
+        if is_lagging || !volume.lacks_processors && volume.bandwidth.is_some_and(is_short) {
             self.last_short = Some(now);
         }
         let was_short = self.last_short.is_some_and(|at| now - at < SHORT_FOR);
-        let bandwidth = volume.bandwidth.filter(|_| was_short);
-        self.backlog_bytes =
-            bandwidth.map(|bandwidth| self.adjusted_backlog(self.used / bandwidth));
+        self.backlog_bytes = was_short.then(|| match volume.bandwidth {
+            Some(bandwidth) if !is_lagging => self.adjusted_backlog(self.used / bandwidth),
+            _ => BACKLOG_BYTES_MIN,
+        });
         self.period_began = now;
         self.transferred_bytes = volume.transferred_bytes;
         true
@@ -149,7 +156,7 @@ impl Placement {
             SegmentVolume::Separate(Some(other)) if other < bandwidth * FASTER_FACTOR => {
                 return false;
             }
-            SegmentVolume::Separate(_) => 1.0,
+            SegmentVolume::Separate(_) | SegmentVolume::Lagging => 1.0,
         };
         let share = match self.backlog_bytes {
             Some(_) => SHORT_UNTIL,
@@ -172,7 +179,7 @@ impl Placement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use SegmentVolume::{Separate, Shared};
+    use SegmentVolume::{Lagging, Separate, Shared};
 
     /// A journal on a volume of 25 MB/s.
     struct Timeline {
@@ -188,6 +195,7 @@ mod tests {
                 bandwidth: Some(25e6),
                 transferred_bytes: 0,
                 segments,
+                lacks_processors: false,
             };
             let placement = Placement::new(now, 0);
             Timeline {
@@ -229,6 +237,22 @@ mod tests {
         let mut journal = Timeline::new(Shared);
         journal.volume.bandwidth = None;
         assert_eq!(journal.run(500, 1_000), None);
+    }
+
+    #[test]
+    fn batches_stay_in_the_journal_while_the_processors_are_the_limit() {
+        let mut journal = Timeline::new(Shared);
+        journal.volume.lacks_processors = true;
+        assert_eq!(journal.run(12, 25), None);
+    }
+
+    #[test]
+    fn a_fast_journal_does_not_run_ahead_of_a_lagging_data_volume() {
+        let mut journal = Timeline::new(Lagging);
+        (journal.volume.bandwidth, journal.volume.lacks_processors) = (None, true);
+        assert_eq!(journal.run(12, 12), Some(6));
+        journal.volume.segments = Separate(Some(8e6));
+        assert_eq!(journal.run(4, 4), None);
     }
 
     #[test]

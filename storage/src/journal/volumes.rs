@@ -1,16 +1,24 @@
 //! Reports the journal's writes to its volumes, and publishes the [`Placement`] that follows.
 
 use super::placement::{Durable, Observation, Placement, SegmentVolume};
+use super::processor_wait::{self, ProcessorWait};
 use crate::error::StorageError;
 use crate::volume::{Transfer, Volume};
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Zeros are a third copy of every record. They are written only while the journal's records take
 /// less than this share of the bandwidth.
 const ZEROS_LOAD_MAX: f64 = 0.17;
+
+/// A separate data volume is assumed to have the journal's latency, but at least this.
+const DATA_LATENCY_MIN: Duration = Duration::from_millis(1);
+/// A separate data volume lags if its write-back is this far behind, or if the journal has more
+/// files in use than this, because checkpoints take too long.
+const WRITE_BACK_LAG_MAX: Duration = Duration::from_secs(1);
+const FILES_MAX: u64 = super::FILES_PER_CHECKPOINT_MAX + 2;
 
 /// The volumes of the journal and of the segments, which may be the same.
 pub struct Volumes {
@@ -18,6 +26,7 @@ pub struct Volumes {
     pub data: &'static Volume,
     /// `None` in the simulation, whose decisions must not depend on the real clock.
     placement: Option<Mutex<Placement>>,
+    processor_wait: Mutex<ProcessorWait>,
     /// A copy of [`Placement::backlog_bytes`] that appends can read without a lock; 0 for `None`.
     backlog_bytes: AtomicU64,
     has_room_for_zeros: AtomicBool,
@@ -32,6 +41,7 @@ impl Volumes {
             journal,
             data: Volume::of(data)?,
             placement: is_measured.then(|| Mutex::new(placement())),
+            processor_wait: Mutex::default(),
             backlog_bytes: AtomicU64::new(0),
             has_room_for_zeros: AtomicBool::new(true),
         })
@@ -51,7 +61,8 @@ impl Volumes {
         self.has_room_for_zeros.load(Ordering::Relaxed)
     }
 
-    pub fn record_write(&self, write: Transfer, durable: Durable) {
+    /// Records a write of the calling thread. `files` counts the journal's files in use.
+    pub fn record_write(&self, write: Transfer, durable: Durable, files: impl FnOnce() -> u64) {
         self.journal.count_written(write.bytes);
         let Some(placement) = &self.placement else {
             return;
@@ -61,29 +72,55 @@ impl Volumes {
         self.journal.record_commit(write);
         if self.are_separate() {
             // The data volume gets no small synchronous writes that could be timed.
-            self.data.record_latency(took);
+            self.data.record_latency(took.max(DATA_LATENCY_MIN));
         }
         let mut placement = placement.lock();
-        if placement.record(durable, write.ended, || self.observe(write.ended)) {
-            let backlog_bytes = placement.backlog_bytes();
-            self.backlog_bytes
-                .store(backlog_bytes.unwrap_or(0), Ordering::Relaxed);
-            let share = placement.journal_load() / self.journal.likely_bandwidth();
-            self.has_room_for_zeros
-                .store(share < ZEROS_LOAD_MAX, Ordering::Relaxed);
-            self.journal
-                .record_journal_load(placement.journal_load(), backlog_bytes.is_some());
+        let mut segments = SegmentVolume::Shared;
+        let observe = || {
+            let observation = self.observe(write.ended, files());
+            segments = observation.segments;
+            observation
+        };
+        if placement.record(durable, write.ended, observe) {
+            self.publish(&placement, segments);
         }
     }
 
-    fn observe(&self, now: Instant) -> Observation {
+    fn observe(&self, now: Instant, files: u64) -> Observation {
+        let mut wait = self.processor_wait.lock();
+        if let Some(total) = processor_wait::total_of_this_thread() {
+            wait.record(now, total);
+        }
+        let lacks_processors = wait.is_limiting();
+        self.journal.set_lacks_processors(lacks_processors);
+        self.data.set_lacks_processors(lacks_processors);
+        let is_lagging = files > FILES_MAX || self.data.write_back_lag() > WRITE_BACK_LAG_MAX;
         Observation {
             bandwidth: self.journal.bandwidth(now),
             transferred_bytes: self.journal.transferred_bytes(),
-            segments: match self.are_separate() {
-                true => SegmentVolume::Separate(self.data.bandwidth(now)),
-                false => SegmentVolume::Shared,
+            segments: match (self.are_separate(), is_lagging) {
+                (false, _) => SegmentVolume::Shared,
+                (true, false) => SegmentVolume::Separate(self.data.bandwidth(now)),
+                (true, true) => SegmentVolume::Lagging,
             },
+            lacks_processors,
         }
+    }
+
+    fn publish(&self, placement: &Placement, segments: SegmentVolume) {
+        let backlog_bytes = placement.backlog_bytes();
+        (self.backlog_bytes).store(backlog_bytes.unwrap_or(0), Ordering::Relaxed);
+        let load = placement.journal_load();
+        let has_room = load < self.journal.likely_bandwidth() * ZEROS_LOAD_MAX;
+        self.has_room_for_zeros.store(has_room, Ordering::Relaxed);
+        let is_short = backlog_bytes.is_some();
+        // Only a saturated journal volume has a measured bandwidth.
+        let is_data_short = is_short
+            && (matches!(segments, SegmentVolume::Lagging)
+                || self.journal.bandwidth(Instant::now()).is_none());
+        // Write-back must keep up with the journal on either volume.
+        self.data.record_journal_load(load, is_data_short);
+        self.journal
+            .record_journal_load(load, is_short && !is_data_short);
     }
 }

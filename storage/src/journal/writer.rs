@@ -247,6 +247,7 @@ impl Writer {
                 journal_bytes: total as u64,
                 referenced_bytes: referenced,
             },
+            || self.shared.files.count(),
         );
         let is_mostly_references = self.referenced_bytes > self.active.position;
         (self.shared.is_mostly_references).store(is_mostly_references, Ordering::Relaxed);

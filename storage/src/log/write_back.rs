@@ -13,6 +13,7 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock, Weak};
+use std::time::Instant;
 
 /// A file's write-back is due after one step, or after this many bytes on a fast volume. Files that
 /// grow less between checkpoints are left to the checkpoint ([`super::batch_flush`]).
@@ -64,6 +65,7 @@ struct QueuedPart {
     volume: &'static Volume,
     file: Weak<SharedFile>,
     dirty: DirtyRange,
+    queued: Instant,
 }
 
 /// Queue of the writeback thread. Writeback waits for the disk, and writer threads also serve other
@@ -75,7 +77,7 @@ static PARTS: LazyLock<SyncSender<QueuedPart>> = LazyLock::new(|| {
     let _ = thread.spawn(move || {
         while let Ok(first) = waiting.recv() {
             let mut step = WriteBackStep::new(first.volume.step_bytes());
-            let volume = first.volume;
+            let (volume, queued) = (first.volume, first.queued);
             for part in std::iter::once(first).chain(waiting.try_iter()) {
                 if let Some(file) = part.file.upgrade() {
                     step.add(file, part.dirty);
@@ -84,7 +86,7 @@ static PARTS: LazyLock<SyncSender<QueuedPart>> = LazyLock::new(|| {
                     break;
                 }
             }
-            step.run(volume, Priority::WriteBack);
+            volume.track_write_back(queued, || step.run(volume, Priority::WriteBack));
         }
     });
     parts
@@ -97,6 +99,7 @@ pub fn queue_write_back(volume: &'static Volume, file: &Arc<SharedFile>, dirty: 
         volume,
         file,
         dirty,
+        queued: Instant::now(),
     });
 }
 
@@ -269,7 +272,7 @@ mod tests {
     use super::*;
     use crate::test_disk::cached;
     use std::os::unix::fs::FileExt;
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     const PAGE_BYTES: u64 = 4096;
     const BYTES: u64 = DUE_BYTES_MAX;

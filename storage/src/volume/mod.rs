@@ -64,6 +64,8 @@ pub(crate) struct Volume {
     turns: [Mutex<()>; Priority::COUNT],
     /// A copy of [`SpeedEstimate::step_bytes`] that appends can read without a lock.
     step_bytes: AtomicU64,
+    /// When the range that write-back is working on was queued.
+    write_back_since: Mutex<Option<Instant>>,
     appended_bytes: AtomicU64,
     written_bytes: AtomicU64,
 }
@@ -74,6 +76,7 @@ impl Default for Volume {
             state: Mutex::default(),
             turns: Default::default(),
             step_bytes: AtomicU64::new(SpeedEstimate::default().step_bytes()),
+            write_back_since: Mutex::default(),
             appended_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
         }
@@ -200,12 +203,30 @@ impl Volume {
         self.state.lock().speed.record_latency(took);
     }
 
-    /// Records the bytes per second of a journal on this volume, and whether it has found the volume
+    /// Records the bytes per second of the journal, and whether it has found this volume
     /// short of bandwidth.
     pub fn record_journal_load(&self, load: f64, is_short_of_bandwidth: bool) {
         let mut state = self.state.lock();
         state.pacer.journal_load = load;
         state.is_short_of_bandwidth = is_short_of_bandwidth;
+    }
+
+    /// Records whether the processors limit the broker, which makes transfers seem slow.
+    pub fn set_lacks_processors(&self, lacks_processors: bool) {
+        self.state.lock().speed.lacks_processors = lacks_processors;
+    }
+
+    /// Runs the write-back of ranges, the first of which was queued at `queued`.
+    pub fn track_write_back(&self, queued: Instant, work: impl FnOnce()) {
+        *self.write_back_since.lock() = Some(queued);
+        work();
+        *self.write_back_since.lock() = None;
+    }
+
+    /// How long the oldest queued range has waited for its write-back.
+    pub fn write_back_lag(&self) -> Duration {
+        let since = *self.write_back_since.lock();
+        since.map_or(Duration::ZERO, |queued| queued.elapsed())
     }
 
     /// Counts batches that were appended to a log.

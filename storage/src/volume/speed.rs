@@ -85,6 +85,8 @@ pub struct SpeedEstimate {
     window: Option<Window>,
     was_saturated: bool,
     has_large_transfers: bool,
+    /// Transfers also wait for a processor, so their durations say little about the volume.
+    pub lacks_processors: bool,
 }
 
 impl SpeedEstimate {
@@ -129,7 +131,7 @@ impl SpeedEstimate {
         self.latency = Some(match self.latency {
             None => took,
             Some(latency) if took < latency => took.max(latency * 7 / 8),
-            Some(latency) if self.has_large_transfers => latency,
+            Some(latency) if self.has_large_transfers || self.lacks_processors => latency,
             Some(latency) => took.min(latency * 65 / 64),
         });
     }
@@ -171,7 +173,8 @@ impl SpeedEstimate {
         let length = now - window.began;
         let rate = window.bytes as f64 / length.as_secs_f64();
         let transfer_bytes = window.bytes / window.operations;
-        let is_saturated = window.queued >= length.mul_f64(SATURATED_SHARE);
+        let is_saturated =
+            !self.lacks_processors && window.queued >= length.mul_f64(SATURATED_SHARE);
         // The first saturated window may be a single stall, or include a burst allowance.
         let is_sample =
             is_saturated && self.was_saturated && transfer_bytes >= LARGE_TRANSFER_BYTES;
@@ -290,6 +293,14 @@ mod tests {
             volume.run(1, 300_000, 20 * MS, Duration::ZERO);
             volume.speed.record_sync(20 * MS);
         }
+        assert_eq!(volume.megabytes_per_second(), None);
+    }
+
+    #[test]
+    fn a_wait_for_the_processors_is_not_taken_for_the_bandwidth() {
+        let mut volume = Timeline::new();
+        volume.speed.lacks_processors = true;
+        volume.run(20, 1_000_000, 40 * MS, Duration::ZERO);
         assert_eq!(volume.megabytes_per_second(), None);
     }
 
