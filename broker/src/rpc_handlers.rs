@@ -23,7 +23,7 @@ use tidelog_broker_services::shares::leaders;
 use tidelog_broker_services::state_topic::leader::{self, Turns};
 use tidelog_broker_services::stats;
 use tidelog_broker_services::tiering::delete;
-use tidelog_replication::{Admission, BrokerId, RpcHandler};
+use tidelog_replication::{Admission, Application, BrokerId, RpcHandler};
 
 /// The RPC handler of a broker.
 pub struct PeerRequestHandler {
@@ -87,11 +87,11 @@ impl RpcHandler for PeerRequestHandler {
         })
     }
 
-    fn admit(&self, from: BrokerId, registration: Bytes) -> BoxFuture<'static, Admission> {
+    fn admit(&self, application: Application) -> BoxFuture<'static, Admission> {
         let cluster = self.broker.upgrade().map(|broker| broker.cluster.clone());
         Box::pin(async move {
             match cluster {
-                Some(cluster) => sponsor::admit(&cluster, from, registration).await,
+                Some(cluster) => sponsor::admit(&cluster, application).await,
                 None => Admission::Wait("the broker that was asked is stopping".to_owned()),
             }
         })

@@ -20,6 +20,7 @@ use tidelog_broker_cluster::cluster::LiveSettings;
 use tidelog_broker_cluster::cluster::catch_up;
 use tidelog_broker_cluster::connections::OpenConnections;
 use tidelog_broker_cluster::connections::pool::Pool;
+use tidelog_broker_cluster::controller::admission::older_copy;
 use tidelog_broker_cluster::controller::catalog::broker_sessions;
 use tidelog_broker_cluster::controller::changes::ProducerIds;
 use tidelog_broker_cluster::controller::{
@@ -351,6 +352,12 @@ impl RunningBroker {
             stopped.clone(),
         ));
         let registration = registration::build(&cluster, &endpoints, config.peer_address());
+        tasks::spawn(older_copy::run(
+            cluster.clone(),
+            registration.clone(),
+            fail.clone(),
+            stopped.clone(),
+        ));
         tasks::spawn(registration::maintain(
             cluster.clone(),
             registration,

@@ -7,6 +7,7 @@ mod allocator;
 mod cert;
 mod config;
 mod dev;
+mod directory;
 mod force_recover;
 mod frontends;
 mod health;
@@ -101,6 +102,12 @@ enum Command {
         after_help = "Examples:\n  tidelog cert ca\n  tidelog cert broker kafka-1.example"
     )]
     Cert(cert::Cert),
+    /// Admit an empty data directory, or reinstate one that is marked as replaced
+    #[command(
+        subcommand,
+        after_help = "Example:\n  tidelog directory admit --config /etc/tidelog/broker.toml"
+    )]
+    Directory(directory::Directory),
     /// Move the journal of a stopped broker, or give up a lost one
     #[command(
         subcommand,
@@ -150,6 +157,7 @@ fn main() -> ExitCode {
         Command::Schema(schema) => schema.run(),
         Command::Link(link) => link.run(),
         Command::Webhook(webhook) => webhook.run(),
+        Command::Directory(directory) => directory.run(),
         Command::Journal(journal) => journal.run(),
         Command::Log(log) => log.run(),
         Command::Broker(broker) => broker.run(),

@@ -23,6 +23,14 @@ groups:
           summary: "Broker {{ $labels.instance }} is running but not ready"
           description: "http://{{ $labels.instance }}/readyz shows the reason."
 
+      - alert: TidelogHistoryConflict
+        expr: max by (job) (tidelog_history_conflicts) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "A broker runs on a copy of a data directory, or has another history"
+          description: "Keep all data directories, and see docs/guides/copies.md. /readyz names the broker."
+
       - alert: TidelogPartitionsWithoutLeader
         expr: max by (job) (tidelog_leaderless_partitions) > 0
         for: 1m

@@ -6,6 +6,22 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
+  - name: an older copy is rebuilt by itself, and a later conflict stays
+    interval: 1m
+    input_series:
+      - series: 'tidelog_history_conflicts{job="tidelog", instance="a"}'
+        values: '0 1 0 0 1x10'
+    alert_rule_test:
+      - alertname: TidelogHistoryConflict
+        eval_time: 2m
+      - alertname: TidelogHistoryConflict
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: page, job: tidelog}
+            exp_annotations:
+              summary: A broker runs on a copy of a data directory, or has another history
+              description: Keep all data directories, and see docs/guides/copies.md. /readyz names the broker.
+
   - name: a broker dies and comes back
     interval: 1m
     input_series:

@@ -7,6 +7,7 @@
 //! | [`tasks`] | starts tasks |
 //! | [`host`] | the real or simulated machine |
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |
+//! | `copies` | detects that a broker runs on a copy of its data directory |
 //! | `transport` | the connections to each peer, shared by all groups |
 //! | [`journal_volume`] | checks, moves and gives up a journal outside the data directory |
 //! | `catch_up` | copies records from another replica after a snapshot |
@@ -20,6 +21,7 @@
 
 mod catch_up;
 mod config;
+mod copies;
 pub mod error;
 pub mod forced;
 mod group;
@@ -58,8 +60,8 @@ pub use raft::types::entry_kind_name;
 pub use remote_reader::RemoteReader;
 pub use slices::detach_if_small;
 pub use tidelog_storage::ids::GroupId;
-pub use transport::roster::Incarnation;
+pub use transport::roster::{Incarnation, Roster, write_json};
 pub use transport::throttle::Throttle as RateLimiter;
-pub use transport::{Admission, RpcHandler};
+pub use transport::{Admission, Application, Conflict, Halt, RpcHandler};
 pub use transport::{PeerKeys, PeerTls};
 pub use waiters::Waiters;

@@ -31,7 +31,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 28] = [
+pub const GAUGES: [Metric; 29] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -87,6 +87,11 @@ pub const GAUGES: [Metric; 28] = [
         "rebuilding_replicas",
         "Replicas being rebuilt from their peers",
         |sources| sources.node.rebuilding,
+    ),
+    (
+        "history_conflicts",
+        "Rejected copies of brokers and diverged replicas, plus 1 if this broker has halted",
+        |sources| sources.node.conflicts,
     ),
     (
         "raft_log_bytes",

@@ -10,10 +10,12 @@ use crate::dev::temporary::ParentPipe;
 use crate::frontends;
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use tidelog_broker::RunningBroker;
 use tidelog_broker::config::{BrokerConfig, kafka};
+use tidelog_broker::data_dir::set_aside;
 use tidelog_broker::log_levels::{self, LogLevels, with_modules};
 use tidelog_commands::color;
 use tokio::signal::unix::{SignalKind, signal};
@@ -77,11 +79,33 @@ impl Start {
         stop_logging();
         // A thread may be stuck in the file system of remote storage.
         runtime.shutdown_timeout(EXIT_TIMEOUT);
-        served
+        match served? {
+            Ending::Stopped => Ok(()),
+            Ending::Restart => Err(restart()),
+        }
     }
 }
 
-async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
+/// How a broker has ended without an error.
+enum Ending {
+    Stopped,
+    /// The next start replaces an older copy with an empty data directory.
+    Restart,
+}
+
+/// Replaces this process with a new one, which keeps its process id. Returns only if that fails.
+fn restart() -> anyhow::Error {
+    let error = match std::env::current_exe() {
+        Ok(binary) => {
+            let arguments = std::env::args_os().skip(1);
+            std::process::Command::new(binary).args(arguments).exec()
+        }
+        Err(error) => error,
+    };
+    anyhow::Error::new(error).context("cannot restart by itself, so start this broker again")
+}
+
+async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<Ending> {
     // Install the handlers first, so that a signal during startup stops the broker right after it.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -100,8 +124,8 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     let may_wait = tidelog_broker::recovery::offline::is_ordered(&config);
     let started = tokio::select! {
         started = RunningBroker::start(config, Box::new(frontends::routes)) => started,
-        _ = terminate.recv(), if may_wait => return Ok(()),
-        _ = interrupt.recv(), if may_wait => return Ok(()),
+        _ = terminate.recv(), if may_wait => return Ok(Ending::Stopped),
+        _ = interrupt.recv(), if may_wait => return Ok(Ending::Stopped),
     };
     let mut running = started.map_err(|error| remedy::explain(&error))?;
     tokio::spawn(freed_memory::watch(running.broker.budget.clone()));
@@ -127,14 +151,24 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
         reason = running.failed() => Some(reason),
     };
     tracing::info!("stopping");
+    let data_dir = running.broker.cluster.data_dir().to_owned();
     running.stop().await;
     tracing::info!("stopped");
     if let Some(parent_pipe) = parent_pipe.filter(|_| is_orphaned) {
         parent_pipe.remove_dir()?;
     }
     match failure {
+        Some(reason) if set_aside::is_ordered(&data_dir) => {
+            tracing::warn!("{reason}");
+            Ok(tokio::select! {
+                biased;
+                _ = terminate.recv() => Ending::Stopped,
+                _ = interrupt.recv() => Ending::Stopped,
+                () = std::future::ready(()) => Ending::Restart,
+            })
+        }
         Some(reason) => bail!(reason),
-        None => Ok(()),
+        None => Ok(Ending::Stopped),
     }
 }
 

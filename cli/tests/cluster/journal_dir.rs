@@ -48,12 +48,12 @@ async fn start(brokers: BrokerId) -> Result<Cluster> {
     Ok(cluster)
 }
 
-fn volume(cluster: &Cluster, id: BrokerId) -> PathBuf {
+pub fn volume(cluster: &Cluster, id: BrokerId) -> PathBuf {
     cluster.broker(id).data_dir.with_extension("volume")
 }
 
 /// Sets or removes `journal.dir` in a broker's file.
-fn configure(cluster: &Cluster, id: BrokerId, dir: Option<&Path>) -> Result<()> {
+pub fn configure(cluster: &Cluster, id: BrokerId, dir: Option<&Path>) -> Result<()> {
     let path = &cluster.broker(id).config_path;
     let text = fs::read_to_string(path)?;
     let others = text.lines().filter(|l| !l.starts_with("journal.dir ="));
@@ -87,7 +87,7 @@ fn expect_error(result: Result<String>, expected: &str) -> Result<()> {
     Ok(())
 }
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub fn copy(from: &Path, to: &Path) -> Result<()> {
     let _ = fs::remove_dir_all(to);
     let copied = Command::new("cp").arg("-a").args([from, to]).status()?;
     ensure!(copied.success());

@@ -2,6 +2,7 @@
 //! linked only once.
 
 mod access_commands;
+mod addresses;
 #[cfg(feature = "amqp")]
 mod amqp;
 mod amqp10;
@@ -36,6 +37,7 @@ mod console_topics;
 mod consume_command;
 mod consumer_group_scale;
 mod consumer_groups;
+mod copies;
 mod corruption;
 mod cross_protocol;
 mod dead_letters;

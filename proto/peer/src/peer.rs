@@ -3,6 +3,10 @@
 pub struct Envelope {
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<Message>,
+    /// The number of the last durable batch of the sender's journal, plus one. It is 0 from older
+    /// builds, and until the sender's peers have had the chance to check its data directory.
+    #[prost(uint64, tag = "2")]
+    pub journal_end: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Message {
@@ -81,7 +85,7 @@ pub mod message {
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Hello {
     #[prost(int32, tag = "1")]
     pub broker: i32,
@@ -117,16 +121,54 @@ pub struct Hello {
     /// The forced recoveries of the metadata group that the sender's data has been through, oldest first.
     #[prost(bytes = "bytes", repeated, tag = "12")]
     pub recoveries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// What the sender knows of its own data directory and of those of its peers. Empty from older builds.
+    #[prost(message, repeated, tag = "13")]
+    pub timelines: ::prost::alloc::vec::Vec<Timeline>,
+    /// The addresses at which the sender's peers have last said that they are.
+    #[prost(message, repeated, tag = "14")]
+    pub peers: ::prost::alloc::vec::Vec<Member>,
+}
+/// The latest runs of one data directory (replication/src/copies/timeline.rs).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Timeline {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub incarnation: ::prost::bytes::Bytes,
+    /// Oldest first, with consecutive numbers.
+    #[prost(message, repeated, tag = "3")]
+    pub runs: ::prost::alloc::vec::Vec<Run>,
+    /// How far the last run has come, as in `Envelope`.
+    #[prost(uint64, tag = "4")]
+    pub journal_end: u64,
+}
+/// The time from one start of a broker to the next.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Run {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Chosen at random.
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+    /// How far the previous run had come, according to the journal that this run found.
+    #[prost(uint64, tag = "3")]
+    pub previous_end: u64,
+    /// The broker has worked with a peer in this run.
+    #[prost(bool, tag = "4")]
+    pub has_taken_part: bool,
 }
 /// A broker with a new data directory asks a member of a cluster to admit it. This is the first and
 /// only request of a bulk connection.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Admit {
     #[prost(message, optional, tag = "1")]
     pub hello: ::core::option::Option<Hello>,
     /// The broker's registration, which is opaque to the replication layer.
     #[prost(bytes = "bytes", tag = "2")]
     pub registration: ::prost::bytes::Bytes,
+    /// The member must not replace an earlier data directory. It responds with `CAN_REPLACE` instead.
+    #[prost(bool, tag = "3")]
+    pub keeps_predecessor: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdmitReply {
@@ -147,17 +189,7 @@ pub struct AdmitReply {
 }
 /// Nested message and enum types in `AdmitReply`.
 pub mod admit_reply {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Outcome {
         /// The broker cannot be admitted now.
@@ -167,6 +199,8 @@ pub mod admit_reply {
         IdInUse = 2,
         /// The broker will not be admitted unless an operator acts.
         Rejected = 3,
+        /// The broker would be admitted in place of an earlier data directory. Nothing was changed.
+        CanReplace = 4,
     }
     impl Outcome {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -179,6 +213,7 @@ pub mod admit_reply {
                 Self::Admitted => "ADMITTED",
                 Self::IdInUse => "ID_IN_USE",
                 Self::Rejected => "REJECTED",
+                Self::CanReplace => "CAN_REPLACE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -188,6 +223,7 @@ pub mod admit_reply {
                 "ADMITTED" => Some(Self::Admitted),
                 "ID_IN_USE" => Some(Self::IdInUse),
                 "REJECTED" => Some(Self::Rejected),
+                "CAN_REPLACE" => Some(Self::CanReplace),
                 _ => None,
             }
         }
@@ -239,6 +275,9 @@ pub struct PendingRecovery {
     /// The choice that the sender has recorded, in the format of `Hello.recoveries`. Empty if none.
     #[prost(bytes = "bytes", tag = "4")]
     pub choice: ::prost::bytes::Bytes,
+    /// The sender's order is for data directories that were restored from copies.
+    #[prost(bool, tag = "5")]
+    pub is_restored: bool,
 }
 /// What a replica that has survived the loss of its group's majority has stored.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -323,17 +362,7 @@ pub struct AppendReply {
 }
 /// Nested message and enum types in `AppendReply`.
 pub mod append_reply {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Outcome {
         Success = 0,
@@ -495,6 +524,9 @@ pub struct ReadLog {
     /// A committed entry that covers the range: the last of the sender's snapshot. Older builds ignore it.
     #[prost(message, optional, tag = "4")]
     pub committed: ::core::option::Option<LogId>,
+    /// A term in or before which that entry was committed; 0 from older builds.
+    #[prost(uint64, tag = "5")]
+    pub term: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadLogReply {
@@ -532,7 +564,7 @@ pub struct CallReply {
     pub reply: ::prost::bytes::Bytes,
 }
 /// The request cannot be served here, for example because the group is not open yet.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Refused {
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
@@ -541,20 +573,13 @@ pub struct Refused {
     /// In response to a hello: the cluster that the sender belongs to, if any.
     #[prost(string, tag = "3")]
     pub cluster: ::prost::alloc::string::String,
+    /// In response to a hello: the sender's own, unless its build is older.
+    #[prost(message, optional, tag = "4")]
+    pub hello: ::core::option::Option<Hello>,
 }
 /// Nested message and enum types in `Refused`.
 pub mod refused {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Kind {
         Other = 0,
@@ -570,6 +595,10 @@ pub mod refused {
         NotAdmitted = 5,
         /// The cluster has admitted another data directory under the rejected broker's id.
         Replaced = 6,
+        /// Another process with the rejected broker's id is connected to the sender.
+        IdInUse = 7,
+        /// The two brokers have different histories, or the sender has halted for that reason.
+        Conflict = 8,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -585,6 +614,8 @@ pub mod refused {
                 Self::TooOld => "TOO_OLD",
                 Self::NotAdmitted => "NOT_ADMITTED",
                 Self::Replaced => "REPLACED",
+                Self::IdInUse => "ID_IN_USE",
+                Self::Conflict => "CONFLICT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -597,6 +628,8 @@ pub mod refused {
                 "TOO_OLD" => Some(Self::TooOld),
                 "NOT_ADMITTED" => Some(Self::NotAdmitted),
                 "REPLACED" => Some(Self::Replaced),
+                "ID_IN_USE" => Some(Self::IdInUse),
+                "CONFLICT" => Some(Self::Conflict),
                 _ => None,
             }
         }
@@ -683,10 +716,10 @@ pub mod peer_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -717,22 +750,18 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -776,18 +805,11 @@ pub mod peer_client {
             tonic::Response<tonic::codec::Streaming<super::Envelope>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tidelog.peer.v1.Peer/Exchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/tidelog.peer.v1.Peer/Exchange");
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("tidelog.peer.v1.Peer", "Exchange"));
@@ -802,7 +824,7 @@ pub mod peer_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -811,8 +833,7 @@ pub mod peer_server {
         /// Server streaming response type for the Exchange method.
         type ExchangeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Envelope, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// The caller's first message is a Hello. Replies to the caller's requests come back on the
         /// response stream of the same call.
@@ -842,10 +863,7 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -900,22 +918,17 @@ pub mod peer_server {
                 "/tidelog.peer.v1.Peer/Exchange" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::Envelope>
-                    for ExchangeSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::Envelope> for ExchangeSvc<T> {
                         type Response = super::Envelope;
                         type ResponseStream = T::ExchangeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::Envelope>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::exchange(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::exchange(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -941,25 +954,19 @@ pub mod peer_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(
+                        http::header::CONTENT_TYPE,
+                        tonic::metadata::GRPC_CONTENT_TYPE,
+                    );
+                    Ok(response)
+                }),
             }
         }
     }

@@ -189,6 +189,7 @@ impl Facts<'_> {
             start: (!choice.has_majority).then_some(start),
             is_lossless: choice.is_lossless,
             committed_end: choice.committed_end,
+            is_restored: false,
         })
     }
 }
@@ -229,6 +230,7 @@ mod tests {
         fn reply(&self) -> RecoveryReply {
             let choice = self.order.choice.as_ref();
             let pending = PendingRecovery {
+                is_restored: false,
                 lost: self.order.lost.clone(),
                 report: Some(self.report.clone()),
                 members: Vec::new(),

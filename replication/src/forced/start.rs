@@ -107,6 +107,7 @@ impl<'a> Survivor<'a> {
             report: Some(self.report.clone()),
             members: self.order.addresses.iter().map(member).collect(),
             choice: choice.map(MetadataRecovery::to_wire).unwrap_or_default(),
+            is_restored: false,
         };
         self.shared.transport.history.set_pending(Some(pending));
     }

@@ -41,7 +41,7 @@ use crate::catch_up::CatchUp;
 use crate::error::ProposeError;
 use crate::ids::BrokerId;
 use crate::raft::types::*;
-use crate::transport::Transport;
+use crate::transport::{Halt, Transport};
 use crate::waiters::Waiters;
 use apply::ApplyState;
 use engine::{Engine, Input};
@@ -109,6 +109,8 @@ pub struct RaftGroup {
     round: Mutex<Option<(Instant, u64)>>,
     /// The replica hit an unrecoverable error and no longer takes part in the group.
     failed: AtomicBool,
+    /// The replica has failed because its committed entries differ from its leader's.
+    diverged: AtomicBool,
 }
 
 /// A leader and its epoch, packed into one integer.
@@ -172,6 +174,7 @@ impl RaftGroup {
             context,
             round: Mutex::default(),
             failed: AtomicBool::new(false),
+            diverged: AtomicBool::new(false),
         })
     }
 
@@ -419,16 +422,43 @@ impl RaftGroup {
     /// Takes this replica out of service after an unrecoverable error. The broker's other groups,
     /// and this group's other replicas, continue.
     pub(crate) fn fail(&self, reason: &str) {
-        if self.is_stopping() || self.failed.swap(true, Ordering::AcqRel) {
-            return;
+        if self.go_offline() {
+            tracing::error!(
+                group = self.id.0,
+                "replica failed ({reason}); it stays offline until the broker is restarted"
+            );
         }
-        tracing::error!(
-            group = self.id.0,
-            "replica failed ({reason}); it stays offline until the broker is restarted"
-        );
+    }
+
+    /// Takes this replica out of service. Returns false if it is not in service.
+    pub(crate) fn go_offline(&self) -> bool {
+        if self.is_stopping() || self.failed.swap(true, Ordering::AcqRel) {
+            return false;
+        }
         self.proposers.abandon_all();
         self.context.leaders.record_resignation(self.id);
         self.machine.waiters.wake();
+        true
+    }
+
+    /// Takes this replica out of service because its committed entries differ from its leader's. If
+    /// it holds the metadata, the whole broker halts.
+    pub(crate) fn diverge(&self, reason: &str) {
+        if self.id == crate::ids::METADATA_GROUP {
+            let how = format!("its metadata differs from the controller's ({reason})");
+            self.context.transport.halt(Halt::Conflict(how));
+        } else if !self.diverged.swap(true, Ordering::AcqRel) {
+            tracing::error!(
+                group = self.id.0,
+                "this replica and its leader have conflicting histories ({reason}); the replica \
+                 stays offline and keeps its data; see docs/guides/copies.md"
+            );
+        }
+        self.go_offline();
+    }
+
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.diverged.load(Ordering::Acquire)
     }
 
     /// Stops the replica. No entries are applied after this returns.

@@ -3,13 +3,15 @@
 //! The journal's files are then in `VOLUME/journal/`. `VOLUME/owner` and `DATA/journal` are two
 //! copies of one `stamp`, which names both directories and says how far the journal has come.
 //! `layout` compares them at a start, `relocate` moves the journal, and `order` gives a lost one up.
-//! `files` has their durable steps. This file keeps the stamps current while the broker runs.
+//! `set_aside` makes room for the successor of an older copy. `files` has their durable steps. This
+//! file keeps the stamps current while the broker runs.
 
 mod error;
 mod files;
 mod layout;
 mod order;
 mod relocate;
+mod set_aside;
 mod stamp;
 
 pub use error::{JournalDirError, JournalId};
@@ -17,6 +19,7 @@ pub(crate) use files::damaged_path;
 pub use layout::{DataDirIdentity, Layout, locate};
 pub use order::Ordered;
 pub use relocate::Moved;
+pub use set_aside::set_aside;
 
 use parking_lot::Mutex;
 use stamp::{Stamp, StampFile};

@@ -105,10 +105,11 @@ async fn scan(
     let now = Instant::now();
     let mut still_leaderless = HashMap::new();
     // This is the only check made on the thousands of idle groups.
-    let without_leader = shared.filter_groups(|group| !is_leader_alive(shared, group));
+    let without_leader =
+        shared.filter_groups(|group| !is_leader_alive(shared, group) && !group.has_failed());
     let all_led = without_leader.is_empty();
     for group in without_leader {
-        let has_vote_embargo = group.guard.is_vote_blocked();
+        let has_vote_embargo = group.guard.is_vote_blocked() || !shared.transport.may_take_part();
         if !has_vote_embargo && !group.may_campaign() {
             continue;
         }

@@ -39,6 +39,7 @@ pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission
     };
     let generation = match decision {
         Admission::Admitted { generation } => generation,
+        Admission::CanReplace => return refusal(Outcome::CanReplace, String::new()),
         Admission::Wait(reason) => return refusal(Outcome::Wait, reason),
         Admission::IdInUse(reason) => return refusal(Outcome::IdInUse, reason),
         Admission::Rejected(reason) => return refusal(Outcome::Rejected, reason),
@@ -100,7 +101,8 @@ impl Node {
         self.shared.transport.formation.sponsors()
     }
 
-    /// Asks `sponsor` to admit this new data directory, and takes part in the cluster if it does.
+    /// Asks `sponsor` to admit this new data directory, and takes part in the cluster if it does. With
+    /// `keeps_predecessor`, only an id that has no earlier directory is admitted.
     ///
     /// # Errors
     /// Fails if the sponsor does not respond, or if the admission cannot be stored. The request can
@@ -110,23 +112,59 @@ impl Node {
         &self,
         sponsor: BrokerId,
         registration: Bytes,
+        keeps_predecessor: bool,
     ) -> Result<Admission, ReplicationError> {
+        let reply = self.ask(sponsor, registration, keeps_predecessor).await?;
+        if reply.outcome() == Outcome::Admitted {
+            self.enter_cluster(&reply).await.map_err(not_stored)?;
+        }
+        Ok(decision_of(reply))
+    }
+
+    /// Asks `sponsor` whether it would admit the empty directory of `registration` in place of this
+    /// one. Nothing is changed.
+    ///
+    /// # Errors
+    /// Fails if the sponsor does not respond.
+    #[boxed]
+    pub async fn ask_for_replacement(
+        &self,
+        sponsor: BrokerId,
+        registration: Bytes,
+    ) -> Result<Admission, ReplicationError> {
+        self.ask(sponsor, registration, true).await.map(decision_of)
+    }
+
+    async fn ask(
+        &self,
+        sponsor: BrokerId,
+        registration: Bytes,
+        keeps_predecessor: bool,
+    ) -> Result<AdmitReply, ReplicationError> {
         let transport = &self.shared.transport;
-        let address = transport.peer(sponsor).map(|peer| peer.address());
-        let address = address.unwrap_or_default();
-        let reply = transport.request_admission(&address, registration).await;
-        let failed = |reason| ReplicationError::Rejected(format!("broker {sponsor}: {reason}"));
-        let reply = reply.map_err(failed)?;
-        Ok(match reply.outcome() {
-            Outcome::Wait => Admission::Wait(reply.reason),
-            Outcome::IdInUse => Admission::IdInUse(reply.reason),
-            Outcome::Rejected => Admission::Rejected(reply.reason),
-            Outcome::Admitted => {
-                self.enter_cluster(&reply).await.map_err(not_stored)?;
-                let generation = reply.generation;
-                Admission::Admitted { generation }
+        let addresses = transport.peer(sponsor).map(|peer| peer.addresses());
+        let mut reasons = Vec::new();
+        for address in addresses.unwrap_or_default() {
+            if keeps_predecessor && !transport.can_keep_predecessor(&address).await {
+                reasons.push(format!(
+                    "{address} does not respond, or runs an older build"
+                ));
+                continue;
             }
-        })
+            let reply =
+                transport.request_admission(&address, registration.clone(), keeps_predecessor);
+            match reply.await {
+                Ok(reply) => return Ok(reply),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        if reasons.is_empty() {
+            reasons.push("its address is unknown".to_owned());
+        }
+        let reasons = reasons.join("; ");
+        Err(ReplicationError::Rejected(format!(
+            "broker {sponsor}: {reasons}"
+        )))
     }
 
     /// Proposes this broker's registration on the ordinary connections of a new data directory.
@@ -255,6 +293,18 @@ impl Node {
         // The roster has been deleted.
         transport.fence.update(|roster| roster.own = registered);
         transport.sync_fence().await;
+    }
+}
+
+fn decision_of(reply: AdmitReply) -> Admission {
+    match reply.outcome() {
+        Outcome::Wait => Admission::Wait(reply.reason),
+        Outcome::IdInUse => Admission::IdInUse(reply.reason),
+        Outcome::Rejected => Admission::Rejected(reply.reason),
+        Outcome::CanReplace => Admission::CanReplace,
+        Outcome::Admitted => Admission::Admitted {
+            generation: reply.generation,
+        },
     }
 }
 

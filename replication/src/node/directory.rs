@@ -22,6 +22,8 @@ pub struct Directory {
     pub rebuild: Rebuild,
     /// It has neither helped to form a cluster nor been admitted to one.
     pub is_new: bool,
+    /// The journal has none of the state that the broker may have had.
+    pub is_journal_lost: bool,
 }
 
 impl Directory {
@@ -50,6 +52,7 @@ impl Directory {
         let rebuild = Rebuild::of(&config.data_dir);
         Ok(Directory {
             is_new: !has_state && !rebuild.is_active(),
+            is_journal_lost: !has_state && rebuild.is_active(),
             roster,
             journal,
             recovered,

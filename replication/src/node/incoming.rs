@@ -12,8 +12,7 @@ use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::raft::types::*;
 use crate::registry::NodeShared;
 use crate::tasks;
-use crate::transport::{Handler, ReplyTo};
-use bytes::Bytes;
+use crate::transport::{Application, Handler, ReplyTo};
 use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::error::StorageError;
@@ -125,14 +124,18 @@ impl Handler for Incoming {
         }
     }
 
-    fn admit(&self, from: BrokerId, registration: Bytes, to: ReplyTo) {
+    fn admit(&self, application: Application, to: ReplyTo) {
         let Some(shared) = self.shared.upgrade() else {
             return;
         };
         let Some(handler) = shared.rpc_handler.get() else {
             return to.reject("this broker is still starting");
         };
-        let decision = handler.admit(from, registration);
+        if shared.transport.is_halted() {
+            return to.reject("it has halted because of its history");
+        }
+        let from = application.from;
+        let decision = handler.admit(application);
         to.send_later(async move {
             let decision = decision.await;
             Body::AdmitReply(admission::reply(&shared, from, decision).await)
@@ -154,6 +157,9 @@ fn dispatch_to_group(
     body: Body,
     to: ReplyTo,
 ) {
+    if !shared.transport.may_take_part() {
+        return to.reject("the data directory of this broker has not passed its check");
+    }
     if group.id == METADATA_GROUP && shared.transport.formation.is_new() {
         // The first request of a candidate or leader shows that the cluster is being formed.
         let is_forming = matches!(body, Body::Vote(_) | Body::Append(_) | Body::Snapshot(_));
@@ -275,7 +281,7 @@ fn metadata_proposal(
 fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: ReplyTo) {
     /// Maximum size of one response, regardless of the requested size.
     const READ_BYTES_MAX: u32 = 4 * 1024 * 1024;
-    let Some(partition) = shared.partition(group) else {
+    let Some(partition) = shared.partition(group).filter(|p| p.may_serve()) else {
         return to.send(Body::ReadLogReply(wire::ReadLogReply {
             error: format!("Raft group {} is not open on this broker", group.0),
             ..Default::default()

@@ -20,6 +20,8 @@ pub struct NodeMetrics {
     pub elections: u64,
     /// Replicas being rebuilt from their peers after the loss of the journal or the data directory.
     pub rebuilding: u64,
+    /// Rejected processes and diverged replicas, plus one if this broker has halted.
+    pub conflicts: u64,
     pub peer_bytes_out: u64,
     pub peer_bytes_in: u64,
     /// Raft log entries held in memory.
@@ -69,6 +71,9 @@ impl Node {
             groups_idle: groups.iter().filter(|g| g.is_quiescent()).count() as u64,
             under_replicated: led.iter().filter(|g| is_under_replicated(g)).count() as u64,
             rebuilding: groups.iter().filter(|g| g.guard.is_lost()).count() as u64,
+            conflicts: (transport.conflicts.current().len()
+                + groups.iter().filter(|g| g.has_diverged()).count()
+                + usize::from(transport.is_halted())) as u64,
             leader_changes: self.shared.leaders.changes(),
             elections: self.shared.elections.load(Ordering::Relaxed),
             peer_bytes_out: transport.bytes_out.load(Ordering::Relaxed),

@@ -4,7 +4,8 @@
 //! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
 //! `directory` checks the data directory at the start. A new one helps to form a cluster
 //! (`formation`) or is admitted to one (`admission`). `journal_progress` tracks a journal volume.
-//! `recovery` closes replicas for a forced recovery.
+//! `conflicts` acts on copies of data directories, and `recovery` closes replicas for a forced
+//! recovery.
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
 //! `confirm` confirms leadership. `metadata_group` runs group 0. `in_sync`, `quorum` and `metrics`
@@ -12,6 +13,7 @@
 
 pub mod admission;
 mod confirm;
+mod conflicts;
 mod directory;
 pub mod disk_space;
 mod formation;

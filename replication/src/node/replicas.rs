@@ -330,6 +330,9 @@ pub(crate) fn start_group(
     }
     let group = RaftGroup::new(id, log, machine, members, guard, context.clone());
     shared.groups.write().insert(id, group.clone());
+    if shared.transport.is_halted() {
+        group.go_offline();
+    }
     Ok(group)
 }
 

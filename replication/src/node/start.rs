@@ -1,6 +1,7 @@
 //! Node startup and shutdown.
 
 use super::Node;
+use super::conflicts;
 use super::directory::Directory;
 use super::disk_space::DiskSpace;
 use super::formation::form_cluster;
@@ -27,7 +28,7 @@ use crate::registry::idle;
 use crate::registry::log_purge;
 use crate::tasks;
 use crate::transport::roster::Roster;
-use crate::transport::{Handler, Identity, Timing, Transport, server};
+use crate::transport::{AddressSource, Handler, Identity, Timing, Transport, server};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,6 +64,7 @@ impl Node {
             recovered,
             rebuild,
             is_new,
+            is_journal_lost,
         } = Directory::open(&host, &config).await?;
 
         let transport = Transport::new(
@@ -81,7 +83,9 @@ impl Node {
             config.tls.clone(),
         );
         let admission_voters = roster.voters_at_admission.clone();
+        let stored_addresses = roster.addresses.clone();
         restore_standing(&transport, &config, roster, is_new);
+        conflicts::begin_run(&transport, &config, &journal, is_journal_lost).await?;
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
         let speculative_writes = SpeculativeWrites {
             allowed: AtomicBool::new(false),
@@ -118,6 +122,7 @@ impl Node {
             serving.take().map(tasks::spawn);
             if let Some(choice) = survivor.agree(&handler).await? {
                 let command = metadata.recovery_command(survivor.number(), &choice);
+                conflicts::forget_peers(&transport, &config).await?;
                 survivor.act(choice, command).await?;
             }
         }
@@ -133,11 +138,16 @@ impl Node {
             stopped.clone(),
         ));
         for seed in &config.seeds {
-            transport.set_peer(seed.broker, &seed.address, &handler);
+            let address = (AddressSource::Configured, seed.address.as_str());
+            transport.add_address(seed.broker, address, &handler);
+        }
+        for (peer, address) in &stored_addresses {
+            transport.add_address(BrokerId(*peer), (AddressSource::Stored, address), &handler);
         }
         for (voter, address) in &admission_voters {
             transport.set_peer(BrokerId(*voter), address, &handler);
         }
+        conflicts::start(&shared, &metadata, &stopped);
         journal.start_checkpoints(shared.clone());
         if let Some(volume) = config.journal_volume.clone() {
             let recording = journal_progress::run(shared.clone(), volume, stopped.clone());
@@ -229,6 +239,9 @@ impl Node {
         let closed = host.spawn_blocking(move || {
             shared.checkpoint(&journal);
             journal.close();
+            if let Err(error) = shared.transport.timelines.close() {
+                tracing::warn!("cannot store the timelines of the peers: {error}");
+            }
             if let Some(volume) = volume {
                 journal_progress::record(&shared, &volume);
             }

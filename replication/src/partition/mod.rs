@@ -376,6 +376,11 @@ impl Partition {
         self.group.begin_change(voters).await;
     }
 
+    /// False if the replica's records may belong to another history than the cluster's.
+    pub fn may_serve(&self) -> bool {
+        !self.group.has_diverged() && !self.transport.is_halted()
+    }
+
     pub fn role(&self) -> Role {
         let (leader, epoch) = self.group.leader();
         if leader == Some(self.transport.identity.broker) {

@@ -222,6 +222,7 @@ pub fn single_message(body: Body) -> Envelope {
             request: 0,
             body: Some(body),
         }],
+        journal_end: 0,
     }
 }
 
@@ -307,7 +308,7 @@ mod tests {
 
         #[test]
         fn envelopes_round_trip(messages in prop::collection::vec(message(), 0..5)) {
-            let envelope = Envelope { messages };
+            let envelope = Envelope { messages, journal_end: 7 };
             let frame = written(&envelope);
             let (back, bytes) = read(&frame).expect("read").expect("a frame");
             prop_assert_eq!(back, envelope);
@@ -320,7 +321,7 @@ mod tests {
             at in any::<prop::sample::Index>(),
             flip in 1..=255_u8,
         ) {
-            let mut frame = written(&Envelope { messages });
+            let mut frame = written(&Envelope { messages, journal_end: 7 });
             let cut = at.index(frame.len());
             prop_assert!(cut == 0 || !matches!(read(&frame[..cut]), Ok(Some(_))));
             frame[cut] ^= flip;

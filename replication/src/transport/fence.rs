@@ -7,6 +7,7 @@
 //! majority is left for the old process.
 
 use super::roster::{Incarnation, Relation, Roster};
+use crate::copies::Claim;
 use crate::host::Host;
 use crate::ids::BrokerId;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -32,11 +33,13 @@ struct StoredRoster {
     roster: Roster,
 }
 
-/// The right of one connection to deliver messages, which ends when its sender is replaced.
+/// The right of one connection to deliver messages, which ends when its sender is replaced or its
+/// claim is revoked.
 #[derive(Clone)]
 pub struct Pass {
     gate: Arc<Gate>,
     incarnation: u128,
+    pub claim: Arc<Claim>,
 }
 
 impl Pass {
@@ -44,7 +47,7 @@ impl Pass {
     pub fn hold(&self) -> Option<RwLockReadGuard<'_, Option<u128>>> {
         let accepted = self.gate.read();
         let is_valid = accepted.is_none_or(|id| id == self.incarnation);
-        is_valid.then_some(accepted)
+        (is_valid && !self.claim.is_revoked()).then_some(accepted)
     }
 }
 
@@ -70,9 +73,12 @@ impl Fence {
         self.gates.lock().entry(broker).or_default().clone()
     }
 
-    pub fn pass(&self, broker: BrokerId, incarnation: u128) -> Pass {
-        let gate = self.gate(broker);
-        Pass { gate, incarnation }
+    pub fn pass(&self, broker: BrokerId, incarnation: u128, claim: Arc<Claim>) -> Pass {
+        Pass {
+            gate: self.gate(broker),
+            incarnation,
+            claim,
+        }
     }
 
     pub fn read<T>(&self, read: impl FnOnce(&Roster) -> T) -> T {

@@ -1,16 +1,24 @@
 //! The handshake: what this broker says about itself, and which peers it accepts.
 
+use super::discovery::ADDRESS_BYTES_MAX;
 use super::fence::Pass;
 use super::formation::PeerStanding;
-use super::history::Lineage;
 use super::roster::{self, Incarnation, Relation};
-use super::{PROTOCOL_VERSION, Transport};
+use super::{AddressSource, PROTOCOL_VERSION, Transport};
 use crate::ids::BrokerId;
 use crate::tasks;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidelog_proto_peer::peer as wire;
 use tidelog_proto_peer::peer::refused::Kind;
+
+/// Which broker has opened a connection. Any process can call this broker, but only one can be at the
+/// address of a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    Incoming,
+    Outgoing,
+}
 
 /// Why a hello is rejected.
 #[derive(Debug)]
@@ -66,6 +74,8 @@ impl Transport {
             forbids_formation: self.formation.forbids_formation(),
             handles_admission: true,
             recoveries: self.history.to_wire(),
+            timelines: self.timelines.to_wire(),
+            peers: self.announced_addresses(),
         }
     }
 
@@ -74,6 +84,7 @@ impl Transport {
     pub(super) async fn accept_hello(
         self: &Arc<Self>,
         hello: &wire::Hello,
+        direction: Direction,
     ) -> Result<(BrokerId, Pass), HelloRejection> {
         let id = self.check_compatible(hello)?;
         let Some(incarnation) = incarnation_from_wire(&hello.incarnation, hello.generation) else {
@@ -89,8 +100,11 @@ impl Transport {
         };
         self.record_standing(id, standing, &hello.cluster).await;
         self.check_admitted(id, hello, standing)?;
-        self.check_history(id, hello).await?;
+        self.check_lineage(hello, direction).await?;
         self.check_incarnation(id, incarnation, hello).await?;
+        self.timelines.forget_others(id, incarnation.id);
+        let claim = self.claim_id(hello)?;
+        self.conflicts.resolve(id, &hello.address);
         self.rejections.record_accepted(id);
         if !hello.cluster.is_empty() && !self.has_no_cluster() {
             self.rejections.record_member();
@@ -98,7 +112,30 @@ impl Transport {
         if let Some(peer) = self.peer(id) {
             peer.set_supported_metadata_version(supported_metadata_version(hello));
         }
-        Ok((id, self.fence.pass(id, incarnation.id)))
+        Ok((id, self.fence.pass(id, incarnation.id, claim)))
+    }
+
+    /// Checks the hello of a request for admission, and returns the applicant's broker id.
+    pub(super) fn check_applicant(&self, hello: &wire::Hello) -> Result<BrokerId, HelloRejection> {
+        let id = self.check_compatible(hello)?;
+        self.check_seeds(hello).map(|()| id)
+    }
+
+    /// The lists of seed brokers must agree, or a cluster could be bootstrapped twice, or a directory
+    /// could be admitted to a cluster that it was not meant for. A broker that is not in its own list
+    /// only joins, so its list may differ.
+    fn check_seeds(&self, hello: &wire::Hello) -> Result<(), HelloRejection> {
+        let (id, me) = (BrokerId(hello.broker), self.identity.broker);
+        let (local_seeds, peer_seeds) = (&self.identity.seeds, &hello.seeds);
+        let is_joining = !is_listed(id, peer_seeds) || !is_listed(me, local_seeds);
+        if is_joining || peer_seeds == local_seeds {
+            return Ok(());
+        }
+        let reason = format!(
+            "seed.brokers differ: broker {id} has \"{peer_seeds}\", broker {me} has \
+             \"{local_seeds}\"; a broker that joins an existing cluster must not list itself"
+        );
+        Err(HelloRejection::new(Kind::Other, reason))
     }
 
     /// Checks that a peer's build and settings fit this broker's, and returns its broker id.
@@ -124,15 +161,12 @@ impl Transport {
             );
             return Err(HelloRejection::new(Kind::OtherCluster, reason));
         }
-        // The lists must agree, or a cluster could be bootstrapped twice. A broker that is not in
-        // its own list only joins, so its list may differ.
-        let (local_seeds, peer_seeds) = (&self.identity.seeds, &hello.seeds);
-        let is_joining = !is_listed(id, peer_seeds) || !is_listed(me, local_seeds);
-        if !is_joining && peer_seeds != local_seeds {
-            return other(format!(
-                "seed.brokers differ: broker {id} has \"{peer_seeds}\", broker {me} has \
-                 \"{local_seeds}\"; a broker that joins an existing cluster must not list itself"
-            ));
+        // The members of a cluster change their lists one at a time.
+        if hello.cluster.is_empty() || cluster.is_empty() {
+            self.check_seeds(hello)?;
+        }
+        if hello.address.len() > ADDRESS_BYTES_MAX {
+            return other(format!("the peer address of broker {id} is too long"));
         }
         let known = supported_metadata_version(hello);
         let required = self.required_version.load(Ordering::Acquire);
@@ -182,45 +216,6 @@ impl Transport {
             return Err(HelloRejection::new(Kind::Unregistered, reason));
         }
         Ok(())
-    }
-
-    /// A new directory learns the history at its admission.
-    async fn check_history(&self, id: BrokerId, hello: &wire::Hello) -> Result<(), HelloRejection> {
-        let me = self.identity.broker;
-        let other = |reason| Err(HelloRejection::new(Kind::Other, reason));
-        let missed = |behind, ahead| {
-            other(format!(
-                "broker {behind} has missed a forced recovery that broker {ahead} has been through: \
-                 run `tidelog cluster force-recover` on broker {behind} with the same --lost list, \
-                 and restart it"
-            ))
-        };
-        if self.history.pending().is_some() {
-            return other(format!(
-                "broker {me} is waiting for the other survivors of a forced recovery"
-            ));
-        }
-        if hello.is_new || self.formation.is_new() {
-            return Ok(());
-        }
-        match self.history.compare(me, id, &hello.recoveries) {
-            Lineage::Same => Ok(()),
-            Lineage::PeerIsLost => {
-                let reason = format!("a forced recovery has declared broker {id} lost");
-                Err(HelloRejection::new(Kind::Replaced, reason))
-            }
-            Lineage::ThisIsLost => {
-                self.record_replaced().await;
-                other(format!("a forced recovery has declared broker {me} lost"))
-            }
-            Lineage::PeerHasMissed => missed(id, me),
-            Lineage::ThisHasMissed => missed(me, id),
-            Lineage::Diverged => other(format!(
-                "brokers {id} and {me} were recovered separately, and their histories cannot be \
-                 merged: keep one of them, and start the other with an empty data.dir; see \
-                 docs/guides/recovery.md"
-            )),
-        }
     }
 
     async fn check_incarnation(
@@ -275,11 +270,12 @@ impl Transport {
         if relation != Relation::Newer {
             return relation;
         }
+        self.timelines.forget_others(peer, incarnation.id);
         if let Some(peer) = self.peer(peer) {
             if incarnation.generation > 0 && !address.is_empty() {
-                peer.set_address(address);
+                peer.set_address(AddressSource::Announced, address);
             }
-            peer.disconnect_if_replaced();
+            peer.disconnect_if_invalid();
         }
         let transport = self.clone();
         tasks::spawn(async move { transport.sync_fence().await });
@@ -295,7 +291,21 @@ impl Transport {
 
     /// Handles a peer's rejection of this broker's hello.
     pub(super) async fn on_refused(&self, peer: BrokerId, refused: &wire::Refused) {
+        // The peer's word counts only if its own history gives no reason to doubt it.
+        if let Some(hello) = &refused.hello
+            && self.check_compatible(hello).is_ok()
+            && refused.kind() != Kind::Unregistered
+        {
+            let lineage = self.check_lineage(hello, Direction::Outgoing).await;
+            if lineage.is_err() {
+                return;
+            }
+            if refused.kind() == Kind::Conflict {
+                self.report(hello, refused.reason.clone(), false);
+            }
+        }
         match refused.kind() {
+            Kind::Conflict | Kind::IdInUse => {}
             Kind::NotAdmitted if !refused.cluster.is_empty() => {
                 let standing = PeerStanding::Member {
                     handles_admission: true,
@@ -321,9 +331,10 @@ impl Transport {
 pub fn replaced_message(broker: BrokerId) -> String {
     format!(
         "the data directory of broker {broker} has been replaced: the cluster has admitted another \
-         one under this id, or a forced recovery has declared this one lost, and it can never take \
-         part again. Start the broker with its current data.dir, or with an empty one. `tidelog log \
-         dump` can still read the records in this one; see docs/guides/recovery.md"
+         one under this id, or a forced recovery has declared this one lost. Start the broker with \
+         its current data.dir, or with an empty one. `tidelog log dump` can still read the records \
+         in this one. If that cluster is not the one to keep, run `tidelog directory reinstate`; see \
+         docs/guides/recovery.md"
     )
 }
 
@@ -399,17 +410,24 @@ mod tests {
         }
     }
 
+    async fn accept(
+        member: &Arc<Transport>,
+        hello: &wire::Hello,
+    ) -> Result<(BrokerId, Pass), HelloRejection> {
+        member.accept_hello(hello, Direction::Incoming).await
+    }
+
     async fn rejection(member: &Arc<Transport>, hello: &wire::Hello) -> Option<Kind> {
-        member.accept_hello(hello).await.err().map(|why| why.kind)
+        accept(member, hello).await.err().map(|why| why.kind)
     }
 
     #[tokio::test]
     async fn a_newer_directory_is_accepted_only_after_the_older_one_is_fenced_durably() {
         let dir = tempfile::tempdir().expect("a directory");
         let here = member(dir.path());
-        let (_, old) = here.accept_hello(&hello_of(0)).await.expect("accepted");
+        let (_, old) = accept(&here, &hello_of(0)).await.expect("accepted");
         assert!(old.hold().is_some());
-        let (_, new) = here.accept_hello(&hello_of(1)).await.expect("accepted");
+        let (_, new) = accept(&here, &hello_of(1)).await.expect("accepted");
         assert!(old.hold().is_none() && new.hold().is_some());
         for here in [member(dir.path()), here] {
             assert_eq!(rejection(&here, &hello_of(0)).await, Some(Kind::Replaced));
@@ -449,6 +467,20 @@ mod tests {
             Some(Kind::Unregistered)
         );
         assert_eq!(rejection(&here, &hello_of(1)).await, None);
+    }
+
+    #[tokio::test]
+    async fn only_members_may_have_different_seed_brokers() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let here = member(dir.path());
+        let moved = wire::Hello {
+            seeds: "1@a:1,2@elsewhere:1".to_owned(),
+            ..hello_of(0)
+        };
+        let (_, pass) = accept(&here, &moved).await.expect("accepted");
+        assert!(here.check_applicant(&moved).is_err());
+        here.set_unregistered([(BrokerId(2), 0)].into());
+        assert!(pass.hold().is_none());
     }
 
     #[test]

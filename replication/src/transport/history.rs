@@ -39,6 +39,10 @@ pub struct MetadataRecovery {
     /// The chosen log has all committed entries before this index.
     #[prost(uint64, tag = "5")]
     pub committed_end: u64,
+    /// The data directories were restored from copies, so the original cluster may still be running.
+    #[prost(bool, tag = "6")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 impl MetadataRecovery {
@@ -178,7 +182,7 @@ mod tests {
             start in any::<Option<(i32, u64, u64)>>(),
         ) {
             let start = start.map(|(broker, term, index)| ForcedStart { broker, term, index });
-            let recovery = MetadataRecovery { lost, survivors, start, is_lossless, committed_end };
+            let recovery = MetadataRecovery { lost, survivors, start, is_lossless, committed_end, is_restored: !is_lossless };
             let dir = tempfile::tempdir().expect("a directory");
             write(dir.path(), std::slice::from_ref(&recovery)).expect("written");
             let sent = MetadataRecovery::from_wire(&recovery.to_wire()).expect("decoded");

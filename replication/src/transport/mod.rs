@@ -10,7 +10,9 @@
 //! Every connection begins with a [`hello`]. [`fence`] keeps out the replaced data directories that
 //! the [`roster`] records, and [`rejections`] detects that the cluster rejects this broker. A new data
 //! directory takes part in a [`formation`], or asks for its admission with a [`single_request`].
-//! [`history`] keeps brokers apart that have not been through the same forced recoveries.
+//! `lineage` keeps brokers apart whose timelines have forked, or that do not have the same [`history`]
+//! of forced recoveries, and `conflicts` records those brokers. `discovery` learns and stores where the
+//! peers are.
 //!
 //! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
 //! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
@@ -18,12 +20,15 @@
 
 pub mod broker_lease;
 mod bulk;
+mod conflicts;
 mod direct;
+mod discovery;
 mod fence;
 mod formation;
 mod hello;
 pub mod history;
 pub mod interruptions;
+mod lineage;
 mod outbox;
 mod peer;
 mod rejections;
@@ -35,18 +40,20 @@ pub mod single_request;
 pub mod throttle;
 mod tls;
 
+pub use conflicts::{Conflict, Halt};
 pub use hello::{incarnation_from_wire, replaced_message};
-pub use peer::{Peer, RequestError};
+pub use peer::{AddressSource, Peer, RequestError};
 use rejections::Rejections;
 pub use reply::ReplyTo;
-pub use rpc::{Admission, RpcHandler};
+pub use rpc::{Admission, Application, RpcHandler};
 use tls::PeerSecurity;
 pub use tls::{PeerKeys, PeerTls};
 
+use crate::copies::Timelines;
 use crate::host::Host;
 use crate::ids::BrokerId;
 use broker_lease::BrokerLeases;
-use bytes::Bytes;
+use conflicts::Conflicts;
 use fence::Fence;
 use formation::Formation;
 use history::History;
@@ -54,7 +61,7 @@ use interruptions::Interruptions;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 use throttle::Throttle;
 use tidelog_proto_peer::peer::message::Body;
@@ -82,7 +89,7 @@ pub trait Handler: Send + Sync + 'static {
     /// The peer is suspected dead: it has been unresponsive for too long, or refuses connections.
     fn suspected(&self, peer: BrokerId);
     /// Responds to a broker with a new data directory that asks to be admitted. Must not block.
-    fn admit(&self, from: BrokerId, registration: Bytes, to: ReplyTo);
+    fn admit(&self, application: Application, to: ReplyTo);
     /// Responds to a query about this broker's part in a forced recovery. Must not block.
     fn describe_recovery(&self, to: ReplyTo);
 }
@@ -118,6 +125,10 @@ pub struct Transport {
     pub fence: Arc<Fence>,
     pub formation: Formation,
     pub history: History,
+    pub timelines: Arc<Timelines>,
+    pub conflicts: Conflicts,
+    /// Whether `conflicts` has a halt, for the path of each message.
+    is_halted: AtomicBool,
     /// Brokers that were unregistered, each with its last generation.
     unregistered: RwLock<BTreeMap<BrokerId, u64>>,
     /// The cluster that this broker's data belongs to; empty until it has joined one.
@@ -152,6 +163,9 @@ impl Transport {
             fence: Fence::new(identity.incarnation),
             formation: Formation::new(),
             history: History::default(),
+            timelines: Arc::default(),
+            conflicts: Conflicts::default(),
+            is_halted: AtomicBool::new(false),
             identity,
             cluster: RwLock::default(),
             required_version: AtomicU32::new(0),
@@ -168,21 +182,6 @@ impl Transport {
         })
     }
 
-    /// Starts maintaining a connection to the peer at `address`, or updates its address.
-    pub fn set_peer(self: &Arc<Self>, id: BrokerId, address: &str, handler: &Arc<dyn Handler>) {
-        if id == self.identity.broker {
-            return;
-        }
-        let mut peers = self.peers.write();
-        match peers.get(&id) {
-            Some(peer) => peer.set_address(address),
-            None => {
-                let peer = Peer::start(id, address, self, handler);
-                peers.insert(id, peer);
-            }
-        }
-    }
-
     pub fn peer(&self, id: BrokerId) -> Option<Arc<Peer>> {
         self.peers.read().get(&id).cloned()
     }
@@ -192,9 +191,36 @@ impl Transport {
     }
 
     /// Rejects these brokers from now on, up to the generation that each had when it was
-    /// unregistered.
-    pub fn set_unregistered(&self, unregistered: BTreeMap<BrokerId, u64>) {
+    /// unregistered. Their connections are closed, so that their next hellos tell them so.
+    pub fn set_unregistered(self: &Arc<Self>, unregistered: BTreeMap<BrokerId, u64>) {
+        if *self.unregistered.read() == unregistered {
+            return;
+        }
         *self.unregistered.write() = unregistered;
+        self.disconnect(|peer| self.is_unregistered(peer));
+        self.update_stored_addresses(|addresses| {
+            addresses.retain(|peer, _| !self.is_unregistered(BrokerId(*peer)));
+        });
+    }
+
+    /// Whether the data directory of `peer` that this broker accepts was unregistered.
+    fn is_unregistered(&self, peer: BrokerId) -> bool {
+        let last = self.unregistered.read().get(&peer).copied();
+        let accepted = self.incarnation_of(peer).unwrap_or_default();
+        last.is_some_and(|last| accepted.generation <= last)
+    }
+
+    /// Closes the connections from and to the peers that match `is_selected`.
+    fn disconnect(&self, is_selected: impl Fn(BrokerId) -> bool) {
+        self.timelines.revoke_claims(is_selected);
+        for peer in self.peers() {
+            peer.disconnect_if_invalid();
+        }
+    }
+
+    /// Makes the broker exit with this message.
+    pub fn fail(&self, message: String) {
+        self.rejections.fail(message);
     }
 
     /// Sets the hosts from which brokers may join. `*.DOMAIN` matches the hosts of a domain.

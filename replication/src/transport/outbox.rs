@@ -1,6 +1,7 @@
 //! Messages waiting to be sent on one stream, coalesced into envelopes.
 
 use super::ENVELOPE_BYTES;
+use crate::copies::Timelines;
 use crate::raft::SendResult;
 use futures_util::Stream;
 use parking_lot::Mutex;
@@ -46,8 +47,11 @@ impl ExpectedReply {
             outbox.push(message);
             return;
         };
-        let messages = vec![message];
-        if !writer.write_now(&Envelope { messages }) {
+        let envelope = Envelope {
+            messages: vec![message],
+            journal_end: outbox.timelines.journal_end(),
+        };
+        if !writer.write_now(&envelope) {
             queue.is_write_incomplete = true;
             outbox.filled.notify_one();
         }
@@ -74,11 +78,20 @@ pub struct Outbox {
     /// Remaining payload capacity in KiB. Control messages are exempt.
     budget: Semaphore,
     expected_replies: AtomicUsize,
+    timelines: Arc<Timelines>,
 }
 
 impl Outbox {
+    /// An outbox whose envelopes carry no position of a journal.
+    #[cfg(test)]
     pub fn new() -> Arc<Outbox> {
+        Outbox::of(&Arc::default())
+    }
+
+    /// An outbox of the broker with these timelines.
+    pub fn of(timelines: &Arc<Timelines>) -> Arc<Outbox> {
         Arc::new(Outbox {
+            timelines: timelines.clone(),
             queue: Mutex::new(Queue {
                 messages: VecDeque::new(),
                 closed: false,
@@ -189,6 +202,7 @@ impl Outbox {
         queue.is_writing = is_due;
         drop(queue);
         self.budget.add_permits(kib as usize);
+        envelope.journal_end = self.timelines.journal_end();
         is_due.then_some(envelope)
     }
 

@@ -64,6 +64,7 @@ impl Rejections {
         let majority = self.brokers / 2 + 1;
         let needed = match kind {
             Kind::Other | Kind::NotAdmitted | Kind::Replaced => return,
+            Kind::IdInUse | Kind::Conflict => return,
             Kind::LostData | Kind::Unregistered | Kind::TooOld => {
                 majority.min(self.brokers - 1).max(1)
             }

@@ -61,6 +61,9 @@ pub struct Roster {
     /// The peer addresses of the metadata group's voters at this directory's admission, by broker
     /// id. They are kept until the rebuild has ended.
     pub voters_at_admission: BTreeMap<i32, String>,
+    /// The last known peer addresses, by broker id.
+    #[serde(default)]
+    pub addresses: BTreeMap<i32, String>,
 }
 
 impl Roster {
@@ -175,7 +178,8 @@ mod tests {
             cut in any::<prop::sample::Index>(),
         ) {
             let dir = tempfile::tempdir().expect("a directory");
-            let roster = Roster { own, met_cluster, is_replaced, peers, voters_at_admission };
+            let addresses = voters_at_admission.clone();
+            let roster = Roster { own, met_cluster, is_replaced, peers, voters_at_admission, addresses };
             roster.write(dir.path()).expect("written");
             prop_assert_eq!(Roster::read(dir.path(), own.id).expect("read"), roster);
             let other = !own.id;

@@ -8,8 +8,16 @@ use futures_util::future::BoxFuture;
 pub trait RpcHandler: Send + Sync + 'static {
     /// Called in order of arrival; must not block. The future resolves to the response.
     fn handle(&self, from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes>;
-    /// Decides whether broker `from`, which has a new data directory, may take part in the cluster.
-    fn admit(&self, from: BrokerId, registration: Bytes) -> BoxFuture<'static, Admission>;
+    /// Decides whether a broker with a new data directory may take part in the cluster.
+    fn admit(&self, application: Application) -> BoxFuture<'static, Admission>;
+}
+
+/// The request of a broker with a new data directory.
+pub struct Application {
+    pub from: BrokerId,
+    pub registration: Bytes,
+    /// An earlier data directory of the broker must not be replaced.
+    pub keeps_predecessor: bool,
 }
 
 /// A member's decision about a broker with a new data directory. Each refusal has its reason.
@@ -18,6 +26,8 @@ pub enum Admission {
     Admitted {
         generation: u64,
     },
+    /// The broker would be admitted in place of an earlier directory, but has asked to keep that.
+    CanReplace,
     /// The broker cannot be admitted now.
     Wait(String),
     /// A broker with this id is running on its registered data directory.

@@ -3,9 +3,11 @@
 
 use super::direct::SharedWriter;
 use super::fence::Pass;
-use super::hello::HelloRejection;
+use super::hello::{Direction, HelloRejection};
 use super::outbox::Outbox;
-use super::{Handler, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk};
+use super::{
+    AddressSource, Application, Handler, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk,
+};
 use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::BrokerId;
@@ -177,7 +179,7 @@ impl Service {
             );
             return;
         }
-        let outbox = Outbox::new();
+        let outbox = Outbox::of(&self.transport.timelines);
         let mut session = self.session(outbox.clone(), activity);
         // The set aborts the task, which owns half of the socket, also if this future is dropped.
         let mut replies = JoinSet::new();
@@ -231,7 +233,7 @@ impl PeerService for Service {
         let activity = request.extensions().get::<Activity>().cloned();
         let activity = activity.expect("every connection is a LimitedStream");
         let incoming = request.into_inner();
-        let outbox = Outbox::new();
+        let outbox = Outbox::of(&self.transport.timelines);
         let transport = self.transport.clone();
         let counted = outbox.stream().map(move |envelope| {
             transport.count_out(envelope.encoded_len());
@@ -277,7 +279,8 @@ impl Session {
     /// Returns false if the peer is rejected, or has been replaced since its hello.
     async fn receive_all(&mut self, envelope: Envelope) -> bool {
         let mut messages = envelope.messages.into_iter();
-        if self.from.is_none() {
+        let follows_handshake = self.from.is_some();
+        if !follows_handshake {
             let Some(first) = messages.find_map(|message| message.body) else {
                 return true;
             };
@@ -292,6 +295,10 @@ impl Session {
             return false;
         };
         self.transport.record_contact(*from);
+        if follows_handshake {
+            let timelines = &self.transport.timelines;
+            timelines.observe(&pass.claim, envelope.journal_end);
+        }
         // The replies that this envelope gets at once share one write.
         let _more = self.outbox.expect_reply();
         for message in messages {
@@ -305,17 +312,24 @@ impl Session {
 
     /// Returns false if the peer is rejected.
     async fn receive_first(&mut self, body: Body) -> bool {
-        let (peer, result) = match body {
-            Body::Hello(hello) => (hello.broker, self.receive_hello(&hello).await),
+        let (result, hello) = match body {
+            Body::Hello(hello) => (self.receive_hello(&hello).await, hello),
             Body::Admit(Admit {
                 hello: Some(hello),
                 registration,
+                keeps_predecessor,
             }) if !self.has_sent_single_request => {
                 self.has_sent_single_request = true;
-                let from = self.transport.check_compatible(&hello);
-                let to = || ReplyTo::new(&self.outbox, 0, SINGLE_REQUEST);
-                let admit = |from| self.handler.admit(from, registration, to());
-                (hello.broker, from.map(admit))
+                let admit = |from| {
+                    let application = Application {
+                        from,
+                        registration,
+                        keeps_predecessor,
+                    };
+                    let to = ReplyTo::new(&self.outbox, 0, SINGLE_REQUEST);
+                    self.handler.admit(application, to);
+                };
+                (self.transport.check_applicant(&hello).map(admit), hello)
             }
             Body::RecoveryQuery(query) if !self.has_sent_single_request => {
                 self.has_sent_single_request = true;
@@ -328,23 +342,25 @@ impl Session {
             }
             _ => {
                 let reason = "the first message must be a hello".to_owned();
-                (-1, Err(HelloRejection::new(Kind::Other, reason)))
+                let unknown = Hello {
+                    broker: -1,
+                    ..Hello::default()
+                };
+                (Err(HelloRejection::new(Kind::Other, reason)), unknown)
             }
         };
-        result.map_err(|why| self.reject(peer, why)).is_ok()
+        result.map_err(|why| self.reject(&hello, why)).is_ok()
     }
 
     async fn receive_hello(&mut self, hello: &Hello) -> Result<(), HelloRejection> {
-        let accepted = self.transport.accept_hello(hello).await;
-        let id = BrokerId(hello.broker);
-        // A joining broker also needs a connection from this one, and a new data directory needs
-        // the address of a member that can admit it.
-        let is_sponsor = || self.transport.formation.sponsors().contains(&id);
-        if (accepted.is_ok() || is_sponsor())
-            && !hello.address.is_empty()
-            && self.transport.peer(id).is_none()
-        {
-            self.transport.set_peer(id, &hello.address, &self.handler);
+        let (transport, id) = (&self.transport, BrokerId(hello.broker));
+        let accepted = transport.accept_hello(hello, Direction::Incoming).await;
+        if accepted.is_ok() {
+            transport.learn_addresses(hello, &self.handler);
+        } else if transport.formation.is_new() && transport.formation.sponsors().contains(&id) {
+            // A new data directory needs the address of a member that can admit it.
+            let address = (AddressSource::Announced, hello.address.as_str());
+            transport.add_address(id, address, &self.handler);
         }
         self.from = Some(accepted?);
         self.busy = Some(self.activity.busy());
@@ -352,17 +368,21 @@ impl Session {
         Ok(())
     }
 
-    fn reject(&self, peer: i32, HelloRejection { kind, reason }: HelloRejection) {
+    fn reject(&self, hello: &Hello, HelloRejection { kind, reason }: HelloRejection) {
         let rejections = &self.transport.rejections;
-        rejections.record_rejecting(BrokerId(peer), kind, &reason);
-        // Every broker that joins is not admitted at first.
-        if kind != Kind::NotAdmitted && rejections.should_log(peer, &reason) {
+        rejections.record_rejecting(BrokerId(hello.broker), kind, &reason);
+        // Every broker that joins is not admitted at first, and conflicts are logged when found.
+        let is_quiet = matches!(kind, Kind::NotAdmitted | Kind::Conflict | Kind::IdInUse);
+        if !is_quiet && rejections.should_log(hello.broker, &reason) {
             tracing::error!("rejected a peer: {reason}");
         }
+        let cluster = self.transport.cluster();
+        let is_member = !cluster.is_empty() && hello.cluster == cluster;
         self.reply(Body::Refused(Refused {
             reason,
             kind: kind.into(),
-            cluster: self.transport.cluster(),
+            cluster,
+            hello: is_member.then(|| self.transport.hello()),
         }));
     }
 

@@ -23,15 +23,26 @@ impl Transport {
         &self,
         address: &str,
         registration: Bytes,
+        keeps_predecessor: bool,
     ) -> Result<wire::AdmitReply, String> {
         let request = Body::Admit(wire::Admit {
             hello: Some(self.hello()),
             registration,
+            keeps_predecessor,
         });
         match self.request_once(address, request, REPLY_TIMEOUT).await? {
             Body::AdmitReply(reply) => Ok(reply),
             _ => Err(format!("{address} sent an unexpected response")),
         }
+    }
+
+    /// Whether the broker at `address` responds, and heeds `keeps_predecessor`. An older build would
+    /// ignore that field, and replace the predecessor.
+    pub async fn can_keep_predecessor(&self, address: &str) -> bool {
+        const FIRST_VERSION: u32 = 9;
+        let reply = self.query_recovery(address).await.ok();
+        let hello = reply.and_then(|reply| reply.hello);
+        hello.is_some_and(|hello| hello.metadata_version >= FIRST_VERSION)
     }
 
     /// Asks the broker at `address` for its part in a forced recovery.

@@ -239,7 +239,8 @@ impl Transport {
     fn is_broker_certificate(&self, hosts: &Hosts) -> bool {
         let is_known = self.peers().iter().any(|peer| {
             let is_unregistered = self.unregistered.read().contains_key(&peer.id);
-            !is_unregistered && hosts.include(host_of(&peer.address()))
+            let mut addresses = peer.addresses().into_iter();
+            !is_unregistered && addresses.any(|address| hosts.include(host_of(&address)))
         });
         is_known
             || self

@@ -14,6 +14,11 @@ impl Cluster {
         }
     }
 
+    /// Whether this broker keeps the connections of clients.
+    pub fn serves_clients(&self) -> bool {
+        self.node.may_take_part() && !self.has_lost_metadata()
+    }
+
     /// How far the rebuild of this broker has come; `None` if there is none.
     pub fn rebuild_progress(&self) -> Option<String> {
         let progress = self.node.rebuild_progress()?;

@@ -11,6 +11,7 @@
 //! leader is not enough, because a leader that has lost its majority still considers itself the
 //! leader.
 
+mod conflicts;
 mod partitions;
 
 pub use partitions::Partitions;
@@ -53,6 +54,14 @@ impl Health {
     /// As [`Health::of`], with `detail` in the reasons and notes.
     pub fn with_detail(cluster: &Cluster, detail: Detail) -> Health {
         let image = cluster.metadata.load();
+        let halt = conflicts::halt_reasons(cluster, detail);
+        if !halt.is_empty() {
+            return Health {
+                reasons: halt,
+                notes: conflicts::notes(cluster),
+                partitions: Partitions::of(cluster, &image),
+            };
+        }
         let mut reasons = new_directory_problems(cluster, detail);
         if let Some(progress) = cluster.rebuild_progress() {
             reasons.push(format!("this broker is being rebuilt: {progress}"));
@@ -82,9 +91,11 @@ impl Health {
         if cluster.opened_index.load(Ordering::Acquire) == 0 && !knows_no_voters {
             reasons.push(unopened_replicas_reason(cluster, &image, detail));
         }
+        reasons.extend(conflicts::diverged_reason(cluster, &image, detail));
         let partitions = Partitions::of(cluster, &image);
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         notes.extend(journal_volume_note(cluster));
+        notes.extend(conflicts::notes(cluster));
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
         if !pending.is_empty() {
             let line = format!(

@@ -55,7 +55,7 @@ pub async fn serve<S, C>(
     // Metadata can be stale at startup: it may contain deleted topics, whose equally stale replicas
     // can elect a leader. Like Kafka, the broker serves no clients until it has caught up.
     tokio::select! {
-        known = cluster.wait_for_metadata(START_WAIT) => if !known && !cluster.has_lost_metadata() {
+        known = cluster.wait_for_metadata(START_WAIT) => if !known && cluster.serves_clients() {
             tracing::warn!(
                 "no majority of brokers responded within {START_WAIT:?}; serving clients with \
                  possibly stale metadata, and only super users if ACLs are enabled; SASL \
@@ -64,8 +64,21 @@ pub async fn serve<S, C>(
         },
         _ = stop.wait_for(|s| *s) => return,
     }
-    let accept = |listener| accept(listener, &cluster, &admitter, stop.clone(), &serve);
-    join_all(listeners.into_iter().map(accept)).await;
+    let (close, closed) = watch::channel(false);
+    let accept = |listener| {
+        let signals = (stop.clone(), closed.clone());
+        accept(listener, &cluster, &admitter, signals, &serve)
+    };
+    let accepting = join_all(listeners.into_iter().map(accept));
+    let (mut stopped, mut halt) = (stop.clone(), cluster.node.watch_halt());
+    let closing = async {
+        tokio::select! {
+            _ = stopped.wait_for(|s| *s) => {}
+            _ = halt.wait_for(Option::is_some) => {}
+        }
+        close.send_replace(true);
+    };
+    tokio::join!(accepting, closing);
 }
 
 /// Performs a TLS handshake if the client begins one, and charges its memory. A certificate of the
@@ -84,6 +97,7 @@ async fn detect_tls(
     Some((stream, Some(memory)))
 }
 
+/// Accepts connections until `stop`. They end when `closed` is set.
 async fn accept<S, C>(
     Bound {
         listener,
@@ -99,7 +113,7 @@ async fn accept<S, C>(
         budget,
         terms,
     }: &Admitter,
-    mut stop: watch::Receiver<bool>,
+    (mut stop, closed): (watch::Receiver<bool>, watch::Receiver<bool>),
     serve: &S,
 ) where
     S: Fn(Stream, Session, watch::Receiver<bool>) -> C + Clone + Send + Sync + 'static,
@@ -109,10 +123,10 @@ async fn accept<S, C>(
         idle_bytes: terms.idle_bytes + tls.as_ref().map_or(0, |_| TLS_BYTES),
         ..*terms
     };
-    let (has_handshake, stopped) = (tls.is_some() || listener.sasl.is_some(), stop.clone());
+    let has_handshake = tls.is_some() || listener.sasl.is_some();
     let start = |(stream, peer, admitted): (_, SocketAddr, _), account: Account| {
         let (tls, optional_tls, listener) = (tls.clone(), optional_tls.clone(), listener.clone());
-        let (serve, mut stop) = (serve.clone(), stopped.clone());
+        let (serve, mut stop) = (serve.clone(), closed.clone());
         tasks::spawn(async move {
             let mut _tls_memory = None;
             let opened = match (tls, optional_tls) {
@@ -160,7 +174,7 @@ async fn accept<S, C>(
         };
         match accepted {
             // The client tries another broker.
-            Ok(_) if cluster.has_lost_metadata() => {}
+            Ok(_) if !cluster.serves_clients() => {}
             Ok((stream, peer)) => {
                 let settings = cluster.settings();
                 let rate_max = settings.broker.max_connection_creation_rate;

@@ -78,7 +78,7 @@ pub fn find_replica(
     cluster
         .node
         .partition(partition.group)
-        .filter(|replica| !is_sealed && has_offsets(replica))
+        .filter(|replica| !is_sealed && has_offsets(replica) && replica.may_serve())
         .ok_or(PartitionError::NotLeaderOrFollower)
 }
 

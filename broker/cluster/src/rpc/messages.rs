@@ -82,6 +82,12 @@ pub struct ProbeReply {
     /// The brokers that it does not suspect.
     #[prost(int32, repeated, tag = "2")]
     pub alive: Vec<i32>,
+    /// Why it rejects a process of each of these brokers.
+    #[prost(btree_map = "int32, string", tag = "3")]
+    pub conflicts: std::collections::BTreeMap<i32, String>,
+    /// The groups in which its committed entries differ from the leader's.
+    #[prost(uint64, repeated, tag = "4")]
+    pub diverged: Vec<u64>,
 }
 
 /// To the coordinator of `shards`: requests the lowest committed offsets of their groups in the

@@ -87,7 +87,7 @@ pub async fn create_on(cluster: &Cluster, topic: &str, brokers: &str) -> Result<
 }
 
 /// Appends one record to partition 0 for each of `values`, and returns the offset of the first.
-async fn write(cluster: &Cluster, topic: &str, values: Range<u64>) -> Result<i64> {
+pub async fn write(cluster: &Cluster, topic: &str, values: Range<u64>) -> Result<i64> {
     let batch = produce::batch(values.map(|value| Bytes::from(value.to_string())))?;
     wait::until("the records are written", RECOVERY_TIMEOUT, async || {
         let leader = cluster.broker(topics::leader_of(cluster, topic, 0).await?);
@@ -100,7 +100,7 @@ async fn write(cluster: &Cluster, topic: &str, values: Range<u64>) -> Result<i64
 }
 
 /// Waits until the replicas of partition 0 on `brokers` have these values from offset 0 on.
-async fn expect_values(
+pub async fn expect_values(
     cluster: &Cluster,
     topic: &str,
     brokers: &[BrokerId],

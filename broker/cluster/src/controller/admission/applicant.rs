@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// The interval between checks while no member of a cluster has responded.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
-const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A refusal that lasts is logged at this interval. Most end sooner, and are not logged.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
@@ -29,9 +29,11 @@ pub async fn await_admission(
     cluster: &Cluster,
     registration: &RegisterBroker,
 ) -> Result<(), String> {
-    let suspicion = Duration::from_millis(cluster.config.fixed.peer_suspicion_timeout_ms);
     let mut is_new = cluster.node.watch_is_new();
-    let (mut in_use_since, mut next_report) = (None, None);
+    let mut refusals = Refusals::new(
+        cluster,
+        "the data directory is empty, and is not admitted yet",
+    );
     for attempt in 0_usize.. {
         let sponsors = cluster.node.sponsors();
         if !*is_new.borrow_and_update() {
@@ -44,7 +46,7 @@ pub async fn await_admission(
                 Some(_) => register(cluster, registration).await,
             },
         };
-        let reason = match admission {
+        match admission {
             None => {
                 let _ = tokio::time::timeout(POLL_INTERVAL, is_new.changed()).await;
                 continue;
@@ -53,35 +55,89 @@ pub async fn await_admission(
                 log_admission(cluster, generation);
                 break;
             }
-            Some(Admission::Rejected(reason)) => return Err(printable(&reason).to_string()),
-            Some(Admission::IdInUse(reason)) => {
-                let since = in_use_since.get_or_insert_with(Instant::now);
-                if since.elapsed() >= ID_IN_USE_LIMIT + suspicion {
-                    return Err(printable(&reason).to_string());
-                }
-                reason
-            }
-            Some(Admission::Wait(reason)) => {
-                in_use_since = None;
-                reason
-            }
-        };
-        let reason = printable(&reason).to_string();
-        let due = next_report.get_or_insert_with(|| Instant::now() + FIRST_REPORT_DELAY);
-        if Instant::now() >= *due {
-            *due = Instant::now() + REPORT_INTERVAL;
-            tracing::warn!("the data directory is empty, and is not admitted yet: {reason}");
+            Some(refusal) => refusals.record(refusal)?,
         }
-        *cluster.admission_refusal.lock() = Some(reason);
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
     Ok(())
 }
 
+/// Reports why the cluster does not admit this broker's directory, and decides when to give up.
+pub(super) struct Refusals<'a> {
+    cluster: &'a Cluster,
+    /// The state of the directory, with which each line of the log begins.
+    state: &'static str,
+    in_use_since: Option<Instant>,
+    next_report: Option<Instant>,
+}
+
+impl<'a> Refusals<'a> {
+    pub fn new(cluster: &'a Cluster, state: &'static str) -> Refusals<'a> {
+        Refusals {
+            cluster,
+            state,
+            in_use_since: None,
+            next_report: None,
+        }
+    }
+
+    /// # Errors
+    /// Says why the broker must exit.
+    pub fn record(&mut self, refusal: Admission) -> Result<(), String> {
+        let suspicion = Duration::from_millis(self.cluster.config.fixed.peer_suspicion_timeout_ms);
+        let reason = match refusal {
+            Admission::Admitted { .. } => return Ok(()),
+            Admission::Rejected(reason) => return Err(printable(&reason).to_string()),
+            Admission::IdInUse(reason) => {
+                let since = self.in_use_since.get_or_insert_with(Instant::now);
+                if since.elapsed() >= ID_IN_USE_LIMIT + suspicion {
+                    return Err(printable(&reason).to_string());
+                }
+                reason
+            }
+            Admission::CanReplace => {
+                self.in_use_since = None;
+                awaited_consent(self.cluster).unwrap_or_default()
+            }
+            Admission::Wait(reason) => {
+                self.in_use_since = None;
+                reason
+            }
+        };
+        let reason = printable(&reason).to_string();
+        let first = || Instant::now() + FIRST_REPORT_DELAY;
+        let due = self.next_report.get_or_insert_with(first);
+        if Instant::now() >= *due {
+            *due = Instant::now() + REPORT_INTERVAL;
+            tracing::warn!("{}: {reason}", self.state);
+        }
+        *self.cluster.admission_refusal.lock() = Some(reason);
+        Ok(())
+    }
+}
+
+/// What the operator must do, if this broker may not replace its earlier directory without consent.
+pub(super) fn awaited_consent(cluster: &Cluster) -> Option<String> {
+    let is_needed = cluster.config.fixed.broker_replacement_consent;
+    (is_needed && !cluster.data_dir.has_consent()).then(|| {
+        format!(
+            "broker.replacement.consent is set, and nothing was changed. Start broker {} on its \
+             current data directory, or, if that is lost for good, run `tidelog directory admit` \
+             with this broker's configuration. Partitions without another replica are then lost",
+            cluster.id
+        )
+    })
+}
+
 async fn ask(cluster: &Cluster, sponsor: BrokerId, registration: &RegisterBroker) -> Admission {
     let registration = Bytes::from(registration.encode_to_vec());
-    let admission = cluster.node.request_admission(sponsor, registration).await;
-    admission.unwrap_or_else(|error| Admission::Wait(error.to_string()))
+    let keeps_predecessor = awaited_consent(cluster).is_some();
+    let admission = cluster
+        .node
+        .request_admission(sponsor, registration, keeps_predecessor);
+    admission
+        .await
+        .unwrap_or_else(|error| Admission::Wait(error.to_string()))
 }
 
 /// Registers on an ordinary connection: to an older build, or one that was opened before the

@@ -15,9 +15,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub fn handle(cluster: &Cluster) -> ProbeReply {
     let is_new = cluster.node.new_directory().is_some();
     let awaited = is_new.then(|| "the new data directory is not admitted yet".to_owned());
+    let conflicts = cluster.node.conflicts().into_iter();
     ProbeReply {
         rebuild: cluster.rebuild_progress().or(awaited),
         alive: ids_of(&cluster.node.alive_brokers()),
+        conflicts: conflicts.map(|c| (c.broker.0, c.reason)).collect(),
+        diverged: Vec::from_iter(cluster.node.diverged_groups().iter().map(|group| group.0)),
     }
 }
 

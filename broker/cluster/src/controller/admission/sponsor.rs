@@ -6,7 +6,6 @@ use crate::cluster::Cluster;
 use crate::controller::changes::propose;
 use crate::controller::members::accept_registered_peers;
 use crate::rpc::ProbeReply;
-use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +13,16 @@ use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::{
     Command, RegisterBroker, ReplaceBroker, Replicas, ids_of,
 };
-use tidelog_replication::{Admission, BrokerId, Incarnation, METADATA_GROUP, PeerAddress};
+use tidelog_replication::{
+    Admission, Application, BrokerId, Incarnation, METADATA_GROUP, PeerAddress,
+};
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Decides, and commits the registration if the broker is admitted.
-pub async fn admit(cluster: &Cluster, applicant: BrokerId, registration: Bytes) -> Admission {
-    let registration = RegisterBroker::decode(registration).ok();
+pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
+    let applicant = application.from;
+    let registration = RegisterBroker::decode(application.registration).ok();
     let Some(registration) = registration.filter(|r| r.id == applicant.0) else {
         return Admission::Rejected(format!(
             "the registration of broker {applicant} is malformed"
@@ -57,6 +59,7 @@ pub async fn admit(cluster: &Cluster, applicant: BrokerId, registration: Bytes) 
         Decision::Replace(_) if !has_tried_all_peers => {
             return Admission::Wait(format!("broker {me} has only just started"));
         }
+        Decision::Replace(_) if application.keeps_predecessor => return Admission::CanReplace,
         Decision::Replace(generation) if fences_alone => {
             let incarnation = Incarnation {
                 id: directory,

@@ -60,6 +60,10 @@ settings! {
     /// their own rack
     broker_rack: String = "", Kind::Text, "broker.rack";
 
+    /// makes an empty data directory, or an older copy, [wait for `tidelog directory
+    /// admit`](../guides/copies.md#require-consent) before it replaces the broker's earlier one
+    broker_replacement_consent: bool = false, Kind::Bool, "broker.replacement.consent";
+
     /// limit on the [memory of all queues, exchanges and bindings](limits.md#shared-resources),
     /// which every broker keeps. Beyond it, the broker refuses additions, but no other changes
     catalog_max_bytes: u64 = 402653184, Kind::Int(1 << 20, 1 << 42), "catalog.max.bytes";

@@ -5,6 +5,7 @@
 //! data directories.
 
 mod clocks;
+mod conflicts;
 pub mod recovery;
 mod redundancy;
 

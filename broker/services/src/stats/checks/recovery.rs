@@ -28,6 +28,7 @@ pub async fn check(cluster: &Cluster, is_visible: &(dyn Fn(&str) -> bool + Sync)
         })
     });
     rebuilds
+        .chain(super::conflicts::check(&probes, &image, is_visible))
         .chain(lost_replicas(cluster, &image, is_visible))
         .chain(running_recovery(cluster, &image))
         .chain(declared_lost(&image))

@@ -1,4 +1,10 @@
 //! The data directory: its owner, and the lock that keeps other broker processes out.
+//!
+//! [`set_aside`] empties a directory that is an older copy, and [`consent`] lets an empty one replace
+//! its predecessor.
+
+pub mod consent;
+pub mod set_aside;
 
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -96,12 +102,17 @@ impl DataDir {
         let (path, broker) = (Path::new(&config.fixed.data_dir), config.broker_id());
         reject_kafka_log_dir(path)?;
         reject_journal_volume(path)?;
-        if !path.join("broker.json").exists() && !path.join(JOURNAL).exists() {
+        let is_unused = !path.join("broker.json").exists() && !path.join(JOURNAL).exists();
+        if is_unused && !set_aside::is_ordered(path) {
             // The data volume may be mounted later, and its mount point must stay empty until then.
             layout(config, None)?.check_before_creation()?;
         }
         std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         let lock = lock(path)?;
+        match set_aside::is_ordered(path) {
+            true => set_aside::carry_out(path, broker)?,
+            false => consent::withdraw(path)?,
+        }
         let identity = read_or_create(path, broker)?;
         let journal_volume = layout(config, Some(&identity))?.open()?.map(Arc::new);
         let volume = journal_volume.iter().map(|v| ("journal.dir", v.dir()));

@@ -1,30 +1,28 @@
-//! The outgoing connections to one peer.
+//! The outgoing connections to one peer: their queues and pending requests, and the peer's liveness.
+//!
+//! `connect` maintains the connections, and tries the peer's `addresses` for that.
+
+mod addresses;
+mod connect;
+
+pub use addresses::AddressSource;
 
 use super::fence::Pass;
 use super::outbox::Outbox;
-use super::{Handler, MESSAGE_BYTES_MAX, Transport, WINDOW_BYTES, bulk};
+use super::{Handler, Transport};
 use crate::ids::BrokerId;
 use crate::raft::SendResult;
 use crate::tasks;
-use futures_util::StreamExt;
+use addresses::Addresses;
 use parking_lot::Mutex;
-use prost::Message as _;
 use std::collections::HashMap;
-use std::error::Error as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tidelog_proto_peer::peer::peer_client::PeerClient;
 use tidelog_proto_peer::peer::{self as wire, Message, message::Body};
-use tidelog_values::backoff::Backoff;
-use tokio::io::AsyncWriteExt;
 use tokio::sync::{Notify, oneshot};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
-use tonic::transport::Endpoint;
 
-const RECONNECT_MIN: Duration = Duration::from_millis(20);
-const RECONNECT_MAX: Duration = Duration::from_millis(250);
 /// Connect timeout. It is short because a new attempt notices a recovered network sooner.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a broker that accepted the connection may take to send its hello. It may be overloaded.
@@ -64,7 +62,6 @@ struct Connection {
     /// Heartbeats sent since `bulk` became idle.
     idle_heartbeats: u64,
     pending: HashMap<u64, oneshot::Sender<Body>>,
-    /// Invalid once the data directory at the other end has been replaced.
     pass: Pass,
 }
 
@@ -105,7 +102,11 @@ impl Connection {
 /// The connection to another broker, and its liveness.
 pub struct Peer {
     pub id: BrokerId,
-    address: Mutex<String>,
+    addresses: Mutex<Addresses>,
+    /// A handshake has ended, or all addresses have failed, since this broker started.
+    has_been_tried: AtomicBool,
+    /// The peer's last rejection, if that was for another process with this broker's id.
+    id_in_use: Mutex<Option<String>>,
     /// `Some` while a stream is up.
     connection: Mutex<Option<Connection>>,
     /// Notified when a connection is established.
@@ -130,15 +131,12 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub(super) fn start(
-        id: BrokerId,
-        address: &str,
-        transport: &Arc<Transport>,
-        handler: &Arc<dyn Handler>,
-    ) -> Arc<Peer> {
-        let peer = Arc::new(Peer {
+    fn new(id: BrokerId) -> Peer {
+        Peer {
             id,
-            address: Mutex::new(address.to_owned()),
+            addresses: Mutex::default(),
+            has_been_tried: AtomicBool::new(false),
+            id_in_use: Mutex::default(),
             connection: Mutex::new(None),
             on_connect: Notify::new(),
             last_error: Mutex::default(),
@@ -151,8 +149,18 @@ impl Peer {
             closed: AtomicBool::new(false),
             metadata_version: AtomicU32::new(0),
             interrupt: Notify::new(),
-        });
-        tasks::spawn(keep_connected(
+        }
+    }
+
+    pub(super) fn start(
+        id: BrokerId,
+        (source, address): (AddressSource, &str),
+        transport: &Arc<Transport>,
+        handler: &Arc<dyn Handler>,
+    ) -> Arc<Peer> {
+        let peer = Arc::new(Peer::new(id));
+        peer.set_address(source, address);
+        tasks::spawn(connect::keep_connected(
             peer.clone(),
             Arc::downgrade(transport),
             handler.clone(),
@@ -165,18 +173,33 @@ impl Peer {
         self.is_refusing.load(Ordering::Acquire) && self.connection.lock().is_none()
     }
 
-    pub fn set_address(&self, address: &str) {
-        let mut current = self.address.lock();
-        if *current != address {
-            *current = address.to_owned();
-            drop(current);
-            self.interrupt.notify_one();
-        }
+    /// The address is used from the next attempt on. A connection that works stays open.
+    pub fn set_address(&self, source: AddressSource, address: &str) {
+        self.addresses.lock().set(source, address);
     }
 
-    /// `HOST:PORT`
+    /// The most likely `HOST:PORT`.
     pub fn address(&self) -> String {
-        self.address.lock().clone()
+        self.addresses().into_iter().next().unwrap_or_default()
+    }
+
+    /// All known addresses, the most likely first.
+    pub fn addresses(&self) -> Vec<String> {
+        self.addresses.lock().candidates()
+    }
+
+    /// Empty if the source has named none.
+    pub fn address_from(&self, source: AddressSource) -> String {
+        self.addresses.lock().get(source).to_owned()
+    }
+
+    pub fn has_been_tried(&self) -> bool {
+        self.has_been_tried.load(Ordering::Acquire)
+    }
+
+    /// Why the peer rejects this process, if it works with another one that has this broker's id.
+    pub fn id_in_use(&self) -> Option<String> {
+        self.id_in_use.lock().clone()
     }
 
     pub fn is_alive(&self) -> bool {
@@ -229,7 +252,7 @@ impl Peer {
         }
         let last_error = self.last_error.lock().clone();
         if last_error.is_empty() {
-            return Some(format!("no response from {} yet", self.address.lock()));
+            return Some(format!("no response from {} yet", self.address()));
         }
         Some(last_error)
     }
@@ -274,8 +297,8 @@ impl Peer {
         self.interrupt.notify_one();
     }
 
-    /// Closes a connection to a data directory that has been replaced, with its queued messages.
-    pub(super) fn disconnect_if_replaced(&self) {
+    /// Closes a connection whose pass has ended, with its queued messages.
+    pub(super) fn disconnect_if_invalid(&self) {
         let pass = self.connection.lock().as_ref().map(|c| c.pass.clone());
         if pass.is_some_and(|pass| pass.hold().is_none()) {
             self.disconnect();
@@ -414,308 +437,15 @@ impl Peer {
     }
 }
 
-/// Maintains one stream to the peer until the transport is closed or dropped.
-async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Arc<dyn Handler>) {
-    let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
-    while !peer.closed.load(Ordering::Acquire) {
-        let Some(transport) = transport.upgrade() else {
-            return;
-        };
-        let ended = run_stream(&peer, &transport, &handler).await;
-        let is_refusing = ended.as_ref().is_err_and(|e| e.is_connection_refused);
-        peer.is_refusing.store(is_refusing, Ordering::Release);
-        let error = match ended {
-            Ok(()) => {
-                backoff.reset();
-                "the stream ended".to_owned()
-            }
-            Err(error) => {
-                // Connection refused means that the process is gone, so do not wait for the
-                // suspicion timeout.
-                if error.is_connection_refused && peer.suspect() {
-                    handler.suspected(peer.id);
-                }
-                error.reason
-            }
-        };
-        peer.disconnect();
-        drop(transport);
-        let is_new_error = *peer.last_error.lock() != error;
-        if is_new_error {
-            tracing::info!(peer = peer.id.0, "peer stream: {error}");
-            *peer.last_error.lock() = error;
-        }
-        tokio::select! {
-            () = tokio::time::sleep(backoff.next_delay()) => {}
-            () = peer.interrupt.notified() => {}
-        }
-    }
-}
-
-/// Why a stream to a peer failed to open or ended.
-struct StreamError {
-    reason: String,
-    /// The TCP connection was refused.
-    is_connection_refused: bool,
-}
-
-impl From<String> for StreamError {
-    fn from(reason: String) -> StreamError {
-        StreamError {
-            reason,
-            is_connection_refused: false,
-        }
-    }
-}
-
-async fn run_stream(
-    peer: &Arc<Peer>,
-    transport: &Arc<Transport>,
-    handler: &Arc<dyn Handler>,
-) -> Result<(), StreamError> {
-    let address = peer.address();
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|e| format!("address {address}: {e}"))?
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(WINDOW_BYTES * 2);
-    let stream = transport.connect(&address).await.map_err(|e| StreamError {
-        is_connection_refused: e.kind() == std::io::ErrorKind::ConnectionRefused,
-        reason: format!("connect to {address}: {e}"),
-    })?;
-    let channel = timeout(HELLO_RESPONSE_TIMEOUT, stream.grpc(endpoint)).await;
-    let channel = channel.map_err(|_| format!("connect to {address}: timed out"))?;
-    let channel = channel.map_err(|e| format!("connect to {address}: {}", root_cause(&e)))?;
-    let mut client = PeerClient::new(channel)
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-
-    let outbox = Outbox::new();
-    outbox.push(Message {
-        group: 0,
-        request: 0,
-        body: Some(Body::Hello(transport.hello())),
-    });
-    let counted = {
-        let transport = transport.clone();
-        outbox
-            .stream()
-            .inspect(move |e| transport.count_out(e.encoded_len()))
-    };
-    // A peer that accepts connections but does not serve them must not block this task.
-    let response = timeout(HELLO_RESPONSE_TIMEOUT, client.exchange(counted))
-        .await
-        .map_err(|_| "open stream: timed out".to_owned())?
-        .map_err(|e| match e.source() {
-            // Omit the cause: it varies between attempts, so each would be logged as a new error.
-            Some(_) => format!(
-                "{address} has closed the connection{}",
-                transport.tls_hint()
-            ),
-            None => format!("open stream to {address}: {}", e.message()),
-        })?;
-    let mut replies = response.into_inner();
-    let result = async {
-        let first = timeout(HELLO_RESPONSE_TIMEOUT, replies.message())
-            .await
-            .map_err(|_| "hello: timed out".to_owned())?
-            .map_err(|e| format!("stream: {}", e.message()))?;
-        let pass = check_peer_hello(peer, transport, first).await?;
-        let bulk = timeout(
-            HELLO_RESPONSE_TIMEOUT,
-            Bulk::open(peer, transport, handler, &address),
-        )
-        .await
-        .map_err(|_| "bulk connection: timed out".to_owned())??;
-        let connection = Connection::new(outbox.clone(), bulk.outbox.clone(), pass.clone());
-        *peer.connection.lock() = Some(connection);
-        peer.disconnect_if_replaced();
-        peer.on_connect.notify_waiters();
-        handler.connected(peer.id);
-        loop {
-            let envelope = tokio::select! {
-                envelope = replies.message() => envelope,
-                () = peer.interrupt.notified() => return Ok(()),
-            };
-            match envelope {
-                Ok(Some(envelope)) => {
-                    transport.count_in(envelope.encoded_len());
-                    dispatch_responses(peer, &pass, transport, &**handler, envelope);
-                }
-                Ok(None) => return Ok(()),
-                Err(status) => return Err(format!("stream: {}", status.message()).into()),
-            }
-        }
-    }
-    .await;
-    outbox.close();
-    result
-}
-
-/// Validates the hello that a peer responds with.
-async fn check_peer_hello(
-    peer: &Peer,
-    transport: &Arc<Transport>,
-    envelope: Option<wire::Envelope>,
-) -> Result<Pass, String> {
-    let first = envelope.and_then(|e| e.messages.into_iter().next());
-    match first.and_then(|m| m.body) {
-        Some(Body::Hello(hello)) => {
-            let (id, pass) = transport.accept_hello(&hello).await.map_err(|refused| {
-                let rejections = &transport.rejections;
-                rejections.record_rejecting(peer.id, refused.kind, &refused.reason);
-                refused.reason
-            })?;
-            if id == peer.id {
-                peer.record_contact(transport.now_ms());
-                return Ok(pass);
-            }
-            let expected = peer.id;
-            Err(format!(
-                "found broker {id} at the address of broker {expected}"
-            ))
-        }
-        Some(Body::Refused(refused)) => {
-            transport.on_refused(peer.id, &refused).await;
-            Err(refused.reason)
-        }
-        _ => Err("no hello received".to_owned()),
-    }
-}
-
-fn dispatch_responses(
-    peer: &Peer,
-    pass: &Pass,
-    transport: &Transport,
-    handler: &dyn Handler,
-    envelope: wire::Envelope,
-) {
-    let Some(_held) = pass.hold() else {
-        return peer.interrupt.notify_one();
-    };
-    peer.record_contact(transport.now_ms());
-    for message in envelope.messages {
-        match message.body {
-            Some(Body::Refused(refused)) if message.request == 0 => {
-                tracing::debug!(peer = peer.id.0, "rejected: {}", refused.reason);
-            }
-            Some(body) if message.request % 2 == 1 => {
-                handler.on_response(peer.id, message.group, message.request, &body);
-            }
-            Some(body) => peer.complete(message.request, body),
-            None => {}
-        }
-    }
-}
-
-/// The open bulk connection to a peer. Dropping it closes the connection.
-struct Bulk {
-    outbox: Arc<Outbox>,
-    tasks: [JoinHandle<()>; 2],
-}
-
-impl Bulk {
-    async fn open(
-        peer: &Arc<Peer>,
-        transport: &Arc<Transport>,
-        handler: &Arc<dyn Handler>,
-        address: &str,
-    ) -> Result<Bulk, String> {
-        let failed = |e: std::io::Error| format!("bulk connection to {address}: {e}");
-        let stream = transport.connect(address).await.map_err(failed)?;
-        let (from, mut to) = stream.into_split();
-        let mut from = bulk::buffered(from);
-        to.write_all(bulk::MAGIC).await.map_err(failed)?;
-        let hello = bulk::single_message(Body::Hello(transport.hello()));
-        bulk::write_frame(&mut to, hello).await.map_err(failed)?;
-        let response = bulk::read_frame(&mut from).await.map_err(failed)?;
-        let response = response.map(|(envelope, _)| envelope);
-        let pass = check_peer_hello(peer, transport, response).await?;
-
-        let outbox = Outbox::new();
-        let sender = {
-            let (outbox, transport, peer) = (outbox.clone(), transport.clone(), peer.clone());
-            let handler = handler.clone();
-            tasks::spawn(async move {
-                let on_queue_space = |groups| handler.on_queue_space(peer.id, groups);
-                let sent = bulk::send_all(&mut to, &outbox, &transport, on_queue_space);
-                if let Err(error) = sent.await {
-                    tracing::debug!(peer = peer.id.0, "bulk connection: {error}");
-                }
-                peer.interrupt.notify_one();
-            })
-        };
-        let reader = {
-            let (transport, peer) = (transport.clone(), peer.clone());
-            let handler = handler.clone();
-            tasks::spawn(async move {
-                loop {
-                    match bulk::read_frame(&mut from).await {
-                        Ok(Some((envelope, bytes))) => {
-                            transport.count_in(bytes);
-                            dispatch_responses(&peer, &pass, &transport, &*handler, envelope);
-                        }
-                        Ok(None) => break,
-                        Err(error) => {
-                            tracing::debug!(peer = peer.id.0, "bulk connection: {error}");
-                            break;
-                        }
-                    }
-                }
-                peer.interrupt.notify_one();
-            })
-        };
-        let tasks = [sender, reader];
-        Ok(Bulk { outbox, tasks })
-    }
-}
-
-impl Drop for Bulk {
-    fn drop(&mut self) {
-        self.outbox.close();
-        for task in &self.tasks {
-            task.abort();
-        }
-    }
-}
-
-fn root_cause<'a>(
-    error: &'a (dyn std::error::Error + 'static),
-) -> &'a (dyn std::error::Error + 'static) {
-    let mut cause = error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    cause
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn peer() -> Peer {
-        Peer {
-            id: BrokerId(2),
-            address: Mutex::default(),
-            connection: Mutex::default(),
-            last_error: Mutex::default(),
-            next_request: AtomicU64::new(2),
-            on_connect: Notify::new(),
-            last_contact_ms: AtomicU64::new(0),
-            unresponsive_ms: AtomicU64::new(0),
-            alive: AtomicBool::new(false),
-            is_refusing: AtomicBool::new(false),
-            stopping: AtomicBool::new(false),
-            closed: AtomicBool::new(false),
-            metadata_version: AtomicU32::new(0),
-            interrupt: Notify::new(),
-        }
-    }
 
     #[test]
     fn local_pauses_do_not_make_a_peer_suspect() {
         let suspicion = Duration::from_millis(500);
         let interval = Duration::from_millis(100);
-        let peer = peer();
+        let peer = Peer::new(BrokerId(2));
         peer.record_contact(1_000);
         assert!(!peer.check_liveness(1_000, interval, suspicion));
         // This process was paused for a minute, of which two heartbeat intervals count.
@@ -732,7 +462,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_use_the_bulk_connection_only_while_it_is_idle() {
-        let pass = crate::transport::fence::Fence::new(1).pass(BrokerId(2), 2);
+        let claim = crate::copies::Timelines::default().claim((BrokerId(2), ""), None, false);
+        let claim = claim.ok().expect("the only process");
+        let pass = crate::transport::fence::Fence::new(1).pass(BrokerId(2), 2, claim);
         let mut connection = Connection::new(Outbox::new(), Outbox::new(), pass);
         let (grpc, bulk) = (connection.outbox.clone(), connection.bulk.clone());
         let count_grpc = |times: u64, connection: &mut Connection| {

@@ -1,0 +1,79 @@
+//! Has a data directory that turns out to be an older copy set aside, if the cluster would admit an
+//! empty one in its place.
+
+use super::applicant::{RETRY_BACKOFF, Refusals, awaited_consent};
+use crate::cluster::Cluster;
+use bytes::Bytes;
+use prost::Message as _;
+use std::sync::Arc;
+use tidelog_broker_metadata::metadata::command::RegisterBroker;
+use tidelog_replication::{Admission, Halt};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+/// Runs until `stop`, or until the broker must stop for the reason that it sends to `fail`.
+pub async fn run(
+    cluster: Arc<Cluster>,
+    registration: RegisterBroker,
+    fail: watch::Sender<Option<String>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut halt = cluster.node.watch_halt();
+    let replace = async {
+        let is_copy = halt.wait_for(|halt| *halt == Some(Halt::OlderCopy)).await;
+        if is_copy.map(drop).is_ok() {
+            let (Ok(reason) | Err(reason)) = set_aside(&cluster, registration).await;
+            let _ = fail.send(Some(reason));
+        }
+    };
+    tokio::select! {
+        () = replace => {}
+        _ = stop.wait_for(|s| *s) => {}
+    }
+}
+
+/// Returns why the broker stops, with or without having ordered its next start to set the copy aside.
+async fn set_aside(cluster: &Cluster, registration: RegisterBroker) -> Result<String, String> {
+    let successor = RegisterBroker {
+        incarnation: Uuid::new_v4().as_bytes().to_vec(),
+        ..registration
+    };
+    let successor = Bytes::from(successor.encode_to_vec());
+    let mut refusals = Refusals::new(
+        cluster,
+        "the data directory is an older copy, and is refused",
+    );
+    for attempt in 0_usize.. {
+        let witnesses = cluster.node.witnesses();
+        let witness = witnesses[attempt % witnesses.len()];
+        let admission = cluster.node.ask_for_replacement(witness, successor.clone());
+        let refusal = match admission.await {
+            Ok(Admission::CanReplace | Admission::Admitted { .. }) => {
+                match awaited_consent(cluster) {
+                    Some(reason) => Admission::Wait(reason),
+                    None => break,
+                }
+            }
+            // The operator may yet choose this copy's history, so the broker keeps reporting it.
+            Ok(Admission::Rejected(reason)) => Admission::Wait(reason),
+            Ok(refusal) => refusal,
+            Err(error) => Admission::Wait(error.to_string()),
+        };
+        refusals.record(refusal)?;
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+    let data_dir = cluster.data_dir.clone();
+    let ordered = cluster
+        .node
+        .host()
+        .spawn_blocking(move || data_dir.order_set_aside());
+    let kept = ordered.await.map_err(std::io::Error::other).flatten();
+    let kept = kept.map_err(|error| {
+        format!("the data directory is an older copy, and cannot be set aside: {error}")
+    })?;
+    Ok(format!(
+        "the data directory is an older copy: the next start moves its files to {}, and rebuilds \
+         this broker from the others",
+        kept.display()
+    ))
+}

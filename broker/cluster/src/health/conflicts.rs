@@ -1,0 +1,63 @@
+//! Reports older copies of data directories, and histories that conflict.
+
+use super::{Detail, format_names};
+use crate::cluster::Cluster;
+use tidelog_broker_metadata::escape::printable;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_replication::Halt;
+
+const GUIDE: &str = "see docs/guides/copies.md";
+
+/// Why this broker serves nothing; empty unless it has halted.
+pub fn halt_reasons(cluster: &Cluster, detail: Detail) -> Vec<String> {
+    match cluster.node.halt() {
+        None => Vec::new(),
+        Some(Halt::OlderCopy) => {
+            let refusal = cluster.admission_refusal.lock().clone();
+            let refusal = refusal.filter(|_| detail == Detail::Names);
+            vec![
+                format!("the data directory is an older copy, so this broker has halted; {GUIDE}"),
+                format!(
+                    "the cluster has not agreed to rebuild this broker yet: {}",
+                    refusal.as_deref().unwrap_or("see the broker log")
+                ),
+            ]
+        }
+        Some(Halt::Conflict(how)) => vec![format!(
+            "this broker has halted because of conflicting histories, and keeps its data: {}; \
+             {GUIDE}",
+            printable(&how)
+        )],
+    }
+}
+
+/// The replicas of this broker whose committed entries differ from their leaders'.
+pub fn diverged_reason(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> Option<String> {
+    let groups = Some(cluster.node.diverged_groups()).filter(|groups| !groups.is_empty())?;
+    let mut names = Vec::new();
+    for topic in image.topics.values() {
+        for (index, partition) in topic.partitions.iter().enumerate() {
+            if groups.binary_search(&partition.group).is_ok() {
+                names.push(MetadataImage::partition_dir_name(&topic.name, index));
+            }
+        }
+    }
+    Some(format!(
+        "replicas and their leaders have conflicting histories, so those replicas are offline and \
+         keep their data: {}; {GUIDE}",
+        format_names(&names, detail)
+    ))
+}
+
+/// The processes that this broker rejects, and the older copies that take up its disk.
+pub fn notes(cluster: &Cluster) -> Vec<String> {
+    let conflicts = cluster.node.conflicts().into_iter();
+    let conflicts = conflicts.map(|conflict| format!("{}; {GUIDE}", printable(&conflict.reason)));
+    let kept = cluster.data_dir.older_copies().into_iter().map(|name| {
+        let name = printable(&name);
+        format!(
+            "data.dir holds {name}, which was set aside; delete it once nobody needs its records"
+        )
+    });
+    conflicts.chain(kept).collect()
+}

@@ -1,0 +1,214 @@
+//! What a node does about copies of data directories ([`crate::copies`]): it lets its peers check its
+//! own directory, stores the timelines, and halts if its history is not the cluster's.
+
+use super::Node;
+use crate::config::NodeConfig;
+use crate::error::ReplicationError;
+use crate::group::RaftGroup;
+use crate::ids::BrokerId;
+use crate::registry::NodeShared;
+use crate::transport::{Conflict, Halt, Transport};
+use crate::{copies, tasks};
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_storage::ids::GroupId;
+use tidelog_storage::journal::Journal;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+/// A peer that has not responded this long after the start counts as unreachable.
+const CHECK_LIMIT: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+/// A broker exits once its id has been in use for this long, plus twice the time that it takes to
+/// suspect a broker. If it went on waiting, it would take over at the other one's next restart.
+const ID_IN_USE_LIMIT: Duration = Duration::from_secs(5);
+/// A killed broker forgets what it has seen of its peers in this last stretch of its run.
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+/// A power loss makes it forget this much.
+const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Begins this broker's run, before any connection is made.
+pub(super) async fn begin_run(
+    transport: &Arc<Transport>,
+    config: &NodeConfig,
+    journal: &Journal,
+    is_journal_lost: bool,
+) -> Result<(), ReplicationError> {
+    let (timelines, journal) = (transport.timelines.clone(), journal.clone());
+    let (data_dir, directory) = (config.data_dir.clone(), (config.broker, config.incarnation));
+    let begin = move || timelines.begin_run(&data_dir, directory, &journal, is_journal_lost);
+    let begun = transport.host.spawn_blocking(begin).await;
+    let begun = begun.map_err(io::Error::other).flatten();
+    begun.map_err(|error| unusable(config, error))
+}
+
+/// Forgets what this broker has seen of its peers, before a forced recovery begins a new history.
+pub(super) async fn forget_peers(
+    transport: &Transport,
+    config: &NodeConfig,
+) -> Result<(), ReplicationError> {
+    let timelines = transport.timelines.clone();
+    let forgotten = transport
+        .host
+        .spawn_blocking(move || timelines.forget_peers());
+    let forgotten = forgotten.await.map_err(io::Error::other).flatten();
+    forgotten.map_err(|error| unusable(config, error))
+}
+
+fn unusable(config: &NodeConfig, source: io::Error) -> ReplicationError {
+    let path = config.data_dir.join(copies::FILE_NAME);
+    let context = format!("cannot use {}", path.display());
+    ReplicationError::Io { context, source }
+}
+
+/// Starts the tasks, which run until `stop`. The peers that this broker knows must have been set.
+pub(super) fn start(
+    shared: &Arc<NodeShared>,
+    metadata: &Arc<RaftGroup>,
+    stop: &watch::Receiver<bool>,
+) {
+    let (shared, metadata, mut stop) = (shared.clone(), metadata.clone(), stop.clone());
+    tasks::spawn(async move {
+        let transport = &shared.transport;
+        let take_part = async {
+            await_check(transport).await;
+            transport.timelines.clear();
+            shared.request_election_check();
+            record_taking_part(transport, &metadata).await;
+        };
+        let all = async {
+            tokio::join!(
+                take_part,
+                store_timelines(transport),
+                halt_if_outvoted(transport, &metadata),
+                go_offline_after_halt(&shared),
+            )
+        };
+        tokio::select! {
+            _ = all => {}
+            _ = stop.wait_for(|s| *s) => {}
+        }
+    });
+}
+
+/// Waits until every reachable peer has accepted this process. Never returns if the broker halts.
+async fn await_check(transport: &Transport) {
+    let began = Instant::now();
+    while !transport.is_halted() {
+        let peers = transport.peers();
+        let is_checked = peers.iter().all(|peer| peer.has_been_tried())
+            || began.elapsed() >= CHECK_LIMIT
+            || transport.formation.is_new();
+        match peers.iter().find_map(|peer| peer.id_in_use()) {
+            None if is_checked => return,
+            Some(reason) if began.elapsed() >= ID_IN_USE_LIMIT + 2 * transport.timing.suspicion => {
+                transport.fail(format!(
+                    "{reason}. Stop the other process if this one is to take its place; see \
+                     docs/guides/copies.md"
+                ));
+                break;
+            }
+            _ => sleep(CHECK_INTERVAL).await,
+        }
+    }
+    std::future::pending().await
+}
+
+async fn record_taking_part(transport: &Transport, metadata: &RaftGroup) {
+    let has_live_peer = || transport.peers().iter().any(|peer| peer.is_alive());
+    while !(transport.may_take_part() && has_live_peer() && metadata.has_live_majority()) {
+        sleep_until(transport.next_tick(transport.timing.heartbeat)).await;
+    }
+    transport.timelines.record_taking_part();
+}
+
+async fn store_timelines(transport: &Transport) {
+    // When the first write that is not durable must be.
+    let mut sync_at: Option<Instant> = None;
+    let mut has_failed = false;
+    loop {
+        let changed = transport.timelines.changed();
+        match sync_at {
+            Some(deadline) => drop(timeout_at(deadline, changed).await),
+            None => changed.await,
+        }
+        let now = Instant::now();
+        let is_durable = *sync_at.get_or_insert(now + SYNC_INTERVAL) <= now;
+        sync_at = sync_at.filter(|_| !is_durable);
+        let timelines = transport.timelines.clone();
+        let stored = transport
+            .host
+            .spawn_blocking(move || timelines.store(is_durable));
+        if let Ok(Err(error)) = stored.await
+            && !std::mem::replace(&mut has_failed, true)
+        {
+            tracing::warn!(
+                "cannot write {}, so an older copy of another broker may go unnoticed after the \
+                 next start: {error}",
+                copies::FILE_NAME
+            );
+        }
+        sleep_until(transport.next_tick(WRITE_INTERVAL)).await;
+    }
+}
+
+/// Halts this broker once the voters that share its history can no longer be a majority.
+async fn halt_if_outvoted(transport: &Transport, metadata: &RaftGroup) {
+    loop {
+        transport.conflicts.rival_found().await;
+        let rivals = transport.conflicts.rivals();
+        let is_outvoted = |voters: &BTreeSet<BrokerId>| {
+            voters.difference(&rivals).count() * 2 <= voters.len() && !voters.is_empty()
+        };
+        if metadata.inspect(|raft| raft.members().configs.iter().any(is_outvoted)) {
+            let rivals = Vec::from_iter(rivals.iter().map(ToString::to_string)).join(", ");
+            let how = format!("the cluster continues another history on the brokers {rivals}");
+            return transport.halt(Halt::Conflict(how));
+        }
+    }
+}
+
+async fn go_offline_after_halt(shared: &NodeShared) {
+    let mut halt = shared.transport.conflicts.watch_halt();
+    if halt.wait_for(Option::is_some).await.is_ok() {
+        for group in shared.groups() {
+            group.go_offline();
+        }
+    }
+}
+
+impl Node {
+    /// Whether the peers have had the chance to check this directory, and the broker has not halted.
+    pub fn may_take_part(&self) -> bool {
+        self.shared.transport.may_take_part()
+    }
+
+    /// Why this broker takes no part and serves nothing until it is restarted.
+    pub fn halt(&self) -> Option<Halt> {
+        self.shared.transport.conflicts.halt()
+    }
+
+    pub fn watch_halt(&self) -> watch::Receiver<Option<Halt>> {
+        self.shared.transport.conflicts.watch_halt()
+    }
+
+    /// The peers that have seen a later state of this data directory.
+    pub fn witnesses(&self) -> Vec<BrokerId> {
+        self.shared.transport.conflicts.witnesses()
+    }
+
+    /// The processes that this broker does not work with, because of their history or their id.
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        self.shared.transport.conflicts.current()
+    }
+
+    /// The groups whose replicas on this broker have other committed entries than their leaders.
+    pub fn diverged_groups(&self) -> Vec<GroupId> {
+        let diverged = self.shared.filter_groups(RaftGroup::has_diverged);
+        let mut groups = Vec::from_iter(diverged.iter().map(|group| group.id));
+        groups.sort_unstable();
+        groups
+    }
+}
