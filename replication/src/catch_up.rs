@@ -21,6 +21,13 @@ const READ_BYTES: u32 = 1024 * 1024;
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
+/// The last entry of a snapshot, and a term in or before which it was committed.
+#[derive(Clone, Copy)]
+pub struct Committed {
+    pub entry: LogId,
+    pub term: u64,
+}
+
 /// Source of missing batches for a state machine. A trait so that tests can run without a network.
 pub trait CatchUp: Send + Sync + 'static {
     /// Brings `log` to the state after the entry `last`, which `manifest` describes. The batches are
@@ -31,7 +38,7 @@ pub trait CatchUp: Send + Sync + 'static {
         group: GroupId,
         log: Arc<PartitionLog>,
         sources: Vec<BrokerId>,
-        last: LogId,
+        last: Committed,
         manifest: Bytes,
     ) -> BoxFuture<'static, io::Result<()>>;
 }
@@ -45,7 +52,7 @@ impl CatchUp for PeerCatchUp {
         group: GroupId,
         log: Arc<PartitionLog>,
         sources: Vec<BrokerId>,
-        last: LogId,
+        last: Committed,
         manifest: Bytes,
     ) -> BoxFuture<'static, io::Result<()>> {
         let transport = self.0.clone();
@@ -258,7 +265,7 @@ pub(crate) async fn read(
     source: BrokerId,
     group: GroupId,
     (from_offset, end_offset): (i64, i64),
-    committed: Option<LogId>,
+    committed: Option<Committed>,
 ) -> io::Result<wire::ReadLogReply> {
     let peer = transport
         .upgrade()
@@ -273,7 +280,8 @@ pub(crate) async fn read(
         from_offset,
         end_offset,
         max_bytes: READ_BYTES,
-        committed: committed.as_ref().map(log_id_to_proto),
+        committed: committed.map(|committed| log_id_to_proto(&committed.entry)),
+        term: committed.map_or(0, |committed| committed.term),
     });
     match peer.request(group.0, request, READ_TIMEOUT).await {
         Ok(Body::ReadLogReply(reply))
@@ -346,7 +354,7 @@ async fn refresh(
     group: GroupId,
     log: &Arc<PartitionLog>,
     sources: &mut Sources,
-    committed: LogId,
+    committed: Committed,
 ) -> io::Result<(BrokerId, i64)> {
     loop {
         let from = sources.current()?;
@@ -384,7 +392,7 @@ async fn refresh_from(
     group: GroupId,
     log: &Arc<PartitionLog>,
     from: BrokerId,
-    committed: LogId,
+    committed: Committed,
 ) -> io::Result<Option<i64>> {
     let mut states = Vec::new();
     for range in log.closed_segments(i64::MAX) {

@@ -227,4 +227,16 @@ FAULTS = [
         "longest.max(floor)",
         "longest.min(floor)",
     ),
+    Fault(
+        "any-term-matches-a-committed-entry",
+        "raft/conflict.rs",
+        "!fit_one_log(committed, *id)",
+        "!fit_one_log(*id, *id)",
+    ),
+    Fault(
+        "a-stale-leader-is-a-conflict",
+        "raft/conflict.rs",
+        "!vote.committed || vote.term < self.vote.term",
+        "!vote.committed",
+    ),
 ]

@@ -182,6 +182,10 @@ impl RaftGroup {
     }
 
     async fn install_snapshot(self: Arc<Self>, from: BrokerId, manifest: Manifest) {
+        if let Some(reason) = self.conflict_with(from, &manifest) {
+            self.stop_for_conflict(&reason);
+            return self.apply();
+        }
         let copying = SnapshotInstaller {
             group: self.id,
             machine: self.machine.clone(),

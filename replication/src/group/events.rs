@@ -16,8 +16,9 @@ use super::usage::Activity;
 use super::workers::Work;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
+use crate::raft::conflict::Conflict;
 use crate::raft::types::*;
-use crate::raft::{LEASE, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta};
+use crate::raft::{LEASE, Raft, RaftIo, Request, Response, SendResult};
 use crate::transport::ReplyTo;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -250,7 +251,7 @@ impl GroupIo<'_> {
             Event::Written(io) => raft.written(now, io, self),
             Event::SnapshotInstalled(manifest) => {
                 self.group.log.purge(manifest.last);
-                raft.snapshot_installed(snapshot_meta(&manifest), self);
+                raft.snapshot_installed(manifest.meta(), self);
             }
             Event::Timer(TimerEvent::Retry(broker)) => raft.resume(now, broker, self),
             Event::Timer(TimerEvent::NotifyCommit) => {
@@ -268,7 +269,7 @@ impl GroupIo<'_> {
             Input::Vote(vote_request, to) => raft.handle_vote_request(now, &vote_request, to, self),
             Input::InstallSnapshot(snapshot, to) => {
                 let (from, InstallSnapshot { vote, manifest }) = *snapshot;
-                if raft.handle_snapshot(now, vote, &snapshot_meta(&manifest), to, self) {
+                if raft.handle_snapshot(now, vote, &manifest.meta(), to, self) {
                     group.schedule_snapshot(from, manifest);
                 }
             }
@@ -385,13 +386,6 @@ fn commit_notify_delay(has_readers: bool) -> Duration {
     }
 }
 
-fn snapshot_meta(manifest: &Manifest) -> SnapshotMeta {
-    SnapshotMeta {
-        last: manifest.last,
-        members: manifest.membership.clone(),
-    }
-}
-
 impl RaftIo<ReplyTo> for GroupIo<'_> {
     fn save_vote(&mut self, vote: Vote, io: u64) {
         let done = self.once_written(io);
@@ -474,6 +468,10 @@ impl RaftIo<ReplyTo> for GroupIo<'_> {
             Machine::Metadata(_) => false,
         };
         to.send(response_to_wire(response, has_readers));
+    }
+
+    fn diverge(&mut self, conflict: Conflict) {
+        self.group.stop_for_conflict(&conflict.to_string());
     }
 
     fn revoke_lease(&mut self, leader: BrokerId) -> Option<Instant> {

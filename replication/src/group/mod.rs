@@ -12,11 +12,12 @@
 //! - Leadership: [`lease`] is the leader lease, and [`leaders`] the cluster-wide leader table.
 //!   `in_sync_checks` lists the partitions whose in-sync replicas must be checked.
 //! - Lost state: `guard` restricts a replica that may have lost its state, and `survey` evaluates
-//!   the state of the other replicas.
+//!   the state of the other replicas. `conflict` stops a replica whose leader has another history.
 //! - Idle replicas: [`usage`] releases their memory and files.
 
 pub mod apply;
 pub mod checkpoint;
+mod conflict;
 pub mod engine;
 pub mod events;
 pub(crate) mod guard;
@@ -395,12 +396,12 @@ impl RaftGroup {
         self.submit(Input::Vote(request, crate::transport::ReplyTo::discard()));
     }
 
-    /// For tests: receives a probe from a leader that then disappears.
+    /// For tests: receives a probe from a leader of the current term that then disappears.
     #[cfg(debug_assertions)]
     pub(crate) fn receive_probe_from(self: &Arc<Self>, leader: BrokerId) {
         let append = crate::raft::Append {
             vote: Vote {
-                term: 1,
+                term: self.term().max(1),
                 node: leader,
                 committed: true,
             },

@@ -2,7 +2,7 @@
 
 use super::log_store::GroupLog;
 use super::state_machine::{GroupMachine, Machine, Manifest, stopped};
-use crate::catch_up::{CatchUp, retry_while_disk_full};
+use crate::catch_up::{CatchUp, Committed, retry_while_disk_full};
 use crate::host::Host;
 use crate::ids::BrokerId;
 use std::io;
@@ -36,7 +36,11 @@ impl SnapshotInstaller {
                 }
             }
             self.close_for_refresh(log, &manifest.bytes).await?;
-            let (last, bytes) = (manifest.last, manifest.bytes.clone());
+            let last = Committed {
+                entry: manifest.last,
+                term: self.log.vote().map_or(0, |vote| vote.term),
+            };
+            let bytes = manifest.bytes.clone();
             let copy = self
                 .catch_up
                 .copy(self.group, log.clone(), sources, last, bytes);

@@ -2,6 +2,7 @@
 
 use super::log_store::GroupLog;
 use crate::config::MetadataMachine;
+use crate::raft::SnapshotMeta;
 use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::waiters::Waiters;
@@ -24,6 +25,15 @@ pub struct Manifest {
     pub last: LogId,
     pub membership: GroupMembership,
     pub bytes: Bytes,
+}
+
+impl Manifest {
+    pub fn meta(&self) -> SnapshotMeta {
+        SnapshotMeta {
+            last: self.last,
+            members: self.membership.clone(),
+        }
+    }
 }
 
 /// The state machine that entries are applied to.

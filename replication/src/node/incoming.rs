@@ -292,7 +292,7 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
     {
         // The sender retries until the entries are applied.
         let group = &partition.group;
-        group.with_core(move |raft, _| raft.learn_commit(committed));
+        group.with_core(move |raft, _| raft.learn_commit(committed, read.term));
     }
     let host = shared.transport.host.clone();
     to.send_later(async move {

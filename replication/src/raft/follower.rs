@@ -1,6 +1,7 @@
 //! The follower role: handles messages from the leader.
 
 use super::configuration::GroupMembership;
+use super::conflict::{self, Conflict, KnownHistory};
 use super::types::{LogId, RaftEntry, Vote, end_of};
 use super::{AfterWrite, Raft, RaftIo, Response, Role};
 use tokio::time::Instant;
@@ -47,6 +48,12 @@ impl Vote {
     }
 }
 
+/// The replica's state stays as it is, so that it finds the conflict again after a restart.
+fn refuse<A>(conflict: Conflict, from: A, out: &mut impl RaftIo<A>) {
+    out.diverge(conflict);
+    out.respond(from, Response::Rejected(conflict::REJECTION));
+}
+
 impl<A> Raft<A> {
     /// Follows the leader identified by `vote`. Returns false if that leader is stale.
     fn follow(&mut self, now: Instant, vote: Vote, out: &mut impl RaftIo<A>) -> bool {
@@ -79,7 +86,16 @@ impl<A> Raft<A> {
         !self.is_leader() && self.leader_contact.is_some_and(is_fresh)
     }
 
-    /// Whether the log contains the entry. Committed entries always match.
+    fn known_history(&self) -> KnownHistory {
+        KnownHistory {
+            vote: self.vote,
+            last: self.terms.last(),
+            committed: self.terms.before(self.committed),
+        }
+    }
+
+    /// Whether the log contains the entry. Committed entries match, unless [`KnownHistory`] finds a
+    /// conflict.
     fn has_entry(&self, id: LogId) -> bool {
         id.index < self.committed || self.terms.at(id.index) == Some(id.term)
     }
@@ -105,6 +121,9 @@ impl<A> Raft<A> {
 
     /// Handles an AppendEntries request.
     pub fn append(&mut self, now: Instant, append: Append, from: A, out: &mut impl RaftIo<A>) {
+        if let Some(conflict) = self.known_history().conflict_with_append(&append) {
+            return refuse(conflict, from, out);
+        }
         let was_out_of_contact = !self.is_bound_by_lease(now);
         if !self.follow(now, append.vote, out) {
             return out.respond(from, Response::HigherTerm(self.vote));
@@ -165,6 +184,10 @@ impl<A> Raft<A> {
         from: A,
         out: &mut impl RaftIo<A>,
     ) -> bool {
+        if let Some(conflict) = self.known_history().conflict_with_snapshot(vote, snapshot) {
+            refuse(conflict, from, out);
+            return false;
+        }
         if !self.follow(now, vote, out) {
             out.respond(from, Response::SnapshotInstalled(self.vote));
             return false;
@@ -192,12 +215,15 @@ impl<A> Raft<A> {
         true
     }
 
-    /// Commits up to an entry that another replica knows to be committed, if the log has it.
+    /// Commits up to an entry that a replica in `term` knows to be committed, if the log has it.
     ///
     /// A restart forgets the commit index. Of two voters, one may be copying a snapshot from the
     /// other, and acknowledges nothing until it has the data, which the other must apply first.
-    pub fn learn_commit(&mut self, id: LogId) {
-        if self.has_entry(id) {
+    ///
+    /// A replica in an earlier term must not learn it, because it would still accept a stale leader
+    /// that lacks the entry, and take that for a conflict.
+    pub fn learn_commit(&mut self, id: LogId, term: u64) {
+        if term <= self.vote.term && self.has_entry(id) {
             self.commit_to(id.index + 1);
         }
     }

@@ -7,10 +7,12 @@
 //!
 //! `follower`, `election` and `leader` implement the roles, and `progress` is the leader's view of
 //! each other replica. `grace` keeps a voter from interrupting its candidate. `terms` summarizes the
-//! log, [`configuration`] tracks the members, and `view` is the state that other modules read. Log
-//! indices start at 0; an *end* is one past the last index.
+//! log, [`configuration`] tracks the members, and `view` is the state that other modules read.
+//! [`conflict`] recognizes a leader with another history. Log indices start at 0; an *end* is one past
+//! the last index.
 
 pub mod configuration;
+pub mod conflict;
 mod election;
 mod follower;
 pub mod forced;
@@ -34,6 +36,7 @@ pub use view::{FollowerStatus, RaftView};
 
 use crate::ids::BrokerId;
 use configuration::{Membership, Memberships};
+use conflict::Conflict;
 use leader::LeaderState;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -115,6 +118,8 @@ pub trait RaftIo<A> {
         vote: Vote,
     ) -> Result<LogId, SendResult>;
     fn respond(&mut self, to: A, response: Response);
+    /// Reports a leader with another history. The owner must stop the replica and keep its data.
+    fn diverge(&mut self, conflict: Conflict);
     /// Withdraws this replica from the lease that its broker grants to the broker of `leader`
     /// (`broker_lease.rs`). Returns when that lease was last renewed, if it ever was.
     fn revoke_lease(&mut self, _leader: BrokerId) -> Option<Instant> {

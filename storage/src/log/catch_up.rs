@@ -41,6 +41,21 @@ impl PartitionLog {
         self.compaction.lock().gone_below
     }
 
+    /// The first offset at which this log is known not to be a prefix of the one that `manifest`
+    /// describes: the two records have different leader epochs, or the other log has ended. Offsets
+    /// that either log has deleted are not compared.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Corrupt`] if the manifest cannot be decoded.
+    pub fn divergence_from(&self, manifest: &[u8]) -> Result<Option<Offset>, StorageError> {
+        let state = LogState::read(manifest, &self.dir)?;
+        let writer = self.writer.lock();
+        let (start, end) = (self.log_start_offset(), self.log_end_offset());
+        let shared = start.max(state.start_offset)..end.min(state.end_offset);
+        let differing = writer.epochs.first_difference(&state.epochs(), shared);
+        Ok(differing.or((end > state.end_offset).then_some(state.end_offset)))
+    }
+
     /// Prepares to copy the batches that `manifest` describes, and returns the missing range
     /// `[first, end)`. The local data is committed and therefore a prefix of the source log. If the
     /// source starts after the local end, the local log restarts there. Records that the source has

@@ -3,6 +3,7 @@
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::path::Path;
 
 const FILE: &str = "leader-epoch-checkpoint";
@@ -62,6 +63,17 @@ impl LeaderEpochs {
     pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|(_, start)| *start <= offset);
         Some(self.entries.get(after.checked_sub(1)?)?.0)
+    }
+
+    /// The first of `offsets` for which both know an epoch, and not the same one.
+    pub fn first_difference(&self, other: &LeaderEpochs, offsets: Range<Offset>) -> Option<Offset> {
+        let differs = |offset: &Offset| {
+            let epochs = self.at(*offset).zip(other.at(*offset));
+            offsets.contains(offset) && epochs.is_some_and(|(own, theirs)| own != theirs)
+        };
+        let starts = self.entries.iter().chain(&other.entries);
+        let starts = starts.map(|(_, start)| offsets.start.max(*start));
+        starts.filter(differs).min()
     }
 
     /// Removes the epochs that ended at or before `offset`.

@@ -1,10 +1,12 @@
 //! Passes a leader's entries and snapshots to openraft, and sends its responses.
 //!
-//! openraft asserts that requests are well formed, so they are checked here first.
+//! openraft asserts that requests are well formed and agree with its committed entries, so they are
+//! checked here first.
 
 use super::calls::{Handle, Queued};
 use super::types::{Convert, Types, snapshot_of};
 use crate::group::messages::{InstallSnapshot, response_to_wire};
+use crate::raft::conflict::{self, Conflict};
 use crate::raft::types::{RaftEntry, Vote};
 use crate::raft::{Append, Response};
 use crate::transport::ReplyTo;
@@ -21,6 +23,10 @@ impl Handle {
         }
         if append.has_gaps() || !has_ordered_terms(&append) {
             return to.reject("the entries are not contiguous, or their terms are out of order");
+        }
+        let known = self.replica.status().known_history();
+        if let Some(conflict) = known.conflict_with_append(&append) {
+            return self.refuse(conflict, to);
         }
         let (appended, log) = (self.enqueue_append(&append), self.replica.log.clone());
         self.spawn(async move {
@@ -55,6 +61,13 @@ impl Handle {
         {
             return to.reject("the snapshot is not from an elected leader");
         }
+        let (known, meta) = (
+            self.replica.status().known_history(),
+            snapshot.manifest.meta(),
+        );
+        if let Some(conflict) = known.conflict_with_snapshot(snapshot.vote, &meta) {
+            return self.refuse(conflict, to);
+        }
         let installed = self.install(snapshot);
         self.spawn(async move {
             if let Some(vote) = installed.await {
@@ -85,6 +98,13 @@ impl Handle {
             let installed = raft.install_full_snapshot(vote.to_openraft(), snapshot_of(manifest));
             Some(Vote::from_openraft(&installed.await.ok()?.vote))
         }
+    }
+
+    fn refuse(&self, conflict: Conflict, to: ReplyTo) {
+        if let Some(group) = self.replica.group() {
+            group.stop_for_conflict(&conflict.to_string());
+        }
+        to.reject(conflict::REJECTION);
     }
 
     fn is_other_leader(&self, vote: Vote) -> bool {

@@ -97,8 +97,8 @@ impl RaftLogStorage<Types> for LogStore {
 
     /// The commit index is not journaled: a restarted replica learns it from its leader.
     async fn save_committed(&mut self, committed: Option<LogIdOf<Types>>) -> io::Result<()> {
-        let end = end_of(Convert::from_openraft(&committed));
-        self.0.status().commit_to(end);
+        let committed = Convert::from_openraft(&committed);
+        self.0.status().commit_to(committed);
         Ok(())
     }
 

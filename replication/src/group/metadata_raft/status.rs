@@ -8,6 +8,7 @@ use crate::group::log_store::GroupLog;
 use crate::group::state_machine::{GroupMachine, Manifest};
 use crate::ids::BrokerId;
 use crate::raft::configuration::Memberships;
+use crate::raft::conflict::KnownHistory;
 use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
 use crate::raft::{FollowerStatus, GracePeriod, LEASE, RaftView};
 use std::sync::Arc;
@@ -19,7 +20,10 @@ pub struct Status {
     me: BrokerId,
     log: Arc<GroupLog>,
     vote: Vote,
-    committed: u64,
+    /// The last entry that is known to be committed.
+    committed: Option<LogId>,
+    /// The latest leader whose request was passed to openraft, which stores its vote only later.
+    latest_leader: Vote,
     memberships: Memberships,
     /// One past the last index that the journal has synced.
     durable_end: Arc<AtomicU64>,
@@ -44,7 +48,8 @@ impl Status {
             me,
             log,
             vote,
-            committed: machine.applied_end(),
+            committed: machine.applied_log_id(),
+            latest_leader: Vote::default(),
             memberships,
             durable_end: Arc::new(AtomicU64::new(terms.end())),
             acknowledgements: Acknowledgements::default(),
@@ -86,15 +91,28 @@ impl Status {
         self.log.truncate(end);
     }
 
-    pub fn commit_to(&mut self, end: u64) {
-        self.committed = self.committed.max(end);
-        self.memberships.compact(self.committed);
+    pub fn commit_to(&mut self, last: Option<LogId>) {
+        if end_of(last) > end_of(self.committed) {
+            self.committed = last;
+            self.memberships.compact(end_of(last));
+        }
+    }
+
+    pub fn known_history(&self) -> KnownHistory {
+        KnownHistory {
+            vote: match self.latest_leader.term > self.vote.term {
+                true => self.latest_leader,
+                false => self.vote,
+            },
+            last: self.last(),
+            committed: self.committed,
+        }
     }
 
     pub fn on_snapshot_installed(&mut self, manifest: &Manifest) {
         let end = manifest.last.index + 1;
         self.memberships.install(manifest.membership.clone(), end);
-        self.commit_to(end);
+        self.commit_to(Some(manifest.last));
     }
 
     /// The acknowledgements of the leader with `vote`; `None` if this replica is not that leader
@@ -107,6 +125,9 @@ impl Status {
     pub fn on_leader_contact(&mut self, vote: Vote, commit: Option<LogId>, now: Instant) {
         if vote.term < self.vote.term {
             return;
+        }
+        if vote.term > self.latest_leader.term {
+            self.latest_leader = vote;
         }
         self.leader_contact = Some(now);
         if self.catch_up_target.is_none_or(|id| id.term < vote.term) {
@@ -167,7 +188,7 @@ impl RaftView for Status {
     }
 
     fn committed(&self) -> u64 {
-        self.committed
+        end_of(self.committed)
     }
 
     fn memberships(&self) -> &Memberships {

@@ -340,6 +340,39 @@ async fn malformed_requests_are_rejected_before_openraft_asserts() {
     );
 }
 
+#[tokio::test]
+async fn a_leader_with_another_history_changes_nothing() {
+    let (_disk, follower) = restarted(&[1, 2, 3]).await;
+    let is_rejected = |response| matches!(response, Response::Rejected(_));
+    assert!(is_rejected(heartbeat(&follower, vote(1, 3, true)).await));
+    let append = |vote, prev| Append {
+        vote,
+        prev: Some(prev),
+        commit: Some(prev),
+        entries: Vec::new(),
+    };
+    let commit = append(vote(1, 2, true), log_id(1, 5));
+    response(|to| follower.append(commit, to)).await;
+    until(|| follower.replica.machine.applied_end() == 6).await;
+    for prev in [log_id(2, 3), log_id(2, 5)] {
+        let append = append(vote(2, 3, true), prev);
+        assert!(is_rejected(
+            response(|to| follower.append(append, to)).await
+        ));
+    }
+    let snapshot = interrupted_snapshot();
+    assert!(is_rejected(
+        response(|to| follower.install_snapshot(snapshot, to)).await
+    ));
+    let log = &follower.replica.log;
+    assert_eq!(log.vote(), Some(vote(1, 2, true)));
+    assert_eq!(log.last_log_id(), Some(log_id(1, 5)));
+    assert_eq!(
+        heartbeat(&follower, vote(2, 3, true)).await,
+        Response::Appended
+    );
+}
+
 /// Conflicts with the follower's last entry, and fails to install, which stands for a crash.
 fn interrupted_snapshot() -> InstallSnapshot {
     let manifest = Manifest {

@@ -115,6 +115,10 @@ pub enum Action {
     Wipe,
     /// The broker's other process takes part from now on: the replaced one, or the current one again.
     SwitchProcess,
+    /// Copies the replica's data directory.
+    TakeCopy,
+    /// Restarts on that copy.
+    RestoreCopy,
 }
 
 /// An action and the replica that takes it.

@@ -4,6 +4,7 @@
 //! and the fence decides which peers it reaches.
 
 use super::action::Set;
+use super::copies::Seen;
 use super::world::{Replica, World};
 use crate::ids::BrokerId;
 use crate::transport::roster::{Incarnation, Relation};
@@ -15,6 +16,7 @@ pub struct Directory {
     pub own: Incarnation,
     /// By broker id.
     accepted: [Incarnation; 8],
+    pub seen: Seen,
 }
 
 impl Directory {
@@ -32,7 +34,10 @@ impl World {
     /// Whether each of the two processes accepts the other's hello.
     pub fn can_connect(&self, one: BrokerId, other: BrokerId) -> bool {
         let (first, second) = (&self.replica(one).directory, &self.replica(other).directory);
-        first.accepts(other, second.own) && second.accepts(one, first.own)
+        !self.is_inert(one)
+            && !self.is_inert(other)
+            && first.accepts(other, second.own)
+            && second.accepts(one, first.own)
     }
 
     /// Each of `replicas` fences the directories that the others have replaced.
@@ -75,6 +80,7 @@ impl World {
         let mut replica = self.replica(id).clone();
         replica.corrupt_journal(now);
         replica.snapshot = None;
+        replica.directory.seen = Seen::Nothing;
         let voters = self.history.members.members.configs.iter().flatten();
         replica.recovery.admission_voters = Some(voters.copied().collect());
         let generation = replica.directory.own.generation + 1;

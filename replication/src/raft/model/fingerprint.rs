@@ -1,5 +1,6 @@
 //! A hash of a state that ignores times and request numbers, so that equal states are recognised.
 
+use super::copies::Stage;
 use super::invariants::value_of;
 use super::world::{EPOCH_SHIFT, World};
 use crate::ids::BrokerId;
@@ -20,6 +21,15 @@ impl World {
     pub fn fingerprint(&self) -> u64 {
         let hasher = &mut DefaultHasher::new();
         self.history.hash(hasher);
+        if let Some(copy) = &self.copy {
+            (copy.broker, copy.is_relied_on).hash(hasher);
+            std::mem::discriminant(&copy.stage).hash(hasher);
+            match &copy.stage {
+                Stage::Taken(saved) => hash_storage(&saved.node, hasher),
+                Stage::Forked(fork) => fork.hash(hasher),
+                Stage::Starting | Stage::Halted => {}
+            }
+        }
         for id in self.all().iter() {
             let replica = self.replica(id);
             (&replica.recovery, &replica.snapshot, &replica.directory).hash(hasher);

@@ -5,7 +5,6 @@ use super::world::World;
 use crate::group::guard::GuardedRequest;
 use crate::ids::BrokerId;
 use crate::raft::RaftView as _;
-use crate::raft::SnapshotMeta;
 use crate::raft::configuration::{GroupMembership, Membership};
 use crate::raft::tests::node::{Stored, membership_in};
 use crate::raft::types::{Command, LogId, Payload, RaftEntry, end_of};
@@ -24,7 +23,7 @@ pub struct History {
 
 #[derive(Clone, Hash)]
 pub struct Committed {
-    id: LogId,
+    pub id: LogId,
     pub value: i64,
     /// The term in which the entry was committed.
     term: u64,
@@ -84,11 +83,17 @@ impl History {
             .unwrap_or(0)
     }
 
-    pub fn check_snapshot(&self, snapshot: &SnapshotMeta) {
-        assert_eq!(
-            self.committed[snapshot.last.index as usize].id,
-            snapshot.last
-        );
+    /// If `broker` leads one of its terms again, that counts as another leadership.
+    pub fn disown_terms_of(&mut self, broker: BrokerId) {
+        for (_, leader, generation) in &mut self.leaders {
+            if *leader == broker {
+                *generation = u64::MAX;
+            }
+        }
+    }
+
+    pub fn check_snapshot(&self, last: LogId) {
+        assert_eq!(self.committed[last.index as usize].id, last);
     }
 }
 
@@ -102,7 +107,13 @@ impl World {
             return;
         }
         let other = self.history.leaders.iter().find(|(led, ..)| *led == term);
+        let other = other.copied();
+        if let Some(fork) = self.fork_mut() {
+            fork.has_reused_term |= other.is_some();
+            return self.history.leaders.push(leader);
+        }
         assert_eq!(other, None, "broker {id} leads in the term of another");
+        let raft = &self.node(id).raft;
         let has_voted = |voter| {
             let replica = self.current(voter);
             let vote = replica.node.io.durable.vote.unwrap_or_default();
@@ -112,14 +123,19 @@ impl World {
             voters.iter().filter(|voter| has_voted(**voter)).count() * 2 > voters.len()
         });
         assert!(is_elected, "broker {id} leads without durable votes");
+        self.rely_on(id);
         self.history.leaders.push(leader);
     }
 
     pub fn check_invariants(&self) {
         for id in self.all().iter() {
             self.check_membership(id);
-            self.check_leader_is_complete(id);
-            self.check_candidate_is_complete(id);
+            if self.fork().is_some() {
+                self.check_followers_agree(id);
+            } else {
+                self.check_leader_is_complete(id);
+                self.check_candidate_is_complete(id);
+            }
         }
     }
 

@@ -2,18 +2,22 @@
 //!
 //! A `world` executes `action`s and checks `invariants` after each. `search` chooses the actions,
 //! and `progress` checks liveness. `recovery` rebuilds replicas, and `directories` replaces data
-//! directories. `forced` recovers from the loss of any replicas. `scripts`, `wipe_scripts` and
-//! `forced_scripts` are sequences that are too long to be found by chance.
+//! directories. `forced` recovers from the loss of any replicas. `copies` restores older copies of
+//! directories, and `fork` checks what follows if one goes unnoticed. The files of scripts have
+//! sequences that are too long to be found by chance.
 //! The model has no clock: leases are checked by the random runs in `tests/`.
 //!
 //! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the
 //! bounds of the exhaustive searches. `RAFT_SEED` is the seed of the first walk.
 
 mod action;
+mod copies;
+mod copy_scripts;
 mod directories;
 mod fingerprint;
 mod forced;
 mod forced_scripts;
+mod fork;
 mod invariants;
 mod progress;
 mod recovery;
@@ -27,6 +31,7 @@ use super::tests::env_number;
 use crate::group::survey::ReplicaSource;
 use crate::ids::BrokerId;
 use action::{Action, Operation, Scope, Set};
+use copies::Defences;
 use search::{Allowance, Exhaustive, Walk};
 use world::{Setup, World};
 
@@ -213,6 +218,29 @@ fn every_sequence_of_a_rebuild_beside_the_replaced_process() {
             allow(in_any_subset(Operation::Campaign), bound(1, 2)),
             allow([Action::SwitchProcess], Some(2)),
             allow([Action::Crash], bound(0, 1)),
+        ];
+        explore(&world, &allowances, false);
+    }
+}
+
+#[test]
+fn every_sequence_of_writes_and_elections_around_an_older_copy() {
+    let complete = [(Set(0), u8::MAX)];
+    for (copied, defences) in [
+        (1, Defences::All),
+        (3, Defences::All),
+        (3, Defences::TermsOnly),
+    ] {
+        let mut world = with_leader(partition(3, &[1, 2, 3]));
+        world.defences = defences;
+        world.step((BrokerId(copied), Action::TakeCopy));
+        let in_any_subset = |operation| in_any_subset(&world, operation, &complete);
+        let allowances = [
+            allow(in_any_subset(Operation::Propose), Some(2)),
+            allow(in_any_subset(Operation::Campaign), bound(1, 2)),
+            allow([Action::RestoreCopy], Some(1)),
+            allow([Action::Purge], bound(0, 1)),
+            allow([Action::FinishSnapshot], None),
         ];
         explore(&world, &allowances, false);
     }

@@ -56,7 +56,7 @@ impl World {
         panic!("no progress without {dead:?}:\n{}", world.describe());
     }
 
-    fn take_turn(&mut self, id: BrokerId, alive: Set) {
+    pub fn take_turn(&mut self, id: BrokerId, alive: Set) {
         let run = |operation| Action::Run(operation, Scope::all_of(alive));
         let raft = &self.node(id).raft;
         let is_leader_alive = raft.leader().is_some_and(|leader| {
@@ -98,7 +98,7 @@ impl World {
         })
     }
 
-    fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let describe = |id| {
             let (replica, raft) = (self.replica(id), &self.node(id).raft);
             format!(

@@ -91,6 +91,11 @@ impl Replica {
         self.recovery.was_emptied = true;
     }
 
+    pub fn crash(&mut self, now: Instant) {
+        self.node = self.node.clone().crash(now, |_| 0);
+        self.recovery.restart(&self.node);
+    }
+
     pub fn corrupt_journal(&mut self, now: Instant) {
         self.empty(now, self.node.is_initial_voter);
         self.recovery.is_marked = true;
@@ -180,6 +185,7 @@ impl World {
         self.with(other, |node, now| {
             node.raft.reset_follower(now, id, &mut node.io);
         });
+        self.hear(other, id);
         let replica = self.replica(other);
         let applied_term = replica.node.io.applied.map_or(0, |last| last.term);
         ReplicaState::of(

@@ -177,14 +177,15 @@ fn a_restarted_replica_applies_only_a_committed_entry_that_it_has() {
     let committed = s.raft(1).last().expect("an entry");
     s.run(1, Propose, with(&[]));
     s.act(1, Crash);
-    let mut applied_after = |id| {
+    let mut applied_after = |id, term| {
         s.world
-            .with(BrokerId(1), |node, _| node.raft.learn_commit(id));
+            .with(BrokerId(1), |node, _| node.raft.learn_commit(id, term));
         s.world.node(BrokerId(1)).io.applied
     };
     let of_another_term = log_id(committed.term + 1, committed.index + 1);
-    assert_eq!(applied_after(of_another_term), None);
-    assert_eq!(applied_after(committed), Some(committed));
+    assert_eq!(applied_after(of_another_term, committed.term), None);
+    assert_eq!(applied_after(committed, committed.term + 1), None);
+    assert_eq!(applied_after(committed, committed.term), Some(committed));
 }
 
 #[test]

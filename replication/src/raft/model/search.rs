@@ -1,6 +1,7 @@
 //! Explores states: exhaustively within bounds, or by seeded random walks.
 
 use super::action::{Action, Operation, Scope, Set, Step};
+use super::copies::Defences;
 use super::forced::Stop;
 use super::world::World;
 use crate::ids::BrokerId;
@@ -58,7 +59,11 @@ impl Exhaustive<'_> {
             return;
         }
         seen.push(left.to_vec());
-        if self.checks_progress && seen.len() == 1 {
+        if world.has_restored_copy() {
+            if seen.len() == 1 {
+                world.check_restored_copy();
+            }
+        } else if self.checks_progress && seen.len() == 1 {
             let tolerated = world.all().subsets().filter(|dead| world.tolerates(*dead));
             tolerated.for_each(|dead| world.check_progress(dead));
         }
@@ -100,19 +105,26 @@ pub struct Walk {
     /// Replicas that are usually unreachable for a while, and so fall behind.
     isolated: Set,
     corrupts_journals: bool,
+    restores_copies: bool,
 }
 
 impl Walk {
     /// Takes `steps` steps, and checks progress along the way. Returns the final state.
     pub fn run(mut world: World, targets: &[Set], seed: u64, steps: usize) -> World {
+        // The only replica of a partition cannot be rebuilt.
+        let corrupts_journals = targets.iter().all(|voters| voters.iter().count() > 1);
         let mut walk = Walk {
             rng: Rng(seed),
             targets: targets.to_vec(),
             target: world.setup.initial_voters,
             isolated: Set(0),
-            // The only replica of a partition cannot be rebuilt.
-            corrupts_journals: targets.iter().all(|voters| voters.iter().count() > 1),
+            corrupts_journals,
+            // A fork ends most checks, so most walks have none.
+            restores_copies: corrupts_journals && seed.is_multiple_of(4),
         };
+        if seed.is_multiple_of(8) {
+            world.defences = Defences::TermsOnly;
+        }
         let mut trace = Trace::default();
         while trace.0.len() < steps {
             let step = walk.next(&world);
@@ -121,7 +133,14 @@ impl Walk {
             }
             trace.0.push(step);
             world.step(step);
-            if matches!(step.1, Action::Crash) || walk.rng.one_in(10) {
+            if world.has_restored_copy() {
+                if walk.rng.one_in(10) {
+                    world.check_restored_copy();
+                }
+                if world.all().iter().all(|id| world.is_inert(id)) {
+                    break;
+                }
+            } else if matches!(step.1, Action::Crash) || walk.rng.one_in(10) {
                 let mut tolerated: Vec<Set> = world.all().subsets().collect();
                 tolerated.retain(|dead| world.tolerates(*dead));
                 if !tolerated.is_empty() {
@@ -171,6 +190,14 @@ impl Walk {
         let switch_odds = if world.is_replaced(id) { 4 } else { 12 };
         if world.other_processes.contains_key(&id) && self.rng.one_in(switch_odds) {
             return (id, Action::SwitchProcess);
+        }
+        if self.restores_copies && self.rng.one_in(12) {
+            let action = match world.may_restore(id) {
+                true => Action::RestoreCopy,
+                false if world.is_halted(id) => Action::Wipe,
+                false => Action::TakeCopy,
+            };
+            return (id, action);
         }
         let action = match self.rng.below(100) {
             0..8 => Action::Run(Operation::Campaign, scope),

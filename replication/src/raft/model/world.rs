@@ -1,6 +1,7 @@
 //! The replicas of one Raft group and the messages between them.
 
 use super::action::{Action, Operation, Scope, Set, Step};
+use super::copies::{Defences, OlderCopy};
 use super::directories::Directory;
 use super::invariants::History;
 use super::recovery::Recovery;
@@ -53,6 +54,8 @@ pub struct World {
     pub replicas: Vec<Replica>,
     /// The second process of each broker whose data directory has been replaced.
     pub other_processes: BTreeMap<BrokerId, Replica>,
+    pub copy: Option<OlderCopy>,
+    pub defences: Defences,
     pub links: Vec<Link>,
     pub history: History,
     pub now: Instant,
@@ -86,6 +89,8 @@ impl World {
             setup,
             replicas: Set::first(setup.brokers).iter().map(replica).collect(),
             other_processes: BTreeMap::new(),
+            copy: None,
+            defences: Defences::All,
             links: vec![Link::default(); (setup.brokers * setup.brokers) as usize],
             history: History::new(setup.initial_voters),
             now,
@@ -127,6 +132,7 @@ impl World {
         } = self.replica(id);
         let raft = &node.raft;
         match action {
+            _ if self.copy_forbids((id, action)) => false,
             Action::Run(operation, _) | Action::Start(operation) => match operation {
                 Operation::Campaign => {
                     let may = recovery.phase.may_campaign(raft.term(), raft.last());
@@ -159,6 +165,8 @@ impl World {
             Action::Recreate => self.may_recreate(id),
             Action::Wipe => self.may_wipe(id),
             Action::SwitchProcess => self.other_processes.contains_key(&id),
+            Action::TakeCopy => self.may_copy(id),
+            Action::RestoreCopy => self.may_restore(id),
         }
     }
 
@@ -182,10 +190,7 @@ impl World {
             Action::Request(to) => self.deliver_request(id, to),
             Action::Response(to) => self.deliver_response(id, to),
             Action::Sync => self.with(id, |node, now| node.sync(now, usize::MAX)),
-            Action::Crash => self.restart(id, |replica, now| {
-                replica.node = replica.node.clone().crash(now, |_| 0);
-                replica.recovery.restart(&replica.node);
-            }),
+            Action::Crash => self.restart(id, Replica::crash),
             Action::Checkpoint => self.with(id, |node, now| {
                 node.checkpoint();
                 node.sync(now, usize::MAX);
@@ -193,12 +198,21 @@ impl World {
             Action::Purge => self.with(id, |node, _| node.purge(0)),
             Action::FinishSnapshot => {
                 let snapshot = self.replica_mut(id).snapshot.take().expect("enabled");
-                self.history.check_snapshot(&snapshot);
-                self.with(id, |node, now| node.install_snapshot(now, snapshot));
+                if self.copy_snapshot(id, snapshot.last) {
+                    self.with(id, |node, now| node.install_snapshot(now, snapshot));
+                }
             }
             Action::CorruptJournal => self.restart(id, Replica::corrupt_journal),
             Action::Recreate => self.restart(id, Replica::recreate),
-            Action::Wipe => self.switch_to(id, self.admit(id, self.now)),
+            Action::Wipe => {
+                self.switch_to(id, self.admit(id, self.now));
+                self.forget_copy_of(id);
+            }
+            Action::TakeCopy => self.take_copy(id),
+            Action::RestoreCopy => {
+                self.restore_copy(id);
+                self.restart(id, Replica::crash);
+            }
             Action::SwitchProcess => self.switch_to(id, self.other_processes[&id].clone()),
         }
         self.end_rebuilds();
@@ -276,11 +290,15 @@ impl World {
 
     /// Lets a replica act, sends its messages, and applies what it has committed.
     pub fn with(&mut self, id: BrokerId, act: impl FnOnce(&mut Node, Instant)) {
+        if self.is_inert(id) {
+            return;
+        }
         let (now, reachable) = (self.now, self.reachable_from(id));
         let node = &mut self.replica_mut(id).node;
         node.io.reachable.clear();
         node.io.reachable.extend(reachable.iter());
         act(node, now);
+        let conflict = node.io.conflict.take();
         for effect in std::mem::take(&mut node.io.effects) {
             match effect {
                 Effect::Request(to, request, message) => {
@@ -294,12 +312,24 @@ impl World {
                 Effect::Response(to, response) => self.respond(id, to, response),
             }
         }
-        let replica = &mut self.replicas[id.0 as usize - 1];
+        if conflict.is_some() {
+            self.report_conflict(id);
+        }
+        let replica = self.replica_mut(id);
         let recovery = &mut replica.recovery;
         recovery.phase = recovery.phase.with_log(replica.node.raft.last());
         if replica.snapshot.is_none() {
-            while let Some(entry) = replica.node.next_to_apply() {
-                self.history.applied(&entry, replica.node.raft.term());
+            let term = replica.node.raft.term();
+            while let Some(entry) = self.replica_mut(id).node.next_to_apply() {
+                match self.fork_mut() {
+                    Some(fork) => fork.apply(id, &entry),
+                    None => {
+                        if entry.log_id.index == self.history.committed.len() as u64 {
+                            self.rely_on(id);
+                        }
+                        self.history.applied(&entry, term);
+                    }
+                }
             }
         }
         self.check_election(id);
@@ -320,6 +350,7 @@ impl World {
         let Some(packet) = link.requests.pop_front() else {
             return;
         };
+        self.hear(from, to);
         let leader = |term| GuardedRequest::Leader { term };
         let (request, guarded) = match &packet {
             Packet::Request(request, Request::Append { append, .. }) => {
@@ -364,6 +395,7 @@ impl World {
                 });
                 if accepted {
                     self.replica_mut(to).snapshot = Some(snapshot);
+                    self.begin_snapshot(from, to);
                 }
             }
             Packet::Response(..) => {}
@@ -374,6 +406,7 @@ impl World {
         if let Some(Packet::Response(request, response)) =
             self.link_mut(from, to).responses.pop_front()
         {
+            self.hear(to, from);
             // A follower that rejects a request is retried after the next reconnect.
             self.with(from, |node, now| {
                 node.raft
@@ -420,8 +453,10 @@ impl World {
     /// Replaces all connections by new ones between `replicas`.
     pub fn connect(&mut self, replicas: Set) {
         self.disconnect(self.all());
-        self.connected = replicas;
         self.shake_hands(replicas);
+        self.compare_timelines(replicas);
+        let replicas = replicas.iter().filter(|id| !self.is_inert(*id)).collect();
+        self.connected = replicas;
         for id in replicas.iter() {
             if self.node(id).raft.is_leader() {
                 self.with(id, |node, now| {

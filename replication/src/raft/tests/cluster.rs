@@ -122,6 +122,7 @@ impl Cluster {
             let leader = *self.leaders.entry(term).or_insert(id);
             assert_eq!(leader, id, "two leaders in term {term}");
         }
+        assert_eq!(node.io.conflict, None, "broker {id} reports a conflict");
         for effect in std::mem::take(&mut node.io.effects) {
             let (connection, direction, packet) = match effect {
                 Effect::Request(to, request, message) => {

@@ -4,6 +4,7 @@
 mod campaigning;
 mod caught_up;
 pub mod cluster;
+mod conflicts;
 mod leases;
 pub mod node;
 

@@ -1,6 +1,7 @@
 //! One test replica: a Raft core, its in-memory log and a lagging disk.
 
 use super::super::configuration::{GroupMembership, Memberships};
+use super::super::conflict::Conflict;
 use super::super::{Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, Terms};
 use crate::ids::BrokerId;
 use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
@@ -93,6 +94,8 @@ pub struct TestIo {
     pub applied: Option<LogId>,
     pub members: GroupMembership,
     pub leases: Option<Arc<BrokerLeases>>,
+    /// The conflict that the core has reported.
+    pub conflict: Option<Conflict>,
 }
 
 #[derive(Clone)]
@@ -143,6 +146,7 @@ impl Node {
                 applied,
                 members: checkpoint.map(|state| state.members).unwrap_or_default(),
                 leases: None,
+                conflict: None,
             },
             started: now,
             is_initial_voter,
@@ -267,6 +271,10 @@ impl RaftIo<ReplyAddress> for TestIo {
 
     fn respond(&mut self, to: ReplyAddress, response: Response) {
         self.effects.push(Effect::Response(to, response));
+    }
+
+    fn diverge(&mut self, conflict: Conflict) {
+        self.conflict = Some(conflict);
     }
 
     fn revoke_lease(&mut self, leader: BrokerId) -> Option<Instant> {

@@ -20,6 +20,7 @@ pub(super) fn copy(
     chunk_bytes: usize,
 ) -> Result<(), StorageError> {
     let manifest = from.manifest();
+    assert_eq!(to.divergence_from(&manifest)?, None);
     let (mut next, end) = to.begin_catch_up(&manifest)?;
     while next < end {
         let read = from.read(next, end, chunk_bytes, true)?;
@@ -85,6 +86,36 @@ fn a_lagging_replica_copies_only_missing_batches() {
         assert_eq!((first, end), (had.max(start), 90));
         copy(&from, &to, 700).expect("copied");
         assert_same(&from, &to);
+    }
+}
+
+#[test]
+fn a_log_with_other_epochs_or_a_later_end_has_diverged() {
+    // The epoch of each record and the start offset of two logs, and where the first has diverged.
+    type Records = (&'static [LeaderEpoch], Offset);
+    let cases: [(Records, Records, Option<Offset>); 8] = [
+        ((&[1, 2], 0), (&[1, 2, 2, 3], 0), None),
+        ((&[1, 2], 2), (&[1, 2, 3], 1), None),
+        ((&[1, 1, 1], 0), (&[1, 2, 2, 2], 0), Some(1)),
+        ((&[1, 2, 2], 0), (&[1, 1, 2, 2], 0), Some(1)),
+        ((&[1, 1, 1], 0), (&[1, 2, 2, 2], 2), Some(2)),
+        ((&[1, 1, 1], 2), (&[1, 2, 2, 2], 0), Some(2)),
+        ((&[1, 1, 1], 0), (&[1, 2, 2, 2], 3), None),
+        ((&[1, 1, 1], 0), (&[1, 1], 0), Some(2)),
+    ];
+    for (own, theirs, expected) in cases {
+        let dirs = (scratch(), scratch());
+        let log_of = |dir: &TempDir, (epochs, start): Records| {
+            let log = open(dir.path(), None);
+            for epoch in epochs {
+                append(&log, &Sample::of(1, 10, 0), *epoch);
+            }
+            log.set_log_start_offset(start).expect("moved");
+            log
+        };
+        let manifest = log_of(&dirs.1, theirs).manifest();
+        let found = log_of(&dirs.0, own).divergence_from(&manifest);
+        assert_eq!(found.expect("a manifest"), expected, "{own:?} {theirs:?}");
     }
 }
 
