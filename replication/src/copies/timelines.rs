@@ -102,8 +102,7 @@ pub struct Contest {
 }
 
 impl Timelines {
-    /// Loads the timelines and begins a run, before the journal has written anything in it. Blocks on
-    /// the disk.
+    /// Loads the timelines and begins a run. Blocks on the disk.
     ///
     /// # Errors
     /// Fails if the file cannot be read.
@@ -128,7 +127,7 @@ impl Timelines {
         own.journal_end = end_of(journal);
         let found_end = match is_journal_lost {
             true => UNKNOWN_END,
-            false => own.journal_end,
+            false => journal.recovered_batch() + 1,
         };
         let id = RandomState::new().hash_one(SystemTime::now());
         timeline::begin_run(&mut own, id, found_end);

@@ -82,6 +82,26 @@ pub fn mark_rebuilding(dir: &Path, id: i32) {
     std::fs::write(dir.join("journal.rebuild"), "").expect("marked");
 }
 
+/// Copies the directory of node `id`, which must be idle. Returns a function that puts the copy in
+/// its place.
+pub fn take_copy(dir: &Path, id: i32) -> impl FnOnce() + use<> {
+    let (original, copy) = (dir.join(id.to_string()), dir.join("copy"));
+    // A temporary file may vanish while it is copied.
+    until("a complete copy", || {
+        let _ = std::fs::remove_dir_all(&copy);
+        let mut cp = std::process::Command::new("cp");
+        cp.arg("-a")
+            .args([&original, &copy])
+            .status()
+            .expect("cp runs")
+            .success()
+    });
+    move || {
+        std::fs::remove_dir_all(&original).expect("deleted");
+        std::fs::rename(&copy, &original).expect("renamed");
+    }
+}
+
 /// Writes a journal in which node `id` has nothing of the partition but a vote for node 1.
 pub fn vote_only(dir: &Path, id: i32) {
     let vote = Vote {
@@ -437,6 +457,16 @@ impl Member {
 
     pub fn end(&self) -> i64 {
         self.replica.log().log_end_offset()
+    }
+
+    /// Whether a peer has seen a later state of this node's directory.
+    pub fn is_older_copy(&self) -> bool {
+        self.node.halt() == Some(tidelog_replication::Halt::OlderCopy)
+    }
+
+    /// Whether the replica has stopped because its leader has another history.
+    pub fn has_diverged(&self) -> bool {
+        self.node.diverged_groups() == [GROUP]
     }
 
     /// Bytes of Raft log entries in memory.

@@ -2,6 +2,7 @@
 //! at any point.
 
 mod bootstrap;
+mod conflicts;
 mod crash;
 mod elections;
 mod failed_replica;
@@ -12,4 +13,5 @@ mod idle;
 mod latency;
 mod lease;
 mod offset_prediction;
+mod older_copy;
 mod reassignment;

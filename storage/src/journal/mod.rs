@@ -313,6 +313,7 @@ struct Shared {
     first_file: u64,
     /// Number of the last batch that is durable, as are all before it.
     durable_batch: AtomicU64,
+    recovered_batch: u64,
     /// The next batch fits into no file, and none can be created.
     is_out_of_space: AtomicBool,
 }
@@ -464,6 +465,11 @@ impl Journal {
         }
     }
 
+    /// The last batch that the files had when they were opened. Opening may write later ones.
+    pub fn recovered_batch(&self) -> u64 {
+        self.shared.recovered_batch
+    }
+
     /// Whether records are waiting because no further file can be created.
     pub fn is_out_of_space(&self) -> bool {
         self.shared.is_out_of_space.load(Ordering::Relaxed)
@@ -595,6 +601,7 @@ fn open(
         file_requests_changed: Condvar::new(),
         first_file: active.sequence,
         durable_batch: AtomicU64::new(position.last_batch),
+        recovered_batch: position.last_batch,
         is_out_of_space: AtomicBool::new(false),
     });
     let mut writer = Writer::new(shared.clone(), active, position.next_batch);
