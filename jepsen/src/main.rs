@@ -84,7 +84,8 @@ struct Run {
     workload: Vec<String>,
     /// Any of kill, pause, restart, partition, slow, lossy, power-loss, disk-error, disk-full,
     /// disk-stall, disk-slow, damage, wipe, wipe-return, clock, move, drain, maintenance, join,
-    /// move-crash, join-damage, busy; with --tiered also store-down, store-loss; or none; default: all
+    /// move-crash, join-damage, busy, older-copy; with --tiered also store-down, store-loss; or none;
+    /// default: all but older-copy
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Make each fault last this many times its usual 1 to 9 seconds
@@ -142,7 +143,10 @@ async fn run(args: Run) -> Result<bool> {
     }
     let faults = match args.faults.is_empty() {
         true => kinds.iter().map(|kind| (*kind).to_owned()).collect(),
-        false => validated(args.faults, &kinds, "fault")?,
+        false => {
+            kinds.push(schedule::OLDER_COPY);
+            validated(args.faults, &kinds, "fault")?
+        }
     };
     ensure!(
         args.peer == "tidelog" || !args.disks.journal_disk,

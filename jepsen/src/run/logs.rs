@@ -2,14 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use super::schedule::STORE_KINDS;
+use super::schedule::{OLDER_COPY, STORE_KINDS};
 
-/// The panic and error lines of a log, with their byte offsets.
+/// Part of the line with which a broker reports an older copy of a data directory.
+pub(super) const OLDER_COPY_REPORT: &str = "is an older copy";
+/// Part of the line with which a broker reports a conflict. No fault explains one, because a peer
+/// that knows of an older copy is always reachable.
+const CONFLICT_REPORT: &str = "conflicting histories";
+
+/// The panics, errors, and reports of copies and conflicts in a log, with their byte offsets.
 pub(super) fn error_lines(log: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut at = 0;
     for line in log.split_inclusive('\n') {
-        if is_panic(line) || line.contains(" ERROR ") {
+        if is_panic(line) || is_about_histories(line) || line.contains(" ERROR ") {
             found.push((at, line.trim_end().chars().take(300).collect()));
         }
         at += line.len();
@@ -17,7 +23,16 @@ pub(super) fn error_lines(log: &str) -> Vec<(usize, String)> {
     found
 }
 
-pub(super) fn is_panic(line: &str) -> bool {
+/// Whether a failing disk explains an error line.
+pub(super) fn is_disk_error(line: &str) -> bool {
+    !is_panic(line) && !is_about_histories(line)
+}
+
+fn is_about_histories(line: &str) -> bool {
+    line.contains(OLDER_COPY_REPORT) || line.contains(CONFLICT_REPORT)
+}
+
+fn is_panic(line: &str) -> bool {
     line.contains("panicked at") || line.contains("assertion")
 }
 
@@ -26,8 +41,11 @@ pub(super) fn is_panic(line: &str) -> bool {
 pub(super) fn is_explained(line: &str, faults: &BTreeSet<String>) -> bool {
     let contains_any = |words: &[&str]| words.iter().any(|word| line.contains(word));
     let any = |kinds: &[&str]| kinds.iter().any(|kind| faults.contains(*kind));
-    if is_panic(line) {
+    if is_panic(line) || line.contains(CONFLICT_REPORT) {
         return false;
+    }
+    if line.contains(OLDER_COPY_REPORT) {
+        return any(&[OLDER_COPY]);
     }
     let store_errors = [
         "cannot read from remote storage",
@@ -53,6 +71,20 @@ pub(super) fn without_digits(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_older_copy_explains_the_report_of_one_and_nothing_explains_a_conflict() {
+        let log = "t WARN the corrupt directory is an older copy\nt WARN conflicting histories\n";
+        let lines = error_lines(log);
+        let explained_by = |kind: &str| -> Vec<bool> {
+            let faults = BTreeSet::from([kind.to_owned()]);
+            let each = lines.iter().map(|(_, line)| is_explained(line, &faults));
+            each.collect()
+        };
+        assert_eq!(explained_by(OLDER_COPY), [true, false]);
+        assert_eq!(explained_by("damage"), [false, false]);
+        assert!(!lines.iter().any(|(_, line)| is_disk_error(line)));
+    }
 
     #[test]
     fn panics_and_errors_in_logs_are_reported() {

@@ -2,11 +2,12 @@
 //! then heals the cluster, reads everything back and checks it.
 //!
 //! - Environment: [`network`] gives each broker a host and partitions them, [`disk`] a disk with
-//!   faults, and [`clock`] a clock. [`corruption`] corrupts files, and `wipe` replaces data
-//!   directories. [`process`] runs a broker, [`peer`] selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention. With [`tiering`], the
+//!   faults, and [`clock`] a clock. [`corruption`] corrupts files, `wipe` replaces data
+//!   directories, and `older_copy` restores their snapshots. [`process`] runs a broker, [`peer`]
+//!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention. With [`tiering`], the
 //!   brokers share a [`store`] with faults.
-//! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, and [`members`]
-//!   implements those that move replicas.
+//! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, [`members`]
+//!   implements those that move replicas, and `replacements` those that replace directories.
 //! - Workloads: [`clients`] starts [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
 //!   [`queue`] and [`retention`]. [`recorder`] records their results and timing. [`wire`] sends raw
 //!   requests, [`share_session`] those of share group members, and [`dead_letters`] reads the dead
@@ -35,6 +36,7 @@ pub mod members;
 pub mod mqtt;
 pub mod nemesis;
 pub mod network;
+mod older_copy;
 pub mod peer;
 pub mod plain;
 pub mod probes;
@@ -43,6 +45,7 @@ pub mod queue;
 pub mod random;
 pub mod readers;
 pub mod recorder;
+mod replacements;
 pub mod replicas;
 pub mod retention;
 pub mod schedule;
@@ -228,7 +231,7 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
         options.faults.remove("lossy");
     }
     if matches!(options.peer, Peer::Kafka { .. }) {
-        for kind in ["damage", "wipe", "wipe-return"] {
+        for kind in ["damage", "wipe", "wipe-return", schedule::OLDER_COPY] {
             if options.faults.remove(kind) {
                 skipped.push(format!("{kind}: supports only Tidelog's data directories"));
             }
@@ -346,7 +349,9 @@ fn disk_kind(options: &mut Options, skipped: &mut Vec<String>) -> Result<Option<
 }
 
 fn disks_of(id: i32, kind: &DiskKind, options: &Options) -> Result<Vec<Disk>> {
-    let bytes = volume::disk_bytes(&options.workloads, options.duration);
+    // An older copy stays on the disk while its broker is rebuilt.
+    let copies = 1 + u64::from(options.faults.contains(schedule::OLDER_COPY));
+    let bytes = copies * volume::disk_bytes(&options.workloads, options.duration);
     let mut names = vec![format!("disk-{id}")];
     names.extend(options.disks.journal_disk.then(|| format!("journal-{id}")));
     let create = |name: &String| Disk::create(kind, &options.dir, name, bytes);
@@ -417,6 +422,7 @@ fn nemesis(options: &Options, network: Network, disk_kind: Option<&DiskKind>) ->
         network,
         store,
         off: BTreeSet::new(),
+        has_restored_copy: false,
         losses: Random::new(options.seed),
         busy_loops: options.busy_loops,
         busy: None,

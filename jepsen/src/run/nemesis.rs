@@ -29,9 +29,6 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A joining broker is usually a voter of the metadata Raft group after this time.
 const JOIN_TIME: Duration = Duration::from_secs(2);
-/// The old data directory returns within this time after a wipe: before the admission of the new
-/// one, during its rebuild, or afterwards.
-const RETURN_DELAY_MAX_MS: u64 = 3_000;
 const CRASHES_DURING_MOVES: usize = 3;
 
 /// A slow link that carries a few of the writers' requests per second.
@@ -51,6 +48,8 @@ pub struct Nemesis {
     pub members: Members,
     /// Brokers whose disk is powered off.
     pub off: BTreeSet<i32>,
+    /// Whether any broker has been started on an older copy of its directories.
+    pub has_restored_copy: bool,
     /// Chooses what each power loss does to the unflushed writes.
     pub losses: Random,
     /// The number of spin loops for the `busy` fault. `busy` holds them while they run.
@@ -114,7 +113,7 @@ impl Nemesis {
                 broker.id
             );
         }
-        let mut spans = Vec::new();
+        let (mut spans, logged) = (Vec::new(), self.log_lengths());
         let mut slow = Vec::new();
         for fault in &step.faults {
             let began_ms = self.recorder.now_ms();
@@ -140,6 +139,9 @@ impl Nemesis {
         if let [Fault::DiskError(_)] = step.faults[..] {
             self.expect_exit().await;
         }
+        if let [Fault::OlderCopy(id, age_ms)] = step.faults[..] {
+            self.expect_detection(id, age_ms, logged[id as usize - 1]);
+        }
         self.heal().await?;
         let ended_ms = self.recorder.now_ms();
         println!("{:>8.1} s  healed", ended_ms as f64 / 1e3);
@@ -149,6 +151,10 @@ impl Nemesis {
         }
         self.await_listeners().await;
         Ok(())
+    }
+
+    fn log_lengths(&self) -> Vec<usize> {
+        self.brokers.iter().map(Process::log_bytes).collect()
     }
 
     async fn await_listeners(&self) {
@@ -179,6 +185,10 @@ impl Nemesis {
             }
             Fault::Wipe(id) => return self.wipe(id, false).await,
             Fault::WipeReturn(id) => return self.wipe(id, true).await,
+            Fault::OlderCopy(id, age_ms) => {
+                let age = Duration::from_millis(age_ms);
+                return self.restore_older_copy(id, age).await;
+            }
             Fault::Busy => {
                 self.busy = Some(Busy::start(self.busy_loops)?);
                 return Ok(self.resolve(Target::All).await);
@@ -241,7 +251,7 @@ impl Nemesis {
         Ok(affected)
     }
 
-    fn broker(&mut self, id: i32) -> &mut Process {
+    pub(super) fn broker(&mut self, id: i32) -> &mut Process {
         &mut self.brokers[id as usize - 1]
     }
 
@@ -336,36 +346,8 @@ impl Nemesis {
         })
     }
 
-    /// Restarts a broker with an empty data directory, and soon again with the old one if that
-    /// `returns`. Returns the affected brokers.
-    async fn wipe(&mut self, id: i32, returns: bool) -> Result<Vec<i32>> {
-        let is_off = self.off.contains(&id);
-        if is_off || self.broker(id).not_joined || self.broker(id).has_old_data_dir {
-            return Ok(Vec::new());
-        }
-        // A directory that has not been admitted would replace its successor when it returned.
-        let identity = self.broker(id).directories.data.join("broker.json");
-        let identity = std::fs::read_to_string(identity);
-        let has_joined = identity.is_ok_and(|text| !text.contains(r#""cluster_id": """#));
-        let returns = returns && has_joined;
-        self.kill_and_start(id, |directories| {
-            directories.each(wipe::set_aside)?;
-            match returns {
-                true => Ok(()),
-                false => directories.each(wipe::delete_aside),
-            }
-        })?;
-        if returns {
-            let delay_ms = Random::new(self.recorder.now_ms()).between(0, RETURN_DELAY_MAX_MS);
-            sleep(Duration::from_millis(delay_ms)).await;
-            self.kill_and_start(id, |directories| directories.each(wipe::exchange))?;
-            self.broker(id).has_old_data_dir = true;
-        }
-        Ok(vec![id])
-    }
-
     /// Kills a broker, runs `meanwhile` on its directories, and starts it again.
-    fn kill_and_start(
+    pub(super) fn kill_and_start(
         &mut self,
         id: i32,
         meanwhile: impl FnOnce(&Directories) -> Result<()>,
@@ -455,6 +437,7 @@ impl Nemesis {
                 broker.directories.each(wipe::exchange)?;
                 broker.directories.each(wipe::delete_aside)?;
             }
+            broker.has_older_copy = false;
             broker.set_clock(0)?;
             broker.signal(Signal::CONT);
         }

@@ -53,6 +53,8 @@ pub struct Process {
     pub not_joined: bool,
     /// Whether its data directory is one that has been wiped before, and has returned.
     pub has_old_data_dir: bool,
+    /// Whether it has been started on an older copy since the last healing.
+    pub has_older_copy: bool,
     /// Byte ranges of its log that were written while its disk was failing.
     pub disk_failure_log_ranges: Vec<Range<usize>>,
     namespace: String,
@@ -105,6 +107,7 @@ impl Process {
             clock,
             not_joined: false,
             has_old_data_dir: false,
+            has_older_copy: false,
             disk_failure_log_ranges: Vec::new(),
             namespace: network.namespace(id),
             config_path,
@@ -189,6 +192,27 @@ impl Process {
             // The process may have just exited.
             let _ = kill_process(Pid::from_child(child), signal);
         }
+    }
+
+    /// Whether every thread has stopped after SIGSTOP, so that the broker's files do not change.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        let Some(child) = &self.child else {
+            return true;
+        };
+        let threads = fs::read_dir(format!("/proc/{}/task", child.id()));
+        threads.into_iter().flatten().flatten().all(|thread| {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            let state = stat.rsplit_once(") ").map(|(_, fields)| fields);
+            state.is_none_or(|state| state.starts_with(['T', 'Z']))
+        })
+    }
+
+    /// Whether its log contains `text` after the first `from` bytes.
+    #[must_use]
+    pub fn has_logged(&self, from: usize, text: &str) -> bool {
+        let log = fs::read(&self.log_path).unwrap_or_default();
+        String::from_utf8_lossy(log.get(from..).unwrap_or_default()).contains(text)
     }
 
     /// Sets the broker's clock offset in seconds, if its clock is adjustable.

@@ -66,6 +66,9 @@ pub enum Fault {
     Wipe(i32),
     /// Like `Wipe`. During the rebuild the old directory returns in place of the new one, until healed.
     WipeReturn(i32),
+    /// A snapshot of the running broker's directories. After this many milliseconds, SIGKILL and a
+    /// restart on that snapshot.
+    OlderCopy(i32, u64),
     /// The wall clock is shifted by this many seconds.
     Clock(Target, i64),
     /// Reassigns partitions, with more or fewer replicas, and cancels some reassignments. The
@@ -95,7 +98,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The fault kinds that any run can select.
+/// The fault kinds of a run that selects none.
 pub const KINDS: [&str; 22] = [
     "kill",
     "pause",
@@ -120,6 +123,12 @@ pub const KINDS: [&str; 22] = [
     "join-damage",
     BUSY,
 ];
+
+/// A fault kind that a run must select by name, because it doubles the size of the disks.
+pub const OLDER_COPY: &str = "older-copy";
+
+/// The ages at which a snapshot is restored. The shortest lacks only a few writes.
+const COPY_AGES_MS: [u64; 5] = [20, 100, 500, 2_000, 5_000];
 
 /// The additional fault kinds of a run with tiered storage.
 pub const STORE_KINDS: [&str; 2] = ["store-down", "store-loss"];
@@ -223,6 +232,7 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, corrupted: i32) -> Fault
         "damage" => Fault::Damage(Target::One(corrupted)),
         "wipe" => Fault::Wipe(corrupted),
         "wipe-return" => Fault::WipeReturn(corrupted),
+        OLDER_COPY => Fault::OlderCopy(corrupted, random.pick(&COPY_AGES_MS)),
         "clock" => Fault::Clock(any, random.pick(&CLOCKS)),
         "move" => Fault::Move(random.number()),
         "drain" => Fault::Drain(one),

@@ -9,11 +9,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
-use super::logs::{error_lines, is_explained, is_panic, without_digits};
+use super::logs::{error_lines, is_disk_error, is_explained, without_digits};
 use super::nemesis::Nemesis;
 use super::peer::Peer;
 use super::recorder::{Observed, Recorder, Span, TimedOp};
-use super::schedule::Step;
+use super::schedule::{OLDER_COPY, Step};
 use super::stalls::{Stall, stalls};
 use super::{Options, SETTLE, html};
 use crate::check::{self, Report};
@@ -104,6 +104,8 @@ impl Verdict {
             .filter(|r| r.took_ms.is_some_and(|took| took > limit_ms));
         self.slow_recoveries = slow.cloned().collect();
         self.measure_stalls(&observed, options.duration.as_millis() as u64);
+        let mut faults = options.faults.clone();
+        faults.retain(|kind| kind != OLDER_COPY || nemesis.has_restored_copy);
         for broker in &nemesis.brokers {
             let log = fs::read(&broker.log_path).unwrap_or_default();
             for (at, line) in error_lines(&String::from_utf8_lossy(&log)) {
@@ -113,7 +115,7 @@ impl Verdict {
                     .any(|part| part.contains(&at));
                 // Kafka's error lines are listed but do not fail the run.
                 let foreign = matches!(options.peer, Peer::Kafka { .. });
-                let explained = failing && !is_panic(&line) || is_explained(&line, &options.faults);
+                let explained = failing && is_disk_error(&line) || is_explained(&line, &faults);
                 match foreign || explained {
                     true => *self.log_expected.entry(without_digits(&line)).or_default() += 1,
                     false => self

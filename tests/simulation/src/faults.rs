@@ -204,7 +204,7 @@ impl Faults {
     }
 }
 
-fn isolate<C: Cluster>(run: &mut Run<'_, C>, broker: usize, from_clients: bool) {
+pub fn isolate<C: Cluster>(run: &mut Run<'_, C>, broker: usize, from_clients: bool) {
     run.note(&format!(
         "{} is isolated; from clients too: {from_clients}",
         name(broker)

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
-use tidelog_replication::{BrokerId, GroupId};
+use tidelog_replication::{BrokerId, GroupId, Halt, Node};
 
 /// The outcome of a value that a client sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,6 +38,17 @@ pub struct GroupHistory {
     ends: BTreeMap<BrokerId, i64>,
 }
 
+/// What brokers may report about copies of data directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reports {
+    /// No crash, power loss, lost journal or wipe may be taken for a copy.
+    Nothing,
+    /// This broker is an older copy, and no histories conflict.
+    OlderCopy(BrokerId),
+    /// Acknowledged writes may be lost.
+    Conflicts,
+}
+
 /// The history of one run.
 pub struct History {
     pub groups: BTreeMap<GroupId, GroupHistory>,
@@ -45,6 +56,7 @@ pub struct History {
     pub metadata: Vec<u64>,
     pub violations: Vec<String>,
     pub acknowledged: u64,
+    pub allowed_reports: Reports,
     next_value: u64,
     now: Duration,
     trace: DefaultHasher,
@@ -59,6 +71,7 @@ impl History {
             metadata: Vec::new(),
             violations: Vec::new(),
             acknowledged: 0,
+            allowed_reports: Reports::Nothing,
             next_value: 1,
             now: Duration::ZERO,
             trace: DefaultHasher::new(),
@@ -159,6 +172,26 @@ impl History {
             ));
         }
         (before < end).then_some((before, end))
+    }
+
+    /// Checks what a broker reports about copies and conflicts.
+    pub fn check_reports(&mut self, node: &Node) {
+        let copy = match self.allowed_reports {
+            Reports::Nothing => None,
+            Reports::OlderCopy(broker) => Some(broker),
+            Reports::Conflicts => return,
+        };
+        let (broker, diverged) = (node.broker(), node.diverged_groups());
+        let is_expected = |halt: &Halt| *halt == Halt::OlderCopy && copy == Some(broker);
+        let halt = node.halt().filter(|halt| !is_expected(halt));
+        let mut conflicts = node.conflicts();
+        conflicts.retain(|conflict| Some(conflict.broker) != copy);
+        if halt.is_some() || !conflicts.is_empty() || !diverged.is_empty() {
+            self.violated(format!(
+                "{broker} reports a copy or a conflict without cause: halt {halt:?}, \
+                 {conflicts:?}, diverged {diverged:?}"
+            ));
+        }
     }
 
     /// Records a broker crash. The broker's logs may be shorter after the restart.

@@ -27,7 +27,7 @@ pub struct Machine {
     slowness: AtomicU64,
     /// Whether the disk reports syncs before they complete, to test that the checkers detect the
     /// data loss.
-    lies: bool,
+    pub lies: bool,
     /// Added to every sync of the journal.
     sync_delay: Mutex<Duration>,
     /// Takes effect at the broker's next start.

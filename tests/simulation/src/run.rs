@@ -1,7 +1,7 @@
 //! Drives one run step by step: the simulated hosts, and the brokers whose history is checked.
 
 use crate::entropy::{self, Random};
-use crate::history::History;
+use crate::history::{History, Reports};
 use crate::network::Links;
 use crate::world::{self, Hosts, Options, PANICKED, Report, TICK, id, name};
 use parking_lot::Mutex;
@@ -49,6 +49,11 @@ pub trait Cluster {
     /// Exchanges the data directory of that broker, which is down, with its other one.
     fn exchange_data_dirs(&self) {}
 
+    /// The brokers that have exited in order to be started again.
+    fn take_restarts(&self) -> Vec<usize> {
+        Vec::new()
+    }
+
     /// A broker that leads a group whose newest membership is not committed.
     fn leader_changing_members(&self) -> Option<usize> {
         let is_changing = |node: &Node| {
@@ -80,6 +85,9 @@ pub struct Run<'a, C> {
 
 impl<'a, C: Cluster> Run<'a, C> {
     pub fn new(hosts: Hosts<'a>, cluster: Arc<C>) -> Run<'a, C> {
+        if hosts.machines.values().any(|machine| machine.lies) {
+            cluster.history().lock().allowed_reports = Reports::Conflicts;
+        }
         Run {
             hosts,
             cluster,
@@ -145,8 +153,15 @@ impl<'a, C: Cluster> Run<'a, C> {
             .step()
             .map_err(|e| format!("a broker stopped: {e}"))?;
         self.steps += 1;
+        for broker in self.cluster.take_restarts() {
+            self.crash(broker);
+            self.start(broker);
+        }
         if self.steps.is_multiple_of(OBSERVE_EVERY) {
             self.cluster.observe();
+            for node in self.cluster.nodes().values() {
+                self.cluster.history().lock().check_reports(node);
+            }
         }
         if self.steps.is_multiple_of(1000) {
             self.count_traffic();

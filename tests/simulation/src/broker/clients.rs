@@ -1,10 +1,11 @@
 //! Runs the clients of `tidelog-jepsen` on their own simulated host.
 
-use super::cluster::{Change, Cluster, kafka_address};
+use super::cluster::{Change, Cluster, PARTITIONS, kafka_address};
 use crate::network::{Links, SimulatedConnector};
 use crate::world::CLIENTS;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_client::{Producer, ProducerConfig, Record};
 use tidelog_jepsen::run::clients::Clients;
 use tidelog_jepsen::run::members::Members;
 use tidelog_jepsen::run::recorder::Recorder;
@@ -71,5 +72,20 @@ pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
         cluster.history.lock().fail(failure);
     }
     cluster.set_phase(Phase::Ended);
-    std::future::pending().await
+    loop {
+        if cluster.is_writing() && append_to_all(&run).await.is_ok() {
+            cluster.set_is_writing(false);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Uses a new producer, because the cluster may have lost the state of an earlier one.
+async fn append_to_all(run: &jepsen::Run) -> tidelog_client::Result<()> {
+    let producer = Producer::new(run.client(), ProducerConfig::default()).await?;
+    for partition in 0..PARTITIONS {
+        let record = Record::new("append", "split").with_partition(partition);
+        producer.send(record).await?.await?;
+    }
+    producer.close().await
 }

@@ -1,22 +1,24 @@
 //! The brokers of one run, and the state shared by their tasks, the clients and the driver.
 
 use super::clients::Phase;
+use super::copies::{self, Copies};
 use super::tiering;
 use super::wipes::Wipes;
 use crate::entropy::Random;
 use crate::history::{History, StoredBatch};
 use crate::machine::{Machine, MachineHost};
 use crate::run;
-use crate::world::{self, Options, REBUILD_MARKER, id, name, peer_address, read};
+use crate::world::{self, Options, REBUILD_MARKER, id, name, read};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker::config::{BrokerConfig, Service, Source};
+use tidelog_broker::config::Service;
+use tidelog_broker::data_dir::set_aside;
 use tidelog_broker::{Broker, RunningBroker};
 use tidelog_jepsen::check;
-use tidelog_jepsen::run::amqp::{self, AMQP};
+use tidelog_jepsen::run::amqp::AMQP;
 use tidelog_jepsen::run::disk::DiskOptions;
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::recorder::Recorder;
@@ -27,9 +29,9 @@ use tidelog_replication::host::Host;
 use tidelog_replication::{BrokerId, GroupId, Node, Partition};
 
 /// Partitions per topic, except for churned topics.
-const PARTITIONS: i32 = 2;
+pub const PARTITIONS: i32 = 2;
 /// The brokers in `seed.brokers`. A fourth joins them at the start.
-const SEEDS: usize = 3;
+pub const SEEDS: usize = 3;
 /// The broker that joins later, if the cluster is that large.
 const JOINING: usize = 5;
 
@@ -47,6 +49,7 @@ pub struct Cluster {
     /// The replicas last observed on each broker.
     observed_replicas: Mutex<BTreeMap<usize, BTreeSet<GroupId>>>,
     wipes: Mutex<Wipes>,
+    pub copies: Mutex<Copies>,
     state: Mutex<State>,
 }
 
@@ -62,6 +65,8 @@ struct State {
     changes: Vec<Change>,
     /// Whether the last broker has joined.
     joined: bool,
+    /// Whether the clients are to write once more, after they have ended.
+    is_writing: bool,
 }
 
 /// A change to the brokers or their replicas.
@@ -115,58 +120,20 @@ impl Cluster {
             running: Mutex::default(),
             observed_replicas: Mutex::default(),
             wipes: Mutex::default(),
+            copies: Mutex::default(),
             state: Mutex::new(State {
                 phase: Phase::Beginning,
                 recorder: None,
                 before_healing: None,
                 changes: Vec::new(),
                 joined: brokers < JOINING,
+                is_writing: false,
             }),
         })
     }
 
-    fn config(&self, broker: usize) -> BrokerConfig {
-        let mut config = BrokerConfig::default();
-        let seeds = (1..=SEEDS).map(|b| format!("{b}@{}", peer_address(b)));
-        let dir = self.dir.join(broker.to_string());
-        let settings = [
-            ("broker.id", broker.to_string()),
-            ("data.dir", dir.display().to_string()),
-            ("listeners", "0.0.0.0:9092".to_owned()),
-            ("advertised.listeners", kafka_address(broker)),
-            ("peer.listener", "0.0.0.0:9094".to_owned()),
-            ("seed.brokers", seeds.collect::<Vec<_>>().join(",")),
-            // Small sizes and short intervals, so that files roll and are deleted within a run.
-            ("journal.file.bytes", (1 << 20).to_string()),
-            ("journal.direct.io", "false".to_owned()),
-            ("log.cleaner.backoff.ms", "500".to_owned()),
-            ("log.retention.check.interval.ms", "1000".to_owned()),
-            ("disk.reserve.bytes", "0".to_owned()),
-            ("offsets.topic.num.partitions", "2".to_owned()),
-            ("transaction.state.log.num.partitions", "2".to_owned()),
-            ("peer.heartbeat.interval.ms", "100".to_owned()),
-            ("peer.suspicion.timeout.ms", "500".to_owned()),
-            // Short enough that some crashed brokers have their replicas replaced.
-            ("broker.dead.timeout.ms", "1500".to_owned()),
-        ];
-        for (setting, value) in settings {
-            config.put(setting, &value, Source::Set).expect("a setting");
-        }
-        if self.store.is_some() {
-            for (setting, value) in tiering::settings(self.options.seed) {
-                config.put(setting, value, Source::Set).expect("a setting");
-            }
-        }
-        if self.options.workloads.contains(AMQP) {
-            let listener = format!("0.0.0.0:{}", amqp::PORT);
-            // Short enough that faults end the runs of brokers.
-            let timeout = ("messaging.broker.timeout.ms", "1000");
-            let replicas = ("default.replication.factor", "3");
-            for (setting, value) in [("amqp.listeners", &*listener), timeout, replicas] {
-                config.put(setting, value, Source::Set).expect("a setting");
-            }
-        }
-        config
+    pub fn data_dir(&self, broker: usize) -> PathBuf {
+        self.dir.join(broker.to_string())
     }
 }
 
@@ -180,6 +147,10 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
     let failure = run_until_failure(&cluster, broker).await;
     if cluster.wipes.lock().has_returned(broker) && failure.contains("has been replaced") {
         cluster.running.lock().remove(&broker);
+        return std::future::pending().await;
+    }
+    if set_aside::is_ordered(&cluster.data_dir(broker)) {
+        cluster.copies.lock().restarts.push(broker);
         return std::future::pending().await;
     }
     Err(failure.into())
@@ -220,6 +191,22 @@ impl Cluster {
 
     pub fn set_phase(&self, phase: Phase) {
         self.state.lock().phase = phase;
+    }
+
+    pub fn is_writing(&self) -> bool {
+        self.state.lock().is_writing
+    }
+
+    pub fn set_is_writing(&self, is_writing: bool) {
+        self.state.lock().is_writing = is_writing;
+    }
+
+    /// Whether all brokers that have joined are running, and follow a controller.
+    pub fn all_know_a_controller(&self) -> bool {
+        let joined = self.brokers - usize::from(!self.state.lock().joined);
+        let running = self.running.lock();
+        let mut nodes = running.values().map(|broker| &broker.cluster.node);
+        running.len() == joined && nodes.all(|node| node.metadata_leader().is_some())
     }
 
     /// Registers the recorder once the clients start.
@@ -297,9 +284,11 @@ impl Cluster {
     }
 
     /// Whether any broker is still rebuilding its replicas.
-    fn is_rebuilding(&self) -> bool {
-        let marker = |broker: usize| self.dir.join(broker.to_string()).join(REBUILD_MARKER);
-        self.wipes.lock().is_pending() || (1..=self.brokers).any(|broker| marker(broker).exists())
+    pub fn is_rebuilding(&self) -> bool {
+        let marker = |broker: usize| self.data_dir(broker).join(REBUILD_MARKER);
+        self.wipes.lock().is_pending()
+            || self.copies.lock().restored.is_some()
+            || (1..=self.brokers).any(|broker| marker(broker).exists())
     }
 
     /// Whether every open replica of the `append` topic has left records to the store.
@@ -352,6 +341,14 @@ impl Cluster {
                 found.push("nothing was acknowledged, or nothing was read".to_owned());
             }
         }
+        for violation in found {
+            self.history.lock().fail(violation);
+        }
+        self.compare_replicas();
+    }
+
+    pub fn compare_replicas(&self) {
+        let mut found = Vec::new();
         for (name, replicas) in self.replicas().values() {
             let open = replicas.iter().filter_map(|(b, r)| Some((*b, r.as_ref()?)));
             let logs: Result<Vec<_>, String> = open
@@ -463,20 +460,28 @@ impl run::Cluster for Cluster {
 
     fn corrupt_journal(&self, broker: usize) -> bool {
         // A majority must stay intact, even for a partition with two replicas.
-        !self.is_rebuilding() && world::lose_journal(&self.dir.join(broker.to_string()))
+        !self.is_rebuilding() && world::lose_journal(&self.data_dir(broker))
     }
 
     fn wipe(&self, broker: usize) -> bool {
-        let data_dir = self.dir.join(broker.to_string());
-        !self.is_rebuilding() && self.wipes.lock().wipe(broker, &data_dir)
+        let is_copied = self.copies.lock().taken == Some(broker);
+        !is_copied
+            && !self.is_rebuilding()
+            && self.wipes.lock().wipe(broker, &self.data_dir(broker))
     }
 
     fn wiped_broker(&self) -> Option<usize> {
-        self.wipes.lock().broker_that_can_return()
+        let restored = self.copies.lock().restored;
+        let wiped = self.wipes.lock().broker_that_can_return();
+        wiped.filter(|_| restored.is_none())
     }
 
     fn exchange_data_dirs(&self) {
         self.wipes.lock().exchange();
+    }
+
+    fn take_restarts(&self) -> Vec<usize> {
+        std::mem::take(&mut self.copies.lock().restarts)
     }
 
     fn restore_members(&self) {
@@ -486,8 +491,16 @@ impl run::Cluster for Cluster {
     fn observe(&self) {
         let mut history = self.history.lock();
         for (broker, node) in self.nodes() {
+            let mut copies = self.copies.lock();
+            if copies.outvoted == Some(broker) {
+                continue;
+            }
             if node.new_directory().is_none() {
                 self.wipes.lock().record_admitted(broker);
+                let is_replaced = |copy: &mut usize| {
+                    *copy == broker && copies::is_set_aside(&self.data_dir(broker))
+                };
+                copies.restored.take_if(is_replaced);
             }
             let present: BTreeSet<_> = node.partitions().iter().map(|p| p.spec().group).collect();
             let mut observed_replicas = self.observed_replicas.lock();

@@ -1,10 +1,13 @@
 //! Simulates complete brokers with the clients and checkers of `tidelog-jepsen`, covering
 //! coordinators, transactions, groups, compaction, queues, topic churn and reassignments. A run
 //! injects faults for a while, then heals the cluster, which must converge and contain everything
-//! that was acknowledged. Half of the seeds without queues also use `tiering`.
+//! that was acknowledged. Half of the seeds without queues also use `tiering`, and the
+//! others restore `copies` of data directories.
 
 mod clients;
 mod cluster;
+mod copies;
+mod settings;
 mod tiering;
 mod wipes;
 
@@ -53,7 +56,8 @@ pub fn run(
     choose_workloads: fn(&mut Random) -> BTreeSet<String>,
 ) -> Result<Report, Vec<String>> {
     let mut random = Random::new(options.seed, 1);
-    let brokers = if random.one_in(3) { 5 } else { 3 };
+    let is_large = random.one_in(3) && !copies::ends_with_split(options);
+    let brokers = if is_large { 5 } else { 3 };
     let workloads = choose_workloads(&mut random);
     let mut hosts = run::hosts(options, brokers, &mut random);
     let cluster = Cluster::new(options, brokers, hosts.machines.clone(), workloads);
@@ -68,19 +72,22 @@ pub fn run(
         clients::run(clients.clone(), links.clone())
     });
     let mut run = Run::new(hosts, cluster);
-    let done = run.inject_faults_and_heal(random);
+    let mut done = run.inject_faults_and_heal(random, copies::restores_copy(options));
+    if copies::ends_with_split(options) {
+        done = done.and_then(|()| run.split(&mut Random::new(options.seed, 8)));
+    }
     run.report(done)
 }
 
 impl Run<'_, Cluster> {
-    fn inject_faults_and_heal(&mut self, mut random: Random) -> Result<(), String> {
-        self.until("the topics are created", STARTUP_TIMEOUT, |cluster| {
-            cluster.phase() == Phase::Working
-        })?;
-        let begin = self.hosts.sim.elapsed() + random.millis(500, 3_000);
-        let end = begin + random.millis(3_000, 12_000);
-        self.advance_to(begin)?;
-        let mut faults = Faults::new(random);
+    /// Injects faults for `time`, and ends them. `meanwhile` runs before every step.
+    fn inject_faults(
+        &mut self,
+        faults: &mut Faults,
+        time: Duration,
+        mut meanwhile: impl FnMut(&mut Self),
+    ) -> Result<(), String> {
+        let end = self.hosts.sim.elapsed() + time;
         let (store, seed) = (self.cluster.store.clone(), self.cluster.options.seed);
         let mut store_faults = store.map(|store| StoreFaults::new(store, seed));
         while self.hosts.sim.elapsed() < end {
@@ -89,10 +96,49 @@ impl Run<'_, Cluster> {
             if let Some(event) = store_faults.as_mut().and_then(|faults| faults.tick(now)) {
                 self.note(&event);
             }
+            meanwhile(self);
             self.step()?;
         }
         faults.end(self);
         store_faults.iter_mut().for_each(StoreFaults::end);
+        Ok(())
+    }
+
+    /// Takes a copy during some faults, and restores it before some more. The calm between them counts
+    /// towards `time`.
+    fn inject_faults_and_copy(
+        &mut self,
+        faults: &mut Faults,
+        time: Duration,
+    ) -> Result<(), String> {
+        let mut random = Random::new(self.cluster.options.seed, 7);
+        let (broker, part) = (1 + random.below(cluster::SEEDS), time / 3);
+        let copy_at = self.hosts.sim.elapsed() + random.millis(0, part.as_millis() as u64 / 2);
+        self.inject_faults(faults, part, |run| {
+            if run.hosts.sim.elapsed() >= copy_at {
+                run.take_copy(broker);
+            }
+        })?;
+        self.restore_copy()?;
+        self.inject_faults(faults, part, |_| {})
+    }
+
+    fn inject_faults_and_heal(
+        &mut self,
+        mut random: Random,
+        restores_copy: bool,
+    ) -> Result<(), String> {
+        self.until("the topics are created", STARTUP_TIMEOUT, |cluster| {
+            cluster.phase() == Phase::Working
+        })?;
+        let begin = self.hosts.sim.elapsed() + random.millis(500, 3_000);
+        let time = random.millis(3_000, 12_000);
+        self.advance_to(begin)?;
+        let mut faults = Faults::new(random);
+        match restores_copy {
+            true => self.inject_faults_and_copy(&mut faults, time)?,
+            false => self.inject_faults(&mut faults, time, |_| {})?,
+        }
         self.note("healed");
         self.cluster.heal();
         self.until(

@@ -1,0 +1,53 @@
+//! The configuration of a simulated broker.
+
+use super::cluster::{Cluster, SEEDS, kafka_address};
+use super::tiering;
+use crate::world::peer_address;
+use tidelog_broker::config::{BrokerConfig, Source};
+use tidelog_jepsen::run::amqp::{self, AMQP};
+
+impl Cluster {
+    pub fn config(&self, broker: usize) -> BrokerConfig {
+        let mut config = BrokerConfig::default();
+        let seeds = (1..=SEEDS).map(|b| format!("{b}@{}", peer_address(b)));
+        let dir = self.data_dir(broker);
+        let settings = [
+            ("broker.id", broker.to_string()),
+            ("data.dir", dir.display().to_string()),
+            ("listeners", "0.0.0.0:9092".to_owned()),
+            ("advertised.listeners", kafka_address(broker)),
+            ("peer.listener", "0.0.0.0:9094".to_owned()),
+            ("seed.brokers", seeds.collect::<Vec<_>>().join(",")),
+            // Small sizes and short intervals, so that files roll and are deleted within a run.
+            ("journal.file.bytes", (1 << 20).to_string()),
+            ("journal.direct.io", "false".to_owned()),
+            ("log.cleaner.backoff.ms", "500".to_owned()),
+            ("log.retention.check.interval.ms", "1000".to_owned()),
+            ("disk.reserve.bytes", "0".to_owned()),
+            ("offsets.topic.num.partitions", "2".to_owned()),
+            ("transaction.state.log.num.partitions", "2".to_owned()),
+            ("peer.heartbeat.interval.ms", "100".to_owned()),
+            ("peer.suspicion.timeout.ms", "500".to_owned()),
+            // Short enough that some crashed brokers have their replicas replaced.
+            ("broker.dead.timeout.ms", "1500".to_owned()),
+        ];
+        for (setting, value) in settings {
+            config.put(setting, &value, Source::Set).expect("a setting");
+        }
+        if self.store.is_some() {
+            for (setting, value) in tiering::settings(self.options.seed) {
+                config.put(setting, value, Source::Set).expect("a setting");
+            }
+        }
+        if self.options.workloads.contains(AMQP) {
+            let listener = format!("0.0.0.0:{}", amqp::PORT);
+            // Short enough that faults end the runs of brokers.
+            let timeout = ("messaging.broker.timeout.ms", "1000");
+            let replicas = ("default.replication.factor", "3");
+            for (setting, value) in [("amqp.listeners", &*listener), timeout, replicas] {
+                config.put(setting, value, Source::Set).expect("a setting");
+            }
+        }
+        config
+    }
+}
