@@ -20,13 +20,21 @@ pub enum Verdict {
 }
 
 /// Adds a run to the timeline of a directory whose journal has come to `found_end`.
+///
+/// The first run is numbered by the journal, which has had more batches than runs. A directory that has
+/// only lost its timeline therefore continues above the runs that its peers know.
 pub fn begin_run(timeline: &mut Timeline, id: u64, found_end: u64) {
-    let number = last(timeline).map_or(1, |run| run.number + 1);
+    let is_first = timeline.runs.is_empty();
+    let number = match is_first {
+        true => timeline.journal_end.max(1),
+        false => last_number(timeline) + 1,
+    };
     timeline.runs.push(Run {
         number,
         id,
         previous_end: found_end,
         has_taken_part: false,
+        is_first,
     });
     trim(timeline);
 }
@@ -99,8 +107,10 @@ fn has_forked(one: &Timeline, other: &Timeline) -> bool {
     };
     let number = last_number(earlier);
     let differs = |a: &Run| run(later, a.number).is_some_and(|b| a.id != b.id);
-    let is_cut_short = end_of(later, number).is_some_and(|end| end < earlier.journal_end);
-    earlier.runs.iter().any(differs) || number < last_number(later) && is_cut_short
+    let next = later.runs.iter().find(|run| run.number > number);
+    let next = next.filter(|run| run.number == number + 1 || run.is_first);
+    let is_cut_short = next.is_some_and(|run| run.previous_end < earlier.journal_end);
+    is_cut_short || earlier.runs.iter().any(differs)
 }
 
 /// Whether a directory, whose current timeline is `own`, lacks a state that a peer has `seen`.
@@ -252,6 +262,20 @@ mod tests {
             ..copy
         };
         assert_eq!(verdict(successor), Verdict::Compatible);
+    }
+
+    #[test]
+    fn a_directory_that_has_lost_its_timeline_is_judged_by_its_journal() {
+        let seen = after(new_directory(), 0, &[Step::Write; 9]);
+        for (journal_end, expected) in [(10, Verdict::Compatible), (9, Verdict::OlderCopy(OWNER))] {
+            let mut own = Timeline {
+                broker: OWNER.0,
+                journal_end,
+                ..Timeline::default()
+            };
+            begin_run(&mut own, 77, journal_end);
+            assert_eq!(verdict(&own, &seen), expected);
+        }
     }
 
     #[test]

@@ -37,6 +37,10 @@ impl Transport {
             self.check_recoveries(hello, direction).await?;
             self.check_timelines(hello, direction)?;
         }
+        self.check_not_halted()
+    }
+
+    fn check_not_halted(&self) -> Result<(), HelloRejection> {
         match self.conflicts.halt() {
             Some(halt) => Err(HelloRejection::new(Kind::Conflict, self.describe(&halt))),
             None => Ok(()),
@@ -159,6 +163,8 @@ impl Transport {
         let process = (BrokerId(hello.broker), hello.address.as_str());
         let is_alive = self.is_alive(process.0);
         let claim = self.timelines.claim(process, own_timeline(hello), is_alive);
+        // A halt revokes only the claims that exist.
+        self.check_not_halted()?;
         claim.map_err(|Contest { address, duration }| {
             let reason = two_processes(hello, &address);
             // The connections of a machine that has just crashed stay open until it is suspected.

@@ -114,10 +114,8 @@ fn move_state(path: &Path, kept: &Path) -> io::Result<()> {
 
 /// The successor knows that its cluster exists, so it never helps to form another one.
 fn begin_successor(path: &Path, broker: BrokerId, order: &Order) -> Result<(), DataDirError> {
-    let earlier = Roster::read(&path.join(&order.name), order.incarnation.as_u128());
     let roster = Roster {
         met_cluster: order.cluster_id.clone(),
-        addresses: earlier.unwrap_or_default().addresses,
         ..Roster::new(order.successor.as_u128())
     };
     roster.write(path).map_err(|e| io_error(path, e))?;
