@@ -171,18 +171,25 @@ impl RunningBroker {
         };
         let machine = StateMachine::new(metadata.clone(), changed, hooks);
         let node_config = node_config(&config, &data_dir, peer_tls);
-        let node = Node::start_on(host, node_config, Box::new(machine)).await?;
+        let order = recovery::audit::AuditedOrder::find(&config, &audit);
+        let node = Node::start_on(host, node_config, Box::new(machine)).await;
+        if let Some(order) = order {
+            order.conclude(node.as_deref());
+        }
+        let node = node?;
         let cluster = Arc::new(Cluster {
             id: config.broker_id(),
             config: config.clone(),
             settings,
-            remote: store.map(|store| RemoteStorage::new(store, &config, &node, data_dir.path())),
+            remote: store
+                .map(|store| RemoteStorage::new(store, &config, &node, &metadata, data_dir.path())),
             node,
             recent_batches: RecentCache::new(recent_batches::BYTES_MAX),
             metadata: metadata.clone(),
             opened_index: AtomicU64::new(0),
             metadata_changes: changes.clone(),
             applied_everywhere: AtomicU64::new(0),
+            voters_index: AtomicU64::new(0),
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),

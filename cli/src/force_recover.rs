@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tidelog_broker::config::BrokerConfig;
-use tidelog_broker::recovery::offline::{LocalPlan, Survivor};
+use tidelog_broker::recovery::offline::{LocalPlan, Request, Survivor};
 use tidelog_commands::cluster::force_recover::{DataDir, RecoveryResponse};
 use tidelog_commands::output;
 
@@ -30,10 +30,16 @@ impl DataDir for LocalDataDir {
     fn plan(
         &mut self,
         lost: &[i32],
-        survivors: &BTreeMap<i32, String>,
+        awaited: &BTreeMap<i32, String>,
+        is_restored: bool,
     ) -> Result<RecoveryResponse> {
+        let request = Request {
+            lost,
+            awaited,
+            is_restored,
+        };
         output::run(async {
-            self.plan = Some(self.survivor.plan(lost, survivors).await?);
+            self.plan = Some(self.survivor.plan(&request).await?);
             Ok(())
         })?;
         Ok(self

@@ -776,8 +776,8 @@ components:
         owner: { type: string, description: The user with whose permissions the webhook reads the topic. }
         dead_letter_topic: { type: [string, "null"] }
         state:
-          description: An `unvalidated` webhook waits for its receiver's consent.
-          enum: [active, paused, unvalidated]
+          description: An `unvalidated` webhook waits for its receiver's consent, and a `held` one for the release of a restored cluster.
+          enum: [active, paused, unvalidated, held]
         reason: { type: [string, "null"], description: Why the webhook is not active. }
 
     WebhookWithSecret:

@@ -216,6 +216,29 @@ impl Cluster {
         })
     }
 
+    /// Configures brokers with the same ids and settings, but with other ports and directories. None
+    /// of them is started, so that the caller can give them copies of this cluster's data.
+    ///
+    /// # Errors
+    /// Fails if the configuration files cannot be written.
+    pub fn configure_twin(&self) -> Result<Self> {
+        let seed_count = self.seeds.split(',').count();
+        let options = ClusterOptions {
+            brokers: seed_count.try_into()?,
+            settings: self.settings.clone(),
+            sets_replication_factor: false,
+            ..ClusterOptions::default()
+        };
+        let mut twin = Self::configure(options, None)?;
+        let dir = twin.dir.as_ref().context("the cluster directory")?;
+        for id in self.brokers[seed_count..].iter().map(|broker| broker.id) {
+            let broker = Broker::new(id, dir.path(), [free_port()?, free_port()?, free_port()?]);
+            broker.write_config(&twin.seeds, &settings_of(id, &twin.settings, false))?;
+            twin.brokers.push(broker);
+        }
+        Ok(twin)
+    }
+
     /// Sets the binary that brokers are started with from now on.
     pub fn use_binary(&mut self, binary: &Path) {
         binary.clone_into(&mut self.binary);

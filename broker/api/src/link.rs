@@ -32,6 +32,8 @@ pub struct LinkView {
     pub seal: Option<Seal>,
     /// Whether the records may have the fields of `metadata.version` 8.
     pub has_version_8: bool,
+    /// The cluster was restored from copies, and must not contact any source until it is released.
+    pub is_held: bool,
 }
 
 pub struct LocalTopic {

@@ -12,7 +12,7 @@ const READ_BYTES: usize = 1 << 20;
 pub enum LoadOutcome {
     /// All records below this offset were replayed.
     Complete(i64),
-    /// `keep_going` returned `false`.
+    /// `keep_going` returned `false`, or the replica was closed.
     Abandoned,
     /// The log cannot be read at this offset.
     Unreadable(i64, StorageError),
@@ -33,6 +33,8 @@ pub fn replay<S: Shard>(
         }
         let read = match log.read(next, end, READ_BYTES, true) {
             Ok(read) => read,
+            Err(StorageError::Closed { .. }) => return LoadOutcome::Abandoned,
+            Err(_) if !keep_going() => return LoadOutcome::Abandoned,
             Err(error) => return LoadOutcome::Unreadable(next, error),
         };
         if read.next_offset <= next {
@@ -111,4 +113,25 @@ fn read_marker(
         coordinator_epoch,
         commit,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transaction::{TransactionConfig, TransactionShard};
+    use tidelog_storage::batch::rebuild::filler;
+    use tidelog_storage::log::LogConfig;
+
+    #[test]
+    fn a_replica_that_is_removed_during_the_replay_is_not_unreadable() {
+        let dir = std::env::temp_dir().join(format!("tidelog-{}", uuid::Uuid::new_v4()));
+        let log = PartitionLog::open(&dir, [1; 16], LogConfig::default(), None).expect("opened");
+        log.append_copied(&filler(0, 9, 1)).expect("appended");
+        let mut shard = TransactionShard::new(TransactionConfig {
+            timeout_max_ms: 1,
+            id_expiration_ms: 1,
+        });
+        let outcome = replay(&mut shard, &log, || log.delete().is_ok());
+        assert!(matches!(outcome, LoadOutcome::Abandoned), "{outcome:?}");
+    }
 }

@@ -47,6 +47,12 @@ pub trait Forwarder: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether messages may leave the cluster. They wait while the cluster
+    /// [is held](Forwarders::is_held).
+    fn is_outgoing(&self) -> bool {
+        true
+    }
+
     /// Describes, for the audit log and without secrets, where the messages of a queue with these
     /// `attributes` go.
     fn target(&self, forwarding: &Forwarding, attributes: &Table) -> Option<String>;
@@ -84,6 +90,12 @@ pub trait Forwarders: Send + Sync + 'static {
     fn register_forwarder(&self, handler: &'static str, forwarder: Arc<dyn Forwarder>);
 
     fn vault(&self) -> Arc<dyn Vault>;
+
+    /// Returns whether the cluster was restored from copies, and has not been released since.
+    fn is_held(&self) -> bool;
+
+    /// Describes the queues with an [outgoing](Forwarder::is_outgoing) forwarding that is not paused.
+    fn outgoing_deliveries(&self) -> Vec<String>;
 
     /// Like [`Queues::publish`](crate::Queues::publish), and also queues a changed copy for each
     /// matching [rule with an action](crate::routing::ACTION_ARGUMENT) of the message's exchange.

@@ -176,7 +176,9 @@ impl LogSource {
         let is_expected = matches!(
             failure,
             ReadFailure::Remote { .. }
-                | ReadFailure::Storage(StorageError::OffsetOutOfRange { .. })
+                | ReadFailure::Storage(
+                    StorageError::OffsetOutOfRange { .. } | StorageError::Closed { .. }
+                )
         );
         if !is_expected && !std::mem::replace(&mut self.is_failing, true) {
             let topic = &self.partition.spec().topic;

@@ -105,6 +105,7 @@ impl LinkHost for FrontEnd {
             links: image.links.values().cloned().collect(),
             mirrors: image.mirrors.values().filter_map(with_count).collect(),
             seal: image.standby.seal.clone(),
+            is_held: self.is_held(),
             has_version_8: image.metadata_version() >= FIRST_WITH_STANDBYS,
         }
     }

@@ -83,6 +83,11 @@ impl FrontEnd {
         &self.broker().cluster.config
     }
 
+    /// Whether the cluster was restored from copies, and has not been released since.
+    pub fn is_held(&self) -> bool {
+        self.broker().cluster.is_held()
+    }
+
     /// The messaging core, until the broker stops.
     pub fn messaging(&self) -> Option<Arc<dyn tidelog_messaging::Messaging>> {
         self.broker().messaging()

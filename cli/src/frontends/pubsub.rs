@@ -31,7 +31,10 @@ pub fn settings(config: &BrokerConfig) -> Result<Config> {
 /// A broker without a listener still pushes for the subscriptions that it leads.
 pub fn serve(running: &mut RunningBroker) {
     let config = &running.broker.cluster.config;
-    match (settings(config), super::push::sender(config)) {
+    match (
+        settings(config),
+        super::push::sender_of(&running.front_end()),
+    ) {
         (Ok(config), Ok(sender)) => {
             let core = Arc::new(running.messaging.clone());
             let server = Server::start(core.clone(), core, config, sender);

@@ -12,7 +12,7 @@ pub fn routes(broker: &FrontEnd) -> Router {
     let Some(core) = broker.messaging().filter(|_| config.fixed.rest_enable) else {
         return Router::new();
     };
-    let sender = push::sender(config).expect("the settings were checked before the start");
+    let sender = push::sender_of(broker).expect("the settings were checked before the start");
     // Event streams must leave connections for health checks and other requests.
     let streams_max = config.fixed.http_max_connections.div_ceil(2);
     let server = Server::new(Arc::new(broker.clone()), core, sender, streams_max);

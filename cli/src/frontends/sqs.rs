@@ -71,7 +71,10 @@ fn signer(path: &str) -> Result<Signer> {
 /// A broker without a listener still forwards the subscriptions that it leads.
 pub fn serve(running: &mut RunningBroker) {
     let config = &running.broker.cluster.config;
-    match (settings(config), super::push::sender(config)) {
+    match (
+        settings(config),
+        super::push::sender_of(&running.front_end()),
+    ) {
         (Ok((config, signer)), Ok(sender)) => {
             let routes =
                 tidelog_sqs::start(Arc::new(running.messaging.clone()), config, sender, signer);

@@ -124,6 +124,7 @@ mod transaction_commands;
 mod transaction_limits;
 mod transactions;
 mod transfers;
+mod unregistering;
 mod upgrade;
 mod waits;
 

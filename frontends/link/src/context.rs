@@ -14,6 +14,9 @@ use tidelog_client::{Admin, ByteStream, ClientConfig, Connector};
 use tidelog_proto_link::{Link, Mirror, Missing, Scope};
 use tidelog_values::clock::now_ms;
 
+/// Why the links of a [held](LinkView::is_held) cluster do nothing.
+pub const HELD: &str =
+    "the cluster was restored from copies, and contacts no source until `tidelog cluster release`";
 const CLIENT_ID: &str = "tidelog-link";
 /// Tasks repeat their rounds, so they wait only briefly for a hung broker.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,6 +96,7 @@ impl Context {
     /// Opens a new client of a source, or of this cluster.
     pub async fn connect(&self, profile: Option<&str>, request_timeout: Duration) -> Result<Peer> {
         let mut config = match profile {
+            Some(_) if self.host.view().is_held => return Err(Error::new(HELD)),
             Some(name) => self.sources.get(name).cloned().ok_or_else(|| {
                 let broker = self.host.broker_id();
                 Error::new(format!(

@@ -118,7 +118,9 @@ fn wanted_tasks(context: &Context, view: &LinkView) -> BTreeSet<TaskKey> {
             (Job::Conflicts, has(MirrorState::Writable)),
         ];
         for (job, is_needed) in jobs {
-            if is_needed && (is_controller || job == Job::Fetch) {
+            // Only the transitions need no source.
+            let is_held = view.is_held && job != Job::Transitions;
+            if is_needed && !is_held && (is_controller || job == Job::Fetch) {
                 wanted.insert((link.name.clone(), link.source.clone(), job));
             }
         }

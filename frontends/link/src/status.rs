@@ -1,6 +1,6 @@
 //! Describes links, from the metadata and the leaders of their partitions.
 
-use crate::context::{Context, is_following, mirrors_of};
+use crate::context::{Context, HELD, is_following, mirrors_of};
 use crate::coverage;
 use futures_util::future::{BoxFuture, join_all};
 use std::collections::BTreeSet;
@@ -25,6 +25,7 @@ pub fn local(context: &Context, link: &str, topics: &[String]) -> LinkResponse {
     let is_selected = |name: &str| link.is_empty() || name == link;
     let mut response = LinkResponse {
         cluster_id: view.cluster_id.clone(),
+        is_held: view.is_held,
         ..LinkResponse::default()
     };
     let is_promoting = context.host.is_controller()
@@ -41,6 +42,7 @@ pub fn local(context: &Context, link: &str, topics: &[String]) -> LinkResponse {
             let waits = report.waits.values().filter(|_| is_promoting);
             let waits = waits.map(|wait| format!("the promotion waits: {wait}"));
             let texts = report.warnings.values().flatten().cloned().chain(waits);
+            let texts = texts.chain(view.is_held.then(|| HELD.to_owned()));
             response
                 .warnings
                 .extend(BTreeSet::from_iter(texts).into_iter().map(|text| Warning {

@@ -27,7 +27,10 @@ type Lookup = OnceCell<Result<Vec<SocketAddr>, String>>;
 
 /// Calls allowed receivers. Clones share their connections.
 #[derive(Clone)]
-pub struct Sender(Arc<Shared>);
+pub struct Sender {
+    shared: Arc<Shared>,
+    is_held: Arc<dyn Fn() -> bool + Send + Sync>,
+}
 
 struct Shared {
     targets: Targets,
@@ -40,12 +43,25 @@ struct Shared {
 impl Sender {
     /// Creates a sender that verifies `https:` receivers against `trust_roots`.
     pub fn new(targets: Targets, trust_roots: TrustRoots) -> Sender {
-        Sender(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             targets,
             tls: TlsClient::new(trust_roots),
             pool: Pool::default(),
             lookups: Mutex::default(),
-        }))
+        });
+        Sender {
+            shared,
+            is_held: Arc::new(|| false),
+        }
+    }
+
+    /// Makes every attempt fail with [`PushError::Held`] while `is_held` returns true.
+    #[must_use]
+    pub fn with_hold(self, is_held: impl Fn() -> bool + Send + Sync + 'static) -> Sender {
+        Sender {
+            is_held: Arc::new(is_held),
+            ..self
+        }
     }
 
     /// Checks a URL without resolving its host.
@@ -63,7 +79,7 @@ impl Sender {
             )));
         }
         let url = Url::parse(url).map_err(|error| PushError::Invalid(error.to_string()))?;
-        if self.0.targets.allows_host(url.host(), url.port()) {
+        if self.shared.targets.allows_host(url.host(), url.port()) {
             return Ok(url);
         }
         let host = url.uri().host().unwrap_or_default();
@@ -73,8 +89,11 @@ impl Sender {
     /// Sends the request. If a reused connection breaks, the receiver may get the request twice.
     ///
     /// # Errors
-    /// Fails if the target is not allowed, or no status arrives in time.
+    /// Fails if the cluster is held, the target is not allowed, or no status arrives in time.
     pub async fn send(&self, request: Request) -> Result<Response, PushError> {
+        if (self.is_held)() {
+            return Err(PushError::Held);
+        }
         let began = Instant::now();
         let deadline = began + request.timeout;
         let processing = request.processing.clone().unwrap_or_default();
@@ -95,7 +114,7 @@ impl Sender {
         let body = timeout_at(deadline, Limited::new(body, BODY_BYTES_MAX).collect()).await;
         let body = body.ok().and_then(Result::ok);
         if body.is_some() {
-            self.0.pool.put(connection);
+            self.shared.pool.put(connection);
         }
         let status = head.status.as_u16();
         Ok(Response {
@@ -115,11 +134,11 @@ impl Sender {
         let request = request.to_http(&url)?;
         let failed = |reason| PushError::Connection(format!("{}: {reason}", url.authority()));
         let addresses = self.resolve(&url).await.map_err(failed)?;
-        if !self.0.targets.allows_addresses(&addresses) {
+        if !self.shared.targets.allows_addresses(&addresses) {
             return Err(PushError::ForbiddenAddress(url.host().to_owned()));
         }
         // The receiver may be closing an idle connection just now, which is not a failure.
-        if let Some(mut connection) = self.0.pool.take(&url, &addresses)
+        if let Some(mut connection) = self.shared.pool.take(&url, &addresses)
             && connection.requests.ready().await.is_ok()
             && let Ok(response) = connection.requests.send_request(request.clone()).await
         {
@@ -133,7 +152,7 @@ impl Sender {
 
     async fn resolve(&self, url: &Url) -> Result<Vec<SocketAddr>, String> {
         let lookup = {
-            let mut lookups = self.0.lookups.lock();
+            let mut lookups = self.shared.lookups.lock();
             lookups.retain(|_, lookup| lookup.strong_count() > 0);
             let slot = lookups
                 .entry((url.host().to_owned(), url.port()))
@@ -154,7 +173,7 @@ impl Sender {
         stream.set_nodelay(true)?;
         let address = stream.peer_addr()?;
         let stream: Box<dyn Stream> = match url.is_encrypted() {
-            true => self.0.tls.connect(url.host(), stream).await?,
+            true => self.shared.tls.connect(url.host(), stream).await?,
             false => Box::new(stream),
         };
         Connection::new(stream, url, address)

@@ -186,6 +186,9 @@ pub struct LinkResponse {
     pub progress: Vec<QueueProgress>,
     #[prost(message, optional, tag = "11")]
     pub keyed: Option<KeyedPage>,
+    /// The cluster was restored from copies, and its links wait for its release.
+    #[prost(bool, tag = "12")]
+    pub is_held: bool,
 }
 
 /// A condition that the operator should know of, such as an unreachable source or a setting that is

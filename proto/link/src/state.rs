@@ -261,11 +261,12 @@ impl Seal {
 }
 
 impl Link {
-    /// The state, as commands and the console show it.
-    pub fn state_name(&self) -> &'static str {
+    /// The state, as commands and the console show it. `is_held` says whether the cluster is held.
+    pub fn state_name(&self, is_held: bool) -> &'static str {
         match (self.is_paused, self.has_ended) {
             (true, _) => "paused",
             (false, true) => "ended",
+            (false, false) if is_held => "held",
             (false, false) if self.missing().is_empty() => "active",
             (false, false) => "incomplete",
         }

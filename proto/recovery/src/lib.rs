@@ -4,6 +4,8 @@
 //! A [`RecoveryRequest`] travels in the tagged field [`TAG`] of an IncrementalAlterConfigs request
 //! without resources. The response has a [`RecoveryResponse`] in the same field.
 
+pub mod release;
+
 use prost::{Enumeration, Message};
 
 /// Far above the tags that Kafka assigns.
@@ -86,6 +88,9 @@ pub struct Recovery {
     pub transactions: Vec<TransactionRecovery>,
     #[prost(string, repeated, tag = "7")]
     pub paused_links: Vec<String>,
+    /// The data directories were restored from copies, so no replica counts as intact.
+    #[prost(bool, tag = "8")]
+    pub is_restored: bool,
 }
 
 /// What a recovery does to a partition.
@@ -133,6 +138,10 @@ pub struct PartitionRecovery {
     /// The highest offset that a consumer group had committed.
     #[prost(int64, optional, tag = "11")]
     pub highest_commit: Option<i64>,
+    /// The brokers that have a replica although the metadata lists none, because their copies are
+    /// from before a reassignment. Only the command that records the choices has them.
+    #[prost(int32, repeated, tag = "12")]
+    pub former_replicas: Vec<i32>,
 }
 
 /// A partition's log, before any transaction is ended.

@@ -1,7 +1,7 @@
 //! `force-recover.json`: an operator's order to recover the metadata group at the next start.
 
 use crate::transport::history::MetadataRecovery;
-use crate::transport::roster::write_json;
+use crate::transport::roster::{Roster, write_json};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -25,11 +25,42 @@ pub struct RecoveryOrder {
     pub awaited: Vec<i32>,
     /// The choice, once this broker has recorded it.
     pub choice: Option<MetadataRecovery>,
+    /// The data directories were restored from copies. The original cluster may still be running, so
+    /// such an order neither expires nor is cancelled.
+    #[serde(default)]
+    pub is_restored: bool,
+    /// The directory was marked as replaced, so another one may have voted under its broker's id.
+    #[serde(default)]
+    pub was_replaced: bool,
+    /// The operating system's user who gave the order, for the audit log.
+    #[serde(default)]
+    pub uid: Option<u32>,
 }
 
 impl RecoveryOrder {
     pub fn path(data_dir: &Path) -> PathBuf {
         data_dir.join(FILE_NAME)
+    }
+
+    /// An empty order of the user who runs this process.
+    pub fn of_current_user() -> RecoveryOrder {
+        RecoveryOrder {
+            uid: Some(rustix::process::getuid().as_raw()),
+            ..RecoveryOrder::default()
+        }
+    }
+
+    /// Lets the directory with this incarnation id start although it is marked as replaced. Call
+    /// after an order is stored.
+    ///
+    /// # Errors
+    /// Fails if the data directory cannot be written.
+    pub fn clear_replaced_mark(data_dir: &Path, incarnation: u128) -> io::Result<()> {
+        let mut roster = Roster::read(data_dir, incarnation)?;
+        match std::mem::take(&mut roster.is_replaced) {
+            true => roster.write(data_dir),
+            false => Ok(()),
+        }
     }
 
     /// # Errors
@@ -42,12 +73,19 @@ impl RecoveryOrder {
         }
     }
 
+    /// Changes a broker's address, unless the operator has named one.
+    pub(super) fn set_address(&mut self, broker: i32, address: &str) {
+        if !self.awaited.contains(&broker) {
+            self.addresses.insert(broker, address.to_owned());
+        }
+    }
+
     /// Whether the order is too old to be carried out. A broker that was stopped cannot know whether the
     /// lost brokers have returned meanwhile, and have acknowledged more records.
     pub(super) fn has_expired(&self, data_dir: &Path) -> bool {
         let modified = std::fs::metadata(RecoveryOrder::path(data_dir)).and_then(|m| m.modified());
         let age = modified.ok().and_then(|modified| modified.elapsed().ok());
-        self.choice.is_none() && age.is_some_and(|age| age > LIFETIME)
+        !self.is_restored && self.choice.is_none() && age.is_some_and(|age| age > LIFETIME)
     }
 
     /// Starts the lifetime of the stored order again, without changing it.

@@ -3,6 +3,7 @@
 
 use super::agreement::{Facts, Step, next_step};
 use super::closed;
+use super::conflicts::list;
 use super::order::RecoveryOrder;
 use crate::config::NodeConfig;
 use crate::error::ReplicationError;
@@ -11,13 +12,12 @@ use crate::raft::forced::ReplicaReport;
 use crate::raft::types::Command;
 use crate::registry::NodeShared;
 use crate::transport::history::{self, MetadataRecovery};
-use crate::transport::{Handler, Transport};
+use crate::transport::{Transport, host_of};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{Member, PendingRecovery, RecoveryReply};
 use tokio::time::Instant;
@@ -36,6 +36,8 @@ pub struct Survivor<'a> {
     config: &'a NodeConfig,
     order: RecoveryOrder,
     report: ReplicaReport,
+    /// The brokers that have responded at their addresses with an order for restored directories.
+    confirmed: BTreeSet<i32>,
 }
 
 impl<'a> Survivor<'a> {
@@ -63,7 +65,7 @@ impl<'a> Survivor<'a> {
         })?;
         let count = recoveries.len();
         shared.transport.history.set_recoveries(recoveries);
-        let Some(order) = order else {
+        let Some(mut order) = order else {
             return Ok(None);
         };
         if order.position < count {
@@ -72,18 +74,30 @@ impl<'a> Survivor<'a> {
             return Ok(None);
         }
         let stored = shared.recovered.lock().get(&METADATA_GROUP).cloned();
-        let report = closed::report(&stored.unwrap_or_default(), shared.rebuild.is_active());
+        shared
+            .transport
+            .history
+            .set_was_replaced(order.was_replaced);
+        let lacks_state = shared.rebuild.is_active() || order.was_replaced;
+        let report = closed::report(&stored.unwrap_or_default(), lacks_state);
         let report = report.map_err(|error| ReplicationError::Rejected(error.to_string()))?;
         if order.has_expired(data_dir) {
             RecoveryOrder::cancel(data_dir, "it was ordered more than an hour ago")
                 .map_err(not_stored)?;
             return Ok(None);
         }
+        if order.is_restored {
+            // The operator may have corrected the list since the command.
+            for seed in &config.seeds {
+                order.set_address(seed.broker.0, &seed.address);
+            }
+        }
         let survivor = Survivor {
             shared,
             config,
             order,
             report,
+            confirmed: BTreeSet::new(),
         };
         survivor.publish();
         Ok(Some(survivor))
@@ -102,50 +116,97 @@ impl<'a> Survivor<'a> {
             ..Member::default()
         };
         let choice = self.order.choice.as_ref();
+        let addresses = self.order.addresses.iter();
+        let known =
+            addresses.filter(|(id, _)| !self.order.is_restored || self.confirmed.contains(id));
         let pending = PendingRecovery {
             lost: self.order.lost.clone(),
             report: Some(self.report.clone()),
-            members: self.order.addresses.iter().map(member).collect(),
+            members: known.map(member).collect(),
             choice: choice.map(MetadataRecovery::to_wire).unwrap_or_default(),
-            is_restored: false,
+            is_restored: self.order.is_restored,
         };
         self.shared.transport.history.set_pending(Some(pending));
+    }
+
+    /// Asks the other brokers once, and learns the addresses that they know.
+    async fn ask_others(&mut self) -> BTreeMap<BrokerId, RecoveryReply> {
+        let (transport, order) = (&self.shared.transport, &mut self.order);
+        for (broker, address) in transport.history.askers() {
+            order.set_address(broker, &address);
+        }
+        let mut addresses = order.addresses.clone();
+        addresses.retain(|broker, _| !order.is_restored || !order.lost.contains(broker));
+        // TLS accepts only the certificates of known hosts. The brokers are not made peers yet, because
+        // an address may be that of the cluster which this directory was copied from.
+        let hosts = addresses.values().map(|at| host_of(at).to_owned());
+        transport.set_joining_hosts(hosts.collect());
+        let replies = ask_all(transport, &addresses).await;
+        for (broker, reply) in &replies {
+            let Some(pending) = &reply.pending else {
+                continue;
+            };
+            if order.is_restored && pending.is_restored {
+                self.confirmed.insert(broker.0);
+            }
+            for Member {
+                broker, address, ..
+            } in &pending.members
+            {
+                let is_wanted = match order.is_restored {
+                    true => !self.confirmed.contains(broker),
+                    false => !order.addresses.contains_key(broker),
+                };
+                if is_wanted && pending.is_restored == order.is_restored {
+                    order.set_address(*broker, address);
+                }
+            }
+        }
+        self.publish();
+        replies
     }
 
     /// Waits until the survivors have agreed. Returns `None` if the order is cancelled instead.
     ///
     /// # Errors
     /// Fails if this broker cannot follow the others, or cannot store its choice.
-    pub async fn agree(
-        &mut self,
-        handler: &Arc<dyn Handler>,
-    ) -> Result<Option<MetadataRecovery>, ReplicationError> {
+    pub async fn agree(&mut self) -> Result<Option<MetadataRecovery>, ReplicationError> {
+        let choice = self.await_agreement().await?;
+        // The node connects to the stored addresses once its hello has the recovery.
+        let (transport, order) = (&self.shared.transport, &self.order);
+        transport.fence.update(|roster| {
+            if order.is_restored {
+                // They may be those of the original cluster.
+                roster.addresses.clear();
+            }
+            for (broker, address) in &order.addresses {
+                let has_agreed = choice
+                    .as_ref()
+                    .is_some_and(|c| c.survivors.contains(broker));
+                let is_unknown = !order.is_restored && !roster.addresses.contains_key(broker);
+                if (has_agreed || is_unknown) && *broker != self.config.broker.0 {
+                    roster.addresses.insert(*broker, address.clone());
+                }
+            }
+        });
+        let synced = transport.fence.sync(&transport.host).await;
+        synced.map(|()| choice).map_err(not_stored)
+    }
+
+    async fn await_agreement(&mut self) -> Result<Option<MetadataRecovery>, ReplicationError> {
         let (transport, me) = (&self.shared.transport, self.config.broker);
         let mut next_report = Instant::now() + FIRST_REPORT_DELAY;
         let (began, mut rounds) = (Instant::now(), 0);
         loop {
             rounds = LISTENING_ROUNDS.min(rounds + 1);
             let has_listened = rounds == LISTENING_ROUNDS && began.elapsed() >= LISTENING_TIME;
-            for (broker, address) in transport.history.askers() {
-                self.order.addresses.entry(broker).or_insert(address);
-            }
-            // TLS accepts only the certificates of known peers.
-            for (broker, address) in &self.order.addresses {
-                transport.set_peer(BrokerId(*broker), address, handler);
-            }
-            let replies = ask_all(transport, &self.order.addresses).await;
-            let pending = replies.values().filter_map(|reply| reply.pending.as_ref());
-            for member in pending.flat_map(|pending| &pending.members) {
-                let address = || member.address.clone();
-                self.order
-                    .addresses
-                    .entry(member.broker)
-                    .or_insert_with(address);
-            }
+            let replies = self.ask_others().await;
             let step = next_step(&Facts {
                 me,
                 order: &self.order,
                 report: &self.report,
+                hello: &transport.hello(),
+                roster: &transport.fence.read(Clone::clone),
                 replies: &replies,
             });
             match step {
@@ -192,10 +253,9 @@ impl<'a> Survivor<'a> {
             let command = command.map(|command| Command::Metadata { command, versioned });
             closed::force(self.shared, METADATA_GROUP, start, command)?;
             tracing::warn!(
-                "forced the metadata group to continue with the log of broker {}, without the \
-                 brokers {:?}",
+                "forced the metadata group to continue with the log of broker {}; lost brokers: {}",
                 start.broker,
-                choice.lost
+                list(&choice.lost)
             );
         }
         let history = &self.shared.transport.history;

@@ -12,7 +12,7 @@ use crate::raft::types::{Command, Payload};
 use crate::registry::rebuild_marker::Rebuild;
 use crate::transport::history::{self, MetadataRecovery};
 use crate::transport::roster::Roster;
-use crate::transport::{Identity, PeerTls, Timing, Transport, replaced_message};
+use crate::transport::{Identity, PeerTls, Timing, Transport};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{RecoveredGroup, inspect};
-use tidelog_storage::log::inspect::LogSummary;
+use tidelog_storage::log::inspect::{LogSummary, check_against};
 
 /// The Raft state of a data directory.
 pub struct StoredReplicas {
@@ -49,7 +49,7 @@ impl StoredReplicas {
     /// `journal_dir` is the directory of the journal's files. Blocks on the disk.
     ///
     /// # Errors
-    /// Fails if the directory cannot be read, has a corrupt journal, or has been replaced.
+    /// Fails if the directory cannot be read, or has a corrupt journal.
     pub fn read(
         data_dir: &Path,
         journal_dir: &Path,
@@ -61,9 +61,6 @@ impl StoredReplicas {
             source,
         };
         let roster = Roster::read(data_dir, incarnation).map_err(unreadable)?;
-        if roster.is_replaced {
-            return Err(rejected(replaced_message(broker)));
-        }
         let recovered = inspect::state(journal_dir, data_dir)?.recovered;
         if let Some(corruption) = recovered.corruption {
             return Err(rejected(format!(
@@ -108,10 +105,29 @@ impl StoredReplicas {
     /// # Errors
     /// Fails if the replica's state cannot be decoded.
     pub fn report(&self, group: GroupId) -> Result<ReplicaReport, ReplicationError> {
-        let report = |stored| closed::report(stored, self.is_rebuilding).map_err(rejected);
+        let lacks_state = self.is_rebuilding || self.is_replaced();
+        let report = |stored| closed::report(stored, lacks_state).map_err(rejected);
         self.groups
             .get(&group)
             .map_or_else(|| Ok(ReplicaReport::default()), report)
+    }
+
+    /// Whether the directory is marked as replaced by another one, or as declared lost.
+    pub fn is_replaced(&self) -> bool {
+        self.roster.is_replaced
+    }
+
+    /// Checks that the segments in `dir` fit the journal's checkpoint of `group`, if it has one. Blocks
+    /// on the disk.
+    ///
+    /// # Errors
+    /// Says why they do not.
+    pub fn check_segments(&self, group: GroupId, dir: &Path) -> Result<(), ReplicationError> {
+        let state = self.groups.get(&group).map(machine_state).transpose()?;
+        match state.flatten() {
+            Some(checkpoint) => Ok(check_against(dir, &checkpoint)?),
+            None => Ok(()),
+        }
     }
 
     /// The voters and learners of the metadata group.

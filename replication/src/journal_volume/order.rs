@@ -1,12 +1,14 @@
-//! The operator's order to give up a journal that the broker refuses.
+//! The operator's orders about a journal that the broker refuses: to accept it in a restored cluster,
+//! or to give it up.
 //!
-//! The order leaves an empty journal in the configured place. The next start then finds that the
-//! broker has lost its state, and rebuilds it like any other. The new journal has a new id, so the
-//! same order cannot apply again.
+//! The order to give it up leaves an empty journal in the configured place. The next start then finds
+//! that the broker has lost its state, and rebuilds it like any other. The new journal has a new id, so
+//! the same order cannot apply again.
 
 use super::error::{JournalDirError, JournalId};
-use super::layout::{Layout, locate};
-use super::{JOURNAL, OWNER, files, stamp};
+use super::layout::{Layout, locate, progress_of};
+use super::stamp::StampFile;
+use super::{JOURNAL, OWNER, Stamps, files, stamp};
 use crate::transport::roster::Roster;
 use std::path::{Path, PathBuf};
 
@@ -22,6 +24,47 @@ fn rejected(message: String) -> JournalDirError {
 }
 
 impl Layout {
+    /// The volume, if it is refused only because it is from another moment than the data directory.
+    fn volume_of_other_moment(&self) -> Option<PathBuf> {
+        match self.check() {
+            Err(JournalDirError::Older { dir, .. } | JournalDirError::OlderDataDir { dir, .. }) => {
+                Some(dir)
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`Layout::check`], for two volumes that may be copies from different moments.
+    ///
+    /// # Errors
+    /// Fails if the broker would refuse its journal for any other reason.
+    pub fn check_restored(&self) -> Result<PathBuf, JournalDirError> {
+        let volume = self.volume_of_other_moment();
+        volume.map_or_else(|| self.check(), |dir| Ok(dir.join(JOURNAL)))
+    }
+
+    /// Makes the broker accept two volumes from different moments. The broker may have forgotten votes
+    /// and entries, so its order for a recovery from copies must be stored first. The caller must also
+    /// have checked the journal against the segments, and have locked the data directory.
+    ///
+    /// # Errors
+    /// Fails if a volume is in use, or cannot be written.
+    pub fn accept_restored(&self) -> Result<(), JournalDirError> {
+        let Some(dir) = self.volume_of_other_moment() else {
+            return Ok(());
+        };
+        let _lock = files::lock(&dir)?;
+        let entry = self.entry_path();
+        let mut stamps = Stamps {
+            current: stamp::read(&entry)?.ok_or_else(|| self.no_stamp())?,
+            in_data_dir: StampFile::open(&entry)?,
+            on_volume: StampFile::open(&dir.join(OWNER))?,
+        };
+        stamps.current.sequence = stamps.current.sequence.max(stamps.on_volume.sequence());
+        let progress = progress_of(&dir.join(JOURNAL))?;
+        stamps.write(|stamp| stamp.set_progress(progress))
+    }
+
     /// Gives up the journal `lost`. `expects_others` is whether the configuration alone shows that
     /// the cluster has other brokers. The data directory must be locked, if it has been used.
     ///

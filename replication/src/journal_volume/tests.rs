@@ -287,6 +287,29 @@ fn a_copy_of_either_directory_is_refused_once_later_progress_is_recorded() {
 }
 
 #[test]
+fn a_restore_accepts_volumes_from_different_moments_whenever_it_crashes() {
+    for (older, entries) in [("a", 2), ("data", 3)] {
+        for steps in 0..3 {
+            let disks = Disks::new();
+            disks.run(Some("a"), 2);
+            disks.copy(older, "snapshot");
+            disks.run(Some("a"), 1);
+            disks.copy("snapshot", older);
+            let layout = disks.layout(Some("a"));
+            disks.refusal(&layout);
+            assert!(layout.check_restored().is_ok());
+            assert!(disks.layout(Some("b")).check_restored().is_err());
+            STEPS_LEFT.set(Some(steps));
+            drop(catch_unwind(AssertUnwindSafe(|| layout.accept_restored())));
+            STEPS_LEFT.set(None);
+            layout.accept_restored().expect("accepted");
+            assert_eq!(disks.run(Some("a"), 1), entries);
+            assert_eq!(disks.run(Some("a"), 0), entries + 1);
+        }
+    }
+}
+
+#[test]
 fn older_files_are_refused_beside_a_current_stamp() {
     let disks = Disks::new();
     let mut running = Running::start(&disks.layout(Some("a"))).expect("new");

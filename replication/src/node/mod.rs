@@ -201,6 +201,11 @@ impl Node {
         self.shared.transport.set_unregistered(unregistered);
     }
 
+    /// Sets the number of brokers, a majority of which can reject this one for good.
+    pub fn set_cluster_size(&self, brokers: usize) {
+        self.shared.transport.set_cluster_size(brokers);
+    }
+
     /// Sets the active `metadata.version`. Brokers that do not support it are rejected.
     pub fn require_metadata_version(&self, version: u32) {
         self.shared.transport.require_metadata_version(version);

@@ -142,7 +142,8 @@ impl Node {
     /// # Errors
     /// Fails if the stored state cannot be decoded.
     pub fn report(&self, group: GroupId) -> Result<ReplicaReport, ReplicationError> {
-        let is_rebuilding = self.is_rebuilding();
+        // A directory that was replaced lacks what its successor has acknowledged, like an empty one.
+        let is_rebuilding = self.is_rebuilding() || self.shared.transport.history.was_replaced();
         if let Some(open) = self.shared.group(group) {
             return Ok(report_of_open(&open, is_rebuilding));
         }

@@ -114,7 +114,8 @@ impl Node {
         if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && spec.dir.exists() {
             return Err(ReplicationError::Rejected(format!(
                 "the only replica of {}-{} was in the corrupt or missing journal: its records in \
-                 {} cannot be trusted or rebuilt; delete the topic, or restore the journal",
+                 {} cannot be trusted or rebuilt; raise metadata.version to 9, which marks the \
+                 partition as lost, or delete the topic",
                 spec.topic,
                 spec.partition,
                 spec.dir.display()

@@ -83,7 +83,6 @@ impl Node {
             config.tls.clone(),
         );
         let admission_voters = roster.voters_at_admission.clone();
-        let stored_addresses = roster.addresses.clone();
         restore_standing(&transport, &config, roster, is_new);
         conflicts::begin_run(&transport, &config, &journal, is_journal_lost).await?;
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
@@ -120,7 +119,7 @@ impl Node {
         let mut serving = Some(Box::pin(serving));
         if let Some(mut survivor) = Survivor::load(&shared, &config)? {
             serving.take().map(tasks::spawn);
-            if let Some(choice) = survivor.agree(&handler).await? {
+            if let Some(choice) = survivor.agree().await? {
                 let command = metadata.recovery_command(survivor.number(), &choice);
                 conflicts::forget_peers(&transport, &config).await?;
                 survivor.act(choice, command).await?;
@@ -141,7 +140,7 @@ impl Node {
             let address = (AddressSource::Configured, seed.address.as_str());
             transport.add_address(seed.broker, address, &handler);
         }
-        for (peer, address) in &stored_addresses {
+        for (peer, address) in &transport.fence.read(|roster| roster.addresses.clone()) {
             transport.add_address(BrokerId(*peer), (AddressSource::Stored, address), &handler);
         }
         for (voter, address) in &admission_voters {

@@ -13,7 +13,9 @@ use tidelog_storage::log::{ByteRange, RemoteBatches};
 #[boxed]
 pub async fn repair(partition: &Arc<Partition>, offset: i64) {
     let (group, log) = (partition.spec.group, partition.log.clone());
-    let Some(range) = log.byte_range_of(offset) else {
+    // The files of a replica that is closed or removed may be gone, which is no corruption.
+    let is_closed = || partition.group.is_stopping();
+    let Some(range) = log.byte_range_of(offset).filter(|_| !is_closed()) else {
         return;
     };
     let transport = Arc::downgrade(&partition.transport);
@@ -55,6 +57,9 @@ pub async fn repair(partition: &Arc<Partition>, offset: i64) {
                 tracing::warn!("{name}: cannot repair corrupt records from remote storage: {error}")
             }
         }
+    }
+    if is_closed() {
+        return;
     }
     tracing::error!(
         "{name}: the records at offset {offset} are corrupt on this disk and no other replica \

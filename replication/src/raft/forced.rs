@@ -95,6 +95,16 @@ impl Choice {
             highest_term: reports.values().map(|r| r.term).max().unwrap_or(0),
         }
     }
+
+    /// Chooses among replicas that were restored from copies. Each may have forgotten votes and
+    /// entries, so even all of them together are no majority.
+    pub fn of_copies(reports: &BTreeMap<BrokerId, ReplicaReport>) -> Choice {
+        Choice {
+            has_majority: false,
+            is_lossless: false,
+            ..Choice::of(reports)
+        }
+    }
 }
 
 /// The term in which a new history begins, if no known term is above `highest`. `None` if it would

@@ -306,6 +306,7 @@ impl Transport {
         }
         match refused.kind() {
             Kind::Conflict | Kind::IdInUse => {}
+            Kind::Unregistered if self.may_be_copy(refused.hello.as_ref()) => {}
             Kind::NotAdmitted if !refused.cluster.is_empty() => {
                 let standing = PeerStanding::Member {
                     handles_admission: true,
@@ -317,6 +318,19 @@ impl Transport {
                 .rejections
                 .record_rejected_by(peer, kind, &refused.reason),
         }
+    }
+
+    /// Whether a peer may belong to a copy of the cluster, whose metadata says nothing about this
+    /// broker: it has been through a restore that this broker has not, or through any such recovery
+    /// while this broker works with other peers.
+    fn may_be_copy(&self, hello: Option<&wire::Hello>) -> bool {
+        let own = self.history.to_wire();
+        let recoveries = hello.into_iter().flat_map(|hello| &hello.recoveries);
+        let unknown = recoveries.filter(|recovery| !own.contains(recovery));
+        let has_peers = self.peers().iter().any(|peer| peer.is_alive());
+        unknown
+            .filter_map(super::history::MetadataRecovery::from_wire)
+            .any(|recovery| recovery.is_restored || has_peers)
     }
 
     /// Stops this broker for good, because another data directory has taken its place.
@@ -467,6 +481,31 @@ mod tests {
             Some(Kind::Unregistered)
         );
         assert_eq!(rejection(&here, &hello_of(1)).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_restored_copy_cannot_unregister_a_broker_of_its_original() {
+        for is_restored in [true, false] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let here = member(dir.path());
+            let recovery = crate::forced::MetadataRecovery {
+                is_restored,
+                ..Default::default()
+            };
+            let refused = wire::Refused {
+                kind: Kind::Unregistered.into(),
+                hello: Some(wire::Hello {
+                    recoveries: vec![recovery.to_wire()],
+                    ..hello_of(0)
+                }),
+                ..wire::Refused::default()
+            };
+            here.on_refused(BrokerId(2), &refused).await;
+            assert_eq!(
+                here.rejections.fatal_error().borrow().is_none(),
+                is_restored
+            );
+        }
     }
 
     #[tokio::test]

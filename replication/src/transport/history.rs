@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_proto_peer::peer::{Member, PendingRecovery};
 
 pub const FILE_NAME: &str = "recoveries.json";
@@ -76,6 +77,8 @@ pub struct History {
     pending: Mutex<Option<PendingRecovery>>,
     /// The peer addresses of the survivors that have asked this broker meanwhile.
     askers: Mutex<BTreeMap<i32, String>>,
+    /// This process has found an order for a directory that was marked as replaced.
+    was_replaced: AtomicBool,
 }
 
 impl History {
@@ -98,6 +101,14 @@ impl History {
 
     pub fn set_pending(&self, pending: Option<PendingRecovery>) {
         *self.pending.lock() = pending;
+    }
+
+    pub fn was_replaced(&self) -> bool {
+        self.was_replaced.load(Ordering::Acquire)
+    }
+
+    pub fn set_was_replaced(&self, was_replaced: bool) {
+        self.was_replaced.store(was_replaced, Ordering::Release);
     }
 
     pub fn askers(&self) -> BTreeMap<i32, String> {

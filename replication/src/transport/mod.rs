@@ -47,6 +47,7 @@ use rejections::Rejections;
 pub use reply::ReplyTo;
 pub use rpc::{Admission, Application, RpcHandler};
 use tls::PeerSecurity;
+pub(crate) use tls::host_of;
 pub use tls::{PeerKeys, PeerTls};
 
 use crate::copies::Timelines;
@@ -216,6 +217,10 @@ impl Transport {
         for peer in self.peers() {
             peer.disconnect_if_invalid();
         }
+    }
+
+    pub fn set_cluster_size(&self, brokers: usize) {
+        self.rejections.set_cluster_size(brokers);
     }
 
     /// Makes the broker exit with this message.

@@ -7,9 +7,12 @@ use super::Identity;
 use crate::ids::BrokerId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tidelog_proto_peer::peer::refused::Kind;
 use tokio::sync::watch;
+
+const UNREGISTERED_REMEDY: &str =
+    "the cluster continues without it; to add the machine again, start it with an empty data.dir";
 
 pub struct Rejections {
     /// The peers that permanently reject this broker, with their reasons.
@@ -19,8 +22,8 @@ pub struct Rejections {
     /// Whether this process has met another member of its own cluster.
     has_met_member: AtomicBool,
     fatal_error: watch::Sender<Option<String>>,
-    /// Number of seed brokers, including this one.
-    brokers: usize,
+    /// The number of brokers, including this one. Until the metadata is read, that of the seeds.
+    brokers: AtomicUsize,
 }
 
 impl Rejections {
@@ -30,8 +33,12 @@ impl Rejections {
             logged: Mutex::default(),
             has_met_member: AtomicBool::new(false),
             fatal_error: watch::Sender::new(None),
-            brokers: identity.seeds.split(',').count(),
+            brokers: AtomicUsize::new(identity.seeds.split(',').count()),
         }
+    }
+
+    pub fn set_cluster_size(&self, brokers: usize) {
+        self.brokers.store(brokers.max(1), Ordering::Relaxed);
     }
 
     pub fn fatal_error(&self) -> watch::Receiver<Option<String>> {
@@ -60,14 +67,17 @@ impl Rejections {
     /// Records that `peer` rejects this broker or belongs to another cluster. A single peer may
     /// itself be at fault, so a majority must agree. In a cluster of two, the broker that holds the
     /// other's registration decides, but a cluster id mismatch cannot be decided.
+    ///
+    /// One peer is enough to report an unregistration. That is committed metadata, and the peer may
+    /// be the only remaining member that this broker knows.
     pub fn record_rejected_by(&self, peer: BrokerId, kind: Kind, reason: &str) {
-        let majority = self.brokers / 2 + 1;
+        let brokers = self.brokers.load(Ordering::Relaxed);
+        let majority = brokers / 2 + 1;
         let needed = match kind {
             Kind::Other | Kind::NotAdmitted | Kind::Replaced => return,
             Kind::IdInUse | Kind::Conflict => return,
-            Kind::LostData | Kind::Unregistered | Kind::TooOld => {
-                majority.min(self.brokers - 1).max(1)
-            }
+            Kind::Unregistered => 1,
+            Kind::LostData | Kind::TooOld => majority.min(brokers - 1).max(1),
             Kind::OtherCluster if self.has_met_member.load(Ordering::Relaxed) => return,
             Kind::OtherCluster => majority,
         };
@@ -85,10 +95,7 @@ impl Rejections {
             Kind::LostData => {
                 "start it with its original data.dir; if that is lost, see docs/guides/recovery.md"
             }
-            Kind::Unregistered => {
-                "the cluster continues without it; to add the machine again, start it with an \
-                 empty data.dir"
-            }
+            Kind::Unregistered => UNREGISTERED_REMEDY,
             Kind::TooOld => "see docs/guides/scaling-and-upgrades.md for how to change builds",
             _ => {
                 "check data.dir and seed.brokers of this broker. If the other brokers have lost \
@@ -100,6 +107,10 @@ impl Rejections {
             "{reason} (handshake rejected with broker {}): {remedy}",
             same.join(", ")
         ));
+    }
+
+    pub fn fail_as_unregistered(&self, reason: &str) {
+        self.fail(format!("{reason}: {UNREGISTERED_REMEDY}"));
     }
 
     /// Makes the broker exit with this message.
@@ -135,12 +146,7 @@ mod tests {
 
     #[test]
     fn one_broker_alone_does_not_decide() {
-        for kind in [
-            Kind::LostData,
-            Kind::Unregistered,
-            Kind::TooOld,
-            Kind::OtherCluster,
-        ] {
+        for kind in [Kind::LostData, Kind::TooOld, Kind::OtherCluster] {
             let rejections = rejections_with_seeds("1@a:1,2@b:1,3@c:1");
             rejections.record_rejected_by(BrokerId(1), kind, "so");
             rejections.record_rejected_by(BrokerId(1), kind, "so");
@@ -156,6 +162,23 @@ mod tests {
                     .as_ref()
                     .is_some_and(|v| v.contains("1, 3"))
             );
+        }
+    }
+
+    #[test]
+    fn one_peer_reports_an_unregistration() {
+        let rejections = rejections_with_seeds("1@a:1,2@b:1,3@c:1,4@d:1,5@e:1");
+        rejections.record_rejected_by(BrokerId(6), Kind::Unregistered, "so");
+        assert!(rejections.fatal_error().borrow().is_some());
+    }
+
+    #[test]
+    fn a_majority_is_one_of_the_members_and_not_of_the_seeds() {
+        for (seeds, members, is_fatal) in [("1@a:1,2@b:1,3@c:1", 2, true), ("1@a:1", 3, false)] {
+            let rejections = rejections_with_seeds(seeds);
+            rejections.set_cluster_size(members);
+            rejections.record_rejected_by(BrokerId(6), Kind::TooOld, "so");
+            assert_eq!(rejections.fatal_error().borrow().is_some(), is_fatal);
         }
     }
 

@@ -11,6 +11,7 @@
 
 use super::Transport;
 use super::peer::{CONNECT_TIMEOUT, HELLO_RESPONSE_TIMEOUT};
+use crate::ids::BrokerId;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashSet;
 use std::fmt;
@@ -143,6 +144,12 @@ impl Transport {
         .await;
         let handshake = handshake.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
         handshake.map_err(|reason| {
+            let generation = self.fence.read(|roster| roster.own.generation);
+            let unregistered = unregistered_notice(self.identity.broker, generation);
+            if reason.contains(&unregistered) && !self.formation.is_new() {
+                self.rejections
+                    .fail_as_unregistered(&format!("{unregistered} ({address} reports that)"));
+            }
             let remedy = match &*reason {
                 NOT_TLS => {
                     ": set peer.tls=accept on the peer before setting peer.tls=connect on this \
@@ -226,13 +233,29 @@ impl Transport {
             none if none.is_empty() => "no host".to_owned(),
             names => names.join(", "),
         };
+        let notices = self.unregistered_notices(&hosts);
         let reason = format!(
-            "its certificate names {names}, where no broker is known; add a joining broker to \
+            "{notices}its certificate names {names}, where no broker is known; add a joining broker to \
              peer.hosts first"
         );
         send_rejection(stream, &reason).await;
         let name = name.unwrap_or_default();
         Err(format!("{reason}; the certificate is for {name}"))
+    }
+
+    /// Names the unregistered brokers on these hosts, which are rejected before they can send a hello.
+    fn unregistered_notices(&self, hosts: &Hosts) -> String {
+        let mut notices = String::new();
+        for peer in self.peers() {
+            let generation = self.unregistered.read().get(&peer.id).copied();
+            let mut addresses = peer.addresses().into_iter();
+            if let Some(generation) = generation
+                && addresses.any(|address| hosts.include(host_of(&address)))
+            {
+                notices += &format!("{}; ", unregistered_notice(peer.id, generation));
+            }
+        }
+        notices
     }
 
     /// Whether a certificate for these hosts identifies a broker.
@@ -250,6 +273,11 @@ impl Transport {
                 .iter()
                 .any(|host| hosts.matches_pattern(host))
     }
+}
+
+/// The caller recognizes this text in a rejection.
+fn unregistered_notice(broker: BrokerId, generation: u64) -> String {
+    format!("broker {broker} of generation {generation} was unregistered")
 }
 
 async fn call(connector: &Connector, host: &str, stream: Stream) -> Result<Stream, String> {
@@ -293,7 +321,7 @@ fn truncated(text: &str) -> String {
 }
 
 /// The host of `HOST:PORT`, without the brackets of IPv6.
-fn host_of(address: &str) -> &str {
+pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let inner = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
     inner.unwrap_or(host)

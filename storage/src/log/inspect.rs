@@ -123,19 +123,65 @@ pub fn last_timestamp(dir: &Path, end: Offset) -> Option<i64> {
         .ok()?
         .into_iter()
         .rfind(|(base, _)| *base < end)?;
+    let timestamp = last_batch(&path, end)?.header.max_timestamp;
+    (timestamp >= 0).then_some(timestamp)
+}
+
+/// The last valid batch before the offset `end` in a segment.
+fn last_batch(path: &Path, end: Offset) -> Option<SegmentBatch> {
     let index = offset_index(&path.with_extension("index")).unwrap_or_default();
     let indexed = index.iter().rfind(|entry| entry.offset < end);
-    let mut reader = SegmentReader::open(&path).ok()?;
-    reader.position = indexed.map_or(0, |entry| entry.position.min(reader.length));
-    let mut last = None;
-    while let Ok(Ok(batch)) = reader.batch_at(reader.position) {
-        if batch.header.base_offset >= end {
-            break;
+    let reader = SegmentReader::open(path).ok()?;
+    let search = |mut position: u64| {
+        let mut last = None;
+        while let Ok(Ok(batch)) = reader.batch_at(position) {
+            if batch.header.base_offset >= end {
+                break;
+            }
+            position += batch.bytes.len() as u64;
+            last = Some(batch);
         }
-        last = Some(batch.header.max_timestamp);
-        reader.position += batch.bytes.len() as u64;
+        last
+    };
+    let found = indexed.and_then(|entry| search(entry.position.min(reader.length)));
+    found.or_else(|| search(0))
+}
+
+/// Checks that the segments in `dir` end as the `checkpoint` says, or continue from there. That can
+/// fail if the journal and the segments were copied at different moments.
+///
+/// # Errors
+/// Returns [`StorageError::Corrupt`] if they do not, or an I/O error.
+pub fn check_against(dir: &Path, checkpoint: &[u8]) -> Result<(), StorageError> {
+    let state = super::checkpoint::LogState::read(checkpoint, dir)?;
+    let end = state.end_offset;
+    if end <= state.start_offset.max(state.local_start) {
+        return Ok(());
     }
-    last.filter(|timestamp| *timestamp >= 0)
+    let marked_start = super::files::marked(dir, super::files::Mark::LogStart)?;
+    if marked_start.max(local_start(dir)?) >= Some(end) {
+        return Ok(());
+    }
+    let (is_active, gaps_below) = (state.segment_bytes > 0, gaps_below(dir)?);
+    if gaps_below > if is_active { state.segment_base } else { end } {
+        let reason = format!("the log was compacted after its checkpoint at offset {end}");
+        return Err(StorageError::corrupt(dir, reason));
+    }
+    let is_complete = |(base, path): (Offset, PathBuf)| {
+        let is_last = |batch: SegmentBatch| {
+            let bytes = batch.position + batch.bytes.len() as u64;
+            batch.header.last_offset() + 1 == end && (!is_active || bytes == state.segment_bytes)
+        };
+        !is_active && base < gaps_below || last_batch(&path, end).is_some_and(is_last)
+    };
+    let last = segments(dir)?.into_iter().rfind(|(base, _)| *base < end);
+    match last.is_some_and(is_complete) {
+        true => Ok(()),
+        false => Err(StorageError::corrupt(
+            dir,
+            format!("the segments do not reach their checkpoint at offset {end}"),
+        )),
+    }
 }
 
 /// Reads the parts of one segment sequentially.

@@ -289,6 +289,30 @@ impl Audit {
         });
     }
 
+    /// Records a change that the operating system's user `uid` has ordered in the data directory: as
+    /// allowed when the broker finds the order, and with its outcome once it `has_ended`.
+    pub fn record_order(&self, uid: Option<u32>, change: &Change, has_ended: bool) {
+        self.record(None, || Event {
+            event: Kind::Change,
+            result: match (has_ended, &change.rejection) {
+                (false, _) => Outcome::Allowed,
+                (true, None) => Outcome::Done,
+                (true, Some(_)) => Outcome::Failed,
+            },
+            principal: uid.map_or_else(|| "Uid:unknown".to_owned(), |uid| format!("Uid:{uid}")),
+            address: std::net::Ipv4Addr::LOCALHOST.into(),
+            listener: "data.dir".to_owned(),
+            protocol: None,
+            api: None,
+            mechanism: None,
+            operation: None,
+            resource: Some(change.resource.to_owned()),
+            name: Some(truncate_text(&change.name)),
+            requested: Some(truncate_change(&change.requested)),
+            reason: change.rejection.as_deref().map(truncate_text),
+        });
+    }
+
     /// The reason why all requests must be rejected, if they currently cannot be audited.
     pub fn rejection_reason(&self) -> Option<&'static str> {
         let is_rejecting = self.shared.is_rejecting.load(Ordering::Relaxed);

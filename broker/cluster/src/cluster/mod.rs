@@ -1,9 +1,11 @@
 //! The state that most modules need: the broker's id, settings, replicas and cluster metadata.
 
 pub mod catch_up;
+mod hold;
 mod rebuild;
-mod recovery;
+pub(crate) mod recovery;
 
+pub use hold::Hold;
 pub use recovery::RecoveryProgress;
 pub use tidelog_broker_metadata::settings::{LiveSettings, Settings};
 
@@ -44,6 +46,8 @@ pub struct Cluster {
     pub metadata_changes: watch::Receiver<u64>,
     /// A metadata index that all live brokers are known to have applied.
     pub applied_everywhere: AtomicU64,
+    /// The index of the metadata with which this broker has last checked the metadata group's voters.
+    pub voters_index: AtomicU64,
     /// The broker session that this process has started, if any. The cluster may have ended it.
     pub broker_session: tokio::sync::Mutex<Option<BrokerSessionId>>,
     pub registered: watch::Sender<bool>,

@@ -4,6 +4,7 @@ use super::Cluster;
 use parking_lot::Mutex;
 use std::sync::atomic::AtomicU64;
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta};
+use tidelog_replication::{BrokerId, Node};
 
 #[derive(Default)]
 pub struct RecoveryProgress {
@@ -13,6 +14,27 @@ pub struct RecoveryProgress {
     pub waiting_for: Mutex<String>,
     /// Held while a request of the controller is handled, because a retry may overtake it.
     pub turn: tokio::sync::Mutex<()>,
+}
+
+/// Whether the data directories were restored from copies, and `image` has not frozen the partitions
+/// yet. Their replicas must not run until then, or they would reuse terms.
+pub(crate) fn awaits_restore(node: &Node, image: &MetadataImage) -> bool {
+    let agreed = node.metadata_recoveries().into_iter();
+    let mut missing = agreed.skip(image.recoveries.ordered_count() as usize);
+    missing.any(|recovery| recovery.is_restored)
+}
+
+/// Whether the address that `broker` has in `image` may be that of the cluster which this one was
+/// copied from. A restored broker registers its own address, but an absent one cannot.
+pub(crate) fn has_address_of_original(
+    node: &Node,
+    image: &MetadataImage,
+    broker: BrokerId,
+) -> bool {
+    let was_restored = || node.metadata_recoveries().iter().any(|r| r.is_restored);
+    awaits_restore(node, image)
+        || image.recoveries.running().is_some_and(|r| r.is_restored)
+        || image.replacements.is_absent(broker) && was_restored()
 }
 
 impl Cluster {

@@ -14,7 +14,7 @@ use tidelog_broker_metadata::config::topic::{check_compaction_lags, check_topic_
 use tidelog_broker_metadata::metadata::command::{
     AllocateProducerIds, AlterConfigs, AlterGroupConfigs, AlterReassignments, Command,
     ConfigChange, CreatePartitions, DeleteTopic, Envelope, ReassignmentChange, Rejection, Replicas,
-    Reply, TopicRecord, UnregisterBroker, ids_of,
+    Reply, TopicRecord, ids_of,
 };
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use tidelog_broker_metadata::metadata::placement::{PlannedReplicas, place};
@@ -109,6 +109,11 @@ pub async fn propose_unchecked(cluster: &Cluster, envelope: Envelope) -> Result<
             format!("cannot decode metadata reply: {e}"),
         )
     })?;
+    accepted(reply)
+}
+
+/// Converts a rejection into an error for the client.
+pub(super) fn accepted(reply: Reply) -> Result<Reply, ApiError> {
     match error_code(reply.refusal()) {
         None => Ok(reply),
         Some(error) => Err(ApiError::new(error, reply.message)),
@@ -156,13 +161,6 @@ pub async fn alter_reassignments(
         error.map_or(Ok(()), |error| Err(ApiError::new(error, outcome.message)))
     });
     Ok(outcomes.collect())
-}
-
-/// Unregisters a broker that has no replicas. Its process exits, and its data directory can never
-/// take part again.
-pub async fn unregister_broker(cluster: &Cluster, id: BrokerId) -> Result<(), ApiError> {
-    let command = Command::UnregisterBroker(UnregisterBroker { id: id.0 });
-    propose(cluster, command).await.map(|_| ())
 }
 
 /// Checks a new topic and places its replicas, without creating it.

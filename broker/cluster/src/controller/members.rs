@@ -3,8 +3,10 @@
 
 use super::changes::propose;
 use crate::cluster::Cluster;
+use crate::cluster::recovery::has_address_of_original;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::{Command, FinishReassignment};
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta, Topic};
@@ -133,6 +135,9 @@ pub async fn run(
         let scan_time = began.elapsed();
         let next_scan = began + SCAN_INTERVAL.max(scan_time * 10);
         let settled = metadata_voters(&cluster, &image).await;
+        cluster
+            .voters_index
+            .store(image.applied_index, Ordering::Release);
         let again = async {
             if steps.is_empty() && settled {
                 if !scanner.needs_full_scan {
@@ -240,13 +245,46 @@ async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
     };
     let alive = cluster.node.alive_brokers();
     let target = target_members(image, &members, &alive);
+    if removes_voter_next(&members, &target) && !has_live_majority(cluster, image, &target).await {
+        return false;
+    }
     cluster.node.move_replicas(METADATA_GROUP, &target).await
+}
+
+/// Whether the next step towards `target` may begin the removal of a voter.
+fn removes_voter_next(members: &Members, target: &TargetMembers) -> bool {
+    let is_member = |b: &BrokerId| members.is_voter(*b) || members.learners.contains(b);
+    let removes = |voters: &BTreeSet<BrokerId>| voters.iter().any(|b| !target.voters.contains(b));
+    matches!(&members.configs[..], [voters] if removes(voters))
+        && target.voters.iter().chain(&target.learners).all(is_member)
+}
+
+/// Whether a majority of the target voters has `image`, which has caused the change. A broker that
+/// hangs counts as alive until it is suspected, and a joint configuration that needs it could be
+/// neither committed nor withdrawn.
+async fn has_live_majority(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    target: &TargetMembers,
+) -> bool {
+    let Some(quorum) = cluster.node.quorum().await else {
+        return false;
+    };
+    let replicas = quorum.voters.iter().chain(&quorum.observers);
+    let current = replicas.filter(|replica| {
+        target.voters.contains(&replica.broker) && replica.log_end > Some(image.applied_index)
+    });
+    current.count() * 2 > target.voters.len()
 }
 
 /// Computes the target members of the metadata group. Voters stay unless they are unregistered,
 /// absent or being decommissioned, and live brokers fill free seats. All other registered brokers
 /// that are not absent are learners. Decommissioned brokers remain voters only if there are no others.
-fn target_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) -> TargetMembers {
+pub(super) fn target_members(
+    image: &MetadataImage,
+    members: &Members,
+    alive: &[BrokerId],
+) -> TargetMembers {
     let current: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
     // A voter that has not registered yet is a seed broker of a cluster that is being formed.
     let leaving = image.decommissioning();
@@ -280,7 +318,10 @@ pub fn accept_registered_peers(node: &Node, image: &MetadataImage) {
     for meta in image.brokers.values().filter(|b| b.id != node.broker()) {
         let peer = PeerAddress {
             broker: meta.id,
-            address: meta.peer_address.clone(),
+            address: match has_address_of_original(node, image, meta.id) {
+                true => String::new(),
+                false => meta.peer_address.clone(),
+            },
         };
         if let Some(incarnation) = image.incarnation_of(meta.id) {
             node.accept_peer(peer, incarnation);
@@ -297,6 +338,7 @@ pub fn update_metadata_replicas(node: &Node, image: &MetadataImage) {
     let voters = members.into_iter().flat_map(|m| m.configs);
     let named = replicas_of(image, &current, voters.flatten());
     node.set_replicas(METADATA_GROUP, &named);
+    node.set_cluster_size(named.len());
 }
 
 /// Only unregistered brokers are removed, so that a broker without metadata still knows from

@@ -1,7 +1,8 @@
 //! Opens and configures this broker's replicas to match the metadata, and has the others removed.
 
-use super::{members, removal};
+use super::{lost_journal, members, removal};
 use crate::cluster::Cluster;
+use crate::cluster::recovery::awaits_restore;
 use futures_util::stream::{self, StreamExt as _};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -71,9 +72,16 @@ pub async fn run(
                 }
             }
         }
-        let mut failed = !close_frozen(&cluster, &image, &mut opened).await;
+        let newly_lost = match current {
+            true => lost_journal::mark(&cluster, &image).await,
+            false => HashSet::new(),
+        };
+        // A forced recovery waits for the closed replicas, and then replaces the lost ones.
+        let mut failed = !lost_journal::keep_segments(&cluster, &image).await
+            || !close_frozen(&cluster, &image, &mut opened).await
+            || !newly_lost.is_empty();
         let settings = cluster.settings();
-        let mut missing = Vec::new();
+        let (mut missing, may_open) = (Vec::new(), !awaits_restore(&cluster.node, &image));
         let recovery = (image.recoveries.position(), image.replacements.absent());
         let is_usable = |last: &Reconciled| {
             Arc::ptr_eq(&last.broker_settings, &settings.broker) && last.recovery == recovery
@@ -86,6 +94,7 @@ pub async fn run(
             update_open(&cluster, &image, topic, &config, &opened, &mut configs);
             for spec in missing_replicas(&cluster, &image, topic, &config, &opened) {
                 if image.replacements.is_lost(cluster.id, spec.group)
+                    || newly_lost.contains(&spec.group)
                     || image.recoveries.is_frozen(spec.group)
                 {
                     continue;
@@ -97,7 +106,7 @@ pub async fn run(
                 // replica list to be current, even for a replica that it has already begun to copy.
                 // So does a forced recovery on its choice.
                 let needs_current = cluster.node.is_rebuilding() || spec.forced.is_some();
-                if current || cluster.node.has_group(spec.group) && !needs_current {
+                if may_open && (current || cluster.node.has_group(spec.group) && !needs_current) {
                     missing.push((spec, config.clone()));
                 } else {
                     failed = true;

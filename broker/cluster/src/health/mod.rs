@@ -95,6 +95,11 @@ impl Health {
         let partitions = Partitions::of(cluster, &image);
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         notes.extend(journal_volume_note(cluster));
+        notes.extend(
+            cluster
+                .is_held()
+                .then(|| crate::cluster::Hold::REASON.to_owned()),
+        );
         notes.extend(conflicts::notes(cluster));
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
         if !pending.is_empty() {
@@ -121,8 +126,8 @@ impl Health {
         let lost = image.replacements.lost_count(cluster.id);
         notes.extend((lost > 0).then(|| {
             format!(
-                "replicas that were lost with an earlier data directory and had no other copy: \
-                 {lost}; see `tidelog cluster status`"
+                "replicas that were lost with an earlier data directory or journal and had no other \
+                 copy: {lost}; see `tidelog cluster status`"
             )
         }));
         notes.extend(remote_storage_notes(cluster, &image, detail));

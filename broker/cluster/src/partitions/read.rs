@@ -469,6 +469,10 @@ impl Pass<'_> {
                     self.report_gap(found, &error);
                 }
             }
+            // The topic was deleted, or the replica was moved, since it was found.
+            Err(ReadFailure::Storage(StorageError::Closed { .. })) => {
+                return self.failed(PartitionError::NotLeaderOrFollower.into());
+            }
             Err(ReadFailure::Storage(error)) => {
                 self.respond_now = true;
                 read.error = Some(match error {

@@ -3,11 +3,13 @@
 //! `bucket` names the objects and gives each request a deadline, and `owner` keeps two clusters from
 //! sharing them; a `challenge` shows whether the owner is alive. `cache` downloads chunks for readers,
 //! `lookup` searches them by timestamp, and `status` counts requests and remembers failures.
+//! `guard` keeps a held cluster from changing the store.
 //! `tiering` in `broker/services` decides what is uploaded and deleted.
 
 mod bucket;
 mod cache;
 pub mod challenge;
+mod guard;
 pub mod lookup;
 mod owner;
 mod repair;
@@ -17,10 +19,14 @@ pub use bucket::{Bucket, PartitionKey, RemoteError};
 pub use cache::{ChunkCache, Miss, ReaderKind};
 pub use status::{Activity, Status};
 
+use crate::cluster::Hold;
+use arc_swap::ArcSwap;
+use guard::GuardedStore;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::config::BrokerConfig;
+use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_remote::ObjectStore;
 use tidelog_replication::Node;
 
@@ -35,11 +41,17 @@ impl RemoteStorage {
     pub fn new(
         store: Arc<dyn ObjectStore>,
         config: &BrokerConfig,
-        node: &Node,
+        node: &Arc<Node>,
+        metadata: &Arc<ArcSwap<MetadataImage>>,
         data_dir: &Path,
     ) -> RemoteStorage {
         let timeout = Duration::from_millis(config.fixed.remote_storage_request_timeout_ms);
-        let bucket = Arc::new(Bucket::new(store, timeout));
+        let hold = Hold::new(node, metadata);
+        let is_held = move || hold.is_active();
+        let bucket = Arc::new(Bucket::new(
+            Arc::new(GuardedStore { store, is_held }),
+            timeout,
+        ));
         let (host, capacity) = (node.host().clone(), config.fixed.remote_cache_bytes);
         let cache = ChunkCache::new(bucket.clone(), host, data_dir, capacity);
         node.set_remote_reader(Arc::new(repair::RepairSource(cache.clone())));

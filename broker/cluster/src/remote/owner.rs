@@ -37,6 +37,13 @@ impl Bucket {
         Ok(self.read_owner().await?.map(|owner| owner.cluster_id))
     }
 
+    /// The recovery that the store has recorded for this cluster. 0 if it is not the owner.
+    pub async fn recorded_recovery(&self, cluster_id: &str) -> Result<u64, RemoteError> {
+        let owner = self.read_owner().await?;
+        let own = owner.filter(|owner| owner.cluster_id == cluster_id);
+        Ok(own.map_or(0, |owner| owner.recovery))
+    }
+
     async fn read_owner(&self) -> Result<Option<Owner>, RemoteError> {
         let Some(bytes) = self.get_document(KEY).await? else {
             return Ok(None);

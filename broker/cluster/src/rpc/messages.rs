@@ -88,6 +88,21 @@ pub struct ProbeReply {
     /// The groups in which its committed entries differ from the leader's.
     #[prost(uint64, repeated, tag = "4")]
     pub diverged: Vec<u64>,
+    /// It takes no more steps for the metadata group's voters with metadata older than this index.
+    /// Absent from older builds.
+    #[prost(uint64, optional, tag = "5")]
+    pub voters_index: Option<u64>,
+    /// By the id of each broker that was declared lost.
+    #[prost(btree_map = "int32, message", tag = "6")]
+    pub left_groups: std::collections::BTreeMap<i32, LeftGroups>,
+}
+
+/// The Raft groups in which a broker is no voter, according to the sender's replicas.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LeftGroups {
+    /// In ascending order.
+    #[prost(uint64, repeated, tag = "1")]
+    pub groups: Vec<u64>,
 }
 
 /// To the coordinator of `shards`: requests the lowest committed offsets of their groups in the

@@ -21,7 +21,7 @@ pub mod topics;
 
 pub use messages::{
     AddPartitions, AppendDeadLetters, DescribeQuorum, ElectPreferred, FinalLocalStart,
-    ForwardRequest, ForwardResponse, GroupSize, LowestCommits, LowestCommitsRequest,
+    ForwardRequest, ForwardResponse, GroupSize, LeftGroups, LowestCommits, LowestCommitsRequest,
     NextPartRequest, PeerCall, PeerReply, PeerRequest, ProbeReply, QuorumRecord, ReplicaRecord,
     ReplicaSizes, TopicIndex, WriteMarkers,
 };

@@ -21,7 +21,8 @@ pub enum RecoveryStep {
     /// Fences the producers whose state is in doubt.
     RetireProducers = 5,
     WriteMarkers = 6,
-    LowerOffsets = 7,
+    /// Moves the committed offsets into the recovered logs.
+    ClampOffsets = 7,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -27,8 +27,9 @@ mod transactions;
 
 pub use commits::{FetchedOffset, FetchedTopic};
 pub use request::{
-    CommitOffset, CommitRequest, Confirmed, FetchRequest, GroupProgress, GroupResponse,
-    JoinRequest, LeavingMember, Listed, OffsetsByPartition, Request, SyncRequest, TxnCommitRequest,
+    BoundsByPartition, CommitOffset, CommitRequest, Confirmed, FetchRequest, GroupProgress,
+    GroupResponse, JoinRequest, LeavingMember, Listed, OffsetsByPartition, Request, SyncRequest,
+    TxnCommitRequest,
 };
 
 use super::timers::Timers;
@@ -481,8 +482,8 @@ impl Shard for GroupShard {
                 let highest = GroupResponse::HighestOffsets(self.highest_offsets());
                 effects.respond_as_leader(token, highest);
             }
-            Request::LowerOffsets(ends) => {
-                self.lower_offsets(&ends, effects);
+            Request::ClampOffsets(bounds) => {
+                self.clamp_offsets(&bounds, effects);
                 effects.respond_as_leader(token, GroupResponse::Done(Ok(())));
             }
             Request::DeleteGroups(groups) => {

@@ -1,6 +1,6 @@
 //! A group shard's part in a forced recovery.
 
-use super::request::{GroupResponse, OffsetsByPartition};
+use super::request::{BoundsByPartition, GroupResponse, OffsetsByPartition};
 use super::{Effects, GroupShard, records};
 
 impl GroupShard {
@@ -14,27 +14,30 @@ impl GroupShard {
         highest
     }
 
-    /// A group would otherwise skip the new records up to its offset. An offset with a leader epoch
-    /// stays, because its consumer detects the truncation and lets the application decide.
-    pub(super) fn lower_offsets(
+    /// A group beyond the end would skip the new records up to its offset, because not every client
+    /// checks the leader epoch of a committed offset. A group before the start would be reset, by
+    /// default to the end.
+    pub(super) fn clamp_offsets(
         &mut self,
-        ends: &OffsetsByPartition,
+        bounds: &BoundsByPartition,
         effects: &mut Effects<GroupResponse>,
     ) {
-        let mut lowered = Vec::new();
+        let mut moved = Vec::new();
         for group in self.offsets.groups() {
             for (topic, partition, committed) in self.offsets.of_group(group) {
-                let end = ends.get(&(topic.to_owned(), partition));
-                if let Some(end) = end.filter(|end| committed.offset > **end)
-                    && committed.leader_epoch.is_none()
-                {
+                let Some((start, end)) = bounds.get(&(topic.to_owned(), partition)) else {
+                    continue;
+                };
+                let offset = committed.offset.max(*start).min(*end);
+                // A negative offset means that the group has none.
+                if offset != committed.offset && committed.offset >= 0 {
                     let mut value = committed.clone();
-                    value.offset = *end;
-                    lowered.push((group.to_owned(), topic.to_owned(), partition, value));
+                    (value.offset, value.leader_epoch) = (offset, None);
+                    moved.push((group.to_owned(), topic.to_owned(), partition, value));
                 }
             }
         }
-        for (group, topic, partition, value) in lowered {
+        for (group, topic, partition, value) in moved {
             effects.write(records::offset_commit(&group, &topic, partition, &value));
             self.offsets.commit(&group, &topic, partition, value);
         }

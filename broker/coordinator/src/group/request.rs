@@ -162,12 +162,14 @@ pub enum Request {
     Progress,
     /// For a forced recovery: the highest committed or pending offset of any group in each partition.
     HighestOffsets,
-    /// For a forced recovery: lowers the offsets without a leader epoch to these log ends.
-    LowerOffsets(Arc<OffsetsByPartition>),
+    /// For a forced recovery: moves the committed offsets into these logs.
+    ClampOffsets(Arc<BoundsByPartition>),
 }
 
 /// An offset for each topic and partition index.
 pub type OffsetsByPartition = BTreeMap<(String, i32), i64>;
+/// The start offset and the end offset of each log, by topic and partition.
+pub type BoundsByPartition = BTreeMap<(String, i32), (i64, i64)>;
 
 /// The committed offsets of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]

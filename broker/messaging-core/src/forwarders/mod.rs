@@ -55,6 +55,32 @@ impl Forwarders for Core {
         Arc::new(vault::ClusterVault(self.broker.cluster.clone()))
     }
 
+    fn is_held(&self) -> bool {
+        self.broker.cluster.is_held()
+    }
+
+    fn outgoing_deliveries(&self) -> Vec<String> {
+        let handlers = self.forwarders.handlers.lock().clone();
+        let describe = |queue: &Arc<Queue>| {
+            let forwarding = queue
+                .settings
+                .forwarding
+                .as_ref()
+                .filter(|f| f.pause.is_none())?;
+            let handler = handlers
+                .get(&*forwarding.handler)
+                .filter(|h| h.is_outgoing())?;
+            Some(
+                match handler.target(forwarding, &queue.definition.attributes) {
+                    Some(target) => format!("{} to {target}", queue.resource),
+                    None => queue.resource.to_string(),
+                },
+            )
+        };
+        let image = self.broker.cluster.metadata.load();
+        image.catalog.queues().filter_map(describe).collect()
+    }
+
     fn publish_with_actions<'a>(
         &'a self,
         client: &'a Client,

@@ -58,6 +58,8 @@ pub struct Task {
     account: Account,
     /// The version of the queue whose secrets are known to be encrypted.
     sealed: Weak<Queue>,
+    /// Whether the cluster was held at the beginning of the last round.
+    is_cluster_held: bool,
 }
 
 /// The committed result of a round.
@@ -79,6 +81,7 @@ impl Task {
         Task {
             account: (core.broker.budget).open(tidelog_budget::Owner::Brokers, budget::FORWARDING),
             sealed: Weak::new(),
+            is_cluster_held: false,
             core,
             key,
             in_flight: FuturesUnordered::new(),
@@ -100,6 +103,7 @@ impl Task {
                 return;
             }
             self.seal_secrets(&queue).await;
+            self.is_cluster_held = self.core.broker.cluster.is_held();
             let due = self.round(&queue, partitions).await;
             self.wait(&queue, due).await;
             while let Some(Some(finished)) = self.in_flight.next().now_or_never() {
@@ -146,9 +150,11 @@ impl Task {
         Some((queue.clone(), partitions_of(&image, queue).len() as u32))
     }
 
-    /// Waits until a message is ready or finished, the queue has changed, or `due` is reached.
+    /// Waits until a message is ready or finished, the queue has changed, the cluster is released, or
+    /// `due` is reached.
     async fn wait(&mut self, queue: &Arc<Queue>, due: Instant) {
         while Instant::now() < due
+            && (!self.is_cluster_held || self.core.broker.cluster.is_held())
             && self
                 .led_queue()
                 .is_some_and(|(now, _)| Arc::ptr_eq(&now, queue))
@@ -174,8 +180,8 @@ impl Task {
         (self.status.failed_ms, self.status.failure) = (now_ms(), reason);
     }
 
-    /// Returns the assignment for the queue, or `None` if the forwarding is paused or cancelled.
-    /// The error says why the forwarding cannot run.
+    /// Returns the assignment for the queue, or `None` if the forwarding is paused, held or
+    /// cancelled. The error says why the forwarding cannot run.
     fn assignment(&self, queue: &Arc<Queue>) -> Result<Option<Arc<Assignment>>, String> {
         let Some(forwarding) = queue
             .settings
@@ -189,6 +195,9 @@ impl Task {
         let forwarder = self.core.forwarders.handlers.lock().get(handler).cloned();
         let forwarder = forwarder
             .ok_or_else(|| format!("the front end for {handler:?} is off on broker {broker}"))?;
+        if self.is_cluster_held && forwarder.is_outgoing() {
+            return Ok(None);
+        }
         if !forwarder.is_readable(queue) {
             return Err(Forwarding::UNREADABLE.to_owned());
         }

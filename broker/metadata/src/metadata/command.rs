@@ -13,6 +13,7 @@ use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignme
 use super::recoveries::commands::AdvanceRecovery;
 use super::recoveries::commands::BeginRecovery;
 use super::recoveries::{Recoveries, RecoveriesRecord};
+use super::releases::{FinishMatch, ReleaseCluster, Releases, ReleasesRecord};
 use super::remote::{ClaimStore, FinishPurge, RemoteUse};
 use super::replacements::{ReplacementRecord, Replacements};
 use super::standby::{Standby, StandbyRecord};
@@ -33,7 +34,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52"
     )]
     pub command: Option<Command>,
 }
@@ -103,6 +104,12 @@ pub enum Command {
     BeginRecovery(BeginRecovery),
     #[prost(message, tag = "39")]
     AdvanceRecovery(AdvanceRecovery),
+    #[prost(message, tag = "50")]
+    ReleaseCluster(ReleaseCluster),
+    #[prost(message, tag = "51")]
+    FinishMatch(FinishMatch),
+    #[prost(message, tag = "52")]
+    LoseReplicas(LoseReplicas),
 }
 
 /// Registers a new data directory under an id that has been used, and marks the broker as
@@ -130,6 +137,17 @@ pub struct ReplaceBroker {
 /// therefore not the only voters, and can be rebuilt.
 #[derive(Clone, PartialEq, Message)]
 pub struct RestoreReplicas {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    #[prost(uint64, repeated, tag = "3")]
+    pub groups: Vec<u64>,
+}
+
+/// These replicas were in a lost journal, and may have been the only voters of their groups.
+#[derive(Clone, PartialEq, Message)]
+pub struct LoseReplicas {
     #[prost(int32, tag = "1")]
     pub broker: i32,
     #[prost(uint64, tag = "2")]
@@ -429,6 +447,10 @@ pub struct ReplicaRemoved {
 pub struct UnregisterBroker {
     #[prost(int32, tag = "1")]
     pub id: i32,
+    /// The command is rejected unless the broker is being decommissioned, because the controller may
+    /// otherwise be making it a voter. This field requires `metadata.version` 9.
+    #[prost(bool, tag = "2")]
+    pub needs_decommission: bool,
 }
 
 /// Completes the spread request with this id: the replicas are as balanced as they can be.
@@ -554,6 +576,8 @@ pub struct Snapshot {
     pub recoveries: Option<RecoveriesRecord>,
     #[prost(message, optional, tag = "40")]
     pub standby: Option<StandbyRecord>,
+    #[prost(message, optional, tag = "50")]
+    pub releases: Option<ReleasesRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -803,6 +827,7 @@ impl Snapshot {
             replacements: image.replacements.records(),
             recoveries: image.recoveries.record(),
             standby: image.standby.record(),
+            releases: image.releases.record(),
             unpurged: image
                 .unpurged
                 .iter()
@@ -834,6 +859,7 @@ impl Snapshot {
             replacements: Replacements::from_records(&self.replacements),
             recoveries: Recoveries::from_record(self.recoveries.as_ref()),
             standby: Standby::from_record(self.standby.as_ref()),
+            releases: Releases::from_record(self.releases.as_ref()),
             applied_index: self.applied_index,
             cluster_id: self.cluster_id.clone(),
             brokers: self

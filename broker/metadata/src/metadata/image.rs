@@ -5,6 +5,7 @@ use super::catalog::Catalog;
 use super::deleted::Deleted;
 use super::features::SupportedLevels;
 use super::recoveries::Recoveries;
+use super::releases::Releases;
 use super::remote::RemoteUse;
 use super::replacements::Replacements;
 use super::standby::Standby;
@@ -175,6 +176,7 @@ pub struct MetadataImage {
     pub retired: BTreeSet<BrokerId>,
     pub replacements: Replacements,
     pub recoveries: Recoveries,
+    pub releases: Releases,
     /// The id of the pending request to spread replicas evenly over the brokers, if any.
     pub spread: Option<u64>,
     pub access: Access,

@@ -5,6 +5,7 @@
 //! - [`image`] is the view that request handlers read, and [`topics`] its largest part.
 //! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
 //! - [`replacements`] admits a new data directory under the id of a lost one.
+//! - [`releases`] ends the hold of a restored cluster.
 //! - [`deleted`] records the Raft groups and directories of deleted partitions.
 //! - [`client_metrics`] stores subscriptions to client metrics.
 //! - [`access`] stores users, ACLs, quotas and delegation tokens.
@@ -26,6 +27,7 @@ pub mod links;
 pub mod placement;
 pub mod reassign;
 pub mod recoveries;
+pub mod releases;
 pub mod remote;
 pub mod replacements;
 pub mod standby;

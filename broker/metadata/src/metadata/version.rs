@@ -10,7 +10,7 @@
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
 //! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; RabbitMQ's password hashes, permissions, operator policies, policies for streams, settings of virtual hosts and hashed headers; atomic transactions of adapters; topics that are restored into a namespace; the deleted entries of streams; links of whole clusters, and the coverage and stored lag of links |
-//! | 9 | a journal outside the data directory (`journal.dir`) |
+//! | 9 | a journal outside the data directory (`journal.dir`); the recovery from copies, and the terms of recovered partitions; the release of a restored cluster; replicas that were lost with a journal; admissions that do not count the brokers that were declared lost; unregistering that depends on a decommission |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -91,6 +91,18 @@ pub const FIRST_WITH_STANDBYS: u32 = 8;
 pub const FIRST_WITH_RABBITMQ_OPTIONS: u32 = 8;
 /// The first version in which a broker may keep its journal in `journal.dir`.
 pub const FIRST_WITH_JOURNAL_DIR: u32 = 9;
+/// The first version that can be recovered from copies of its data directories.
+pub const FIRST_WITH_RESTORED_CLUSTERS: u32 = 9;
+/// The first version that keeps the term and the start of each log that a recovery has cut.
+pub const FIRST_WITH_CUT_TERMS: u32 = 9;
+/// The first version in which a restored cluster can be released.
+pub const FIRST_WITH_RELEASES: u32 = 9;
+/// The first version that marks the sole replicas of a lost journal as lost.
+pub const FIRST_WITH_LOST_JOURNALS: u32 = 9;
+/// The first version whose admissions leave the brokers that were declared lost to the proposer.
+pub const FIRST_WITH_PROBED_VOTERS: u32 = 9;
+/// The first version in which a cancelled decommission keeps a broker from being unregistered.
+pub const FIRST_WITH_GUARDED_UNREGISTERING: u32 = 9;
 
 impl MetadataImage {
     /// The `metadata.version` in use.
@@ -136,7 +148,13 @@ impl Command {
             Command::ReplaceBroker(_) | Command::FinishRebuild(_) | Command::RestoreReplicas(_) => {
                 FIRST_WITH_REPLACEMENTS
             }
+            Command::BeginRecovery(begin) if begin.is_restored => FIRST_WITH_RESTORED_CLUSTERS,
             Command::BeginRecovery(_) | Command::AdvanceRecovery(_) => FIRST_WITH_FORCED_RECOVERY,
+            Command::ReleaseCluster(_) | Command::FinishMatch(_) => FIRST_WITH_RELEASES,
+            Command::LoseReplicas(_) => FIRST_WITH_LOST_JOURNALS,
+            Command::UnregisterBroker(unregister) if unregister.needs_decommission => {
+                FIRST_WITH_GUARDED_UNREGISTERING
+            }
             Command::RegisterBroker(_)
             | Command::CreateTopic(_)
             | Command::DeleteTopic(_)

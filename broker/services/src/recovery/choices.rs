@@ -5,13 +5,13 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::recoveries::partitions::Recovering;
 use tidelog_proto_recovery::{PartitionOutcome, PartitionRecovery};
 use tidelog_replication::BrokerId;
-use tidelog_replication::forced::{Choice, ReplicaReport, forced_term};
+use tidelog_replication::forced::{Choice, ReplicaReport, conflict_among, forced_term};
 
 /// Decides for all partitions of the running recovery. A missing report counts as an empty replica.
 /// The partitions without a survivor are spread over the `alive` brokers.
 ///
 /// # Errors
-/// Fails if a partition's term cannot be raised.
+/// Fails if a partition's replicas have conflicting entries, or its term cannot be raised.
 pub fn choose_all<'a>(
     image: &MetadataImage,
     alive: &[BrokerId],
@@ -20,6 +20,12 @@ pub fn choose_all<'a>(
     let leaving = image.decommissioning();
     let mut hosts = image.present(alive);
     hosts.retain(|broker| image.brokers.contains_key(broker));
+    let is_restored = image.recoveries.running().is_some_and(|r| r.is_restored);
+    let copies = if is_restored {
+        hosts.clone()
+    } else {
+        Vec::new()
+    };
     let load = |broker: BrokerId| (broker, image.topics.load_of(broker).replicas);
     let mut loads: BTreeMap<BrokerId, usize> = hosts.into_iter().map(load).collect();
     let mut next_host = || {
@@ -32,7 +38,22 @@ pub fn choose_all<'a>(
     let choose_one = |Recovering { part, meta, .. }| {
         let survivors = image.present(&meta.replicas);
         let report = |broker: &BrokerId| Some((*broker, report_of(*broker, part.group)?.clone()));
-        let choice = Choice::of(&survivors.iter().filter_map(report).collect());
+        let mut reports = BTreeMap::from_iter(survivors.iter().filter_map(report));
+        let mut part = part.clone();
+        let others = copies.iter().filter(|broker| !survivors.contains(broker));
+        for (broker, mut former) in others.filter_map(report) {
+            // Of two equal logs, that of a listed replica is then chosen.
+            former.is_intact = false;
+            reports.insert(broker, former);
+            part.former_replicas.push(broker.0);
+        }
+        if let Some(remedy) = conflict_among(&reports) {
+            return Err(format!("in {}-{}, {remedy}", part.topic, part.partition));
+        }
+        let choice = match is_restored {
+            true => Choice::of_copies(&reports),
+            false => Choice::of(&reports),
+        };
         let host = || {
             image
                 .present(meta.target())
@@ -40,7 +61,7 @@ pub fn choose_all<'a>(
                 .copied()
                 .or_else(&mut next_host)
         };
-        choose(part, &choice, image.recoveries.highest_term(), host)
+        choose(&part, &choice, image.recoveries.highest_term(), host)
     };
     image.recovering().map(choose_one).collect()
 }

@@ -14,7 +14,7 @@ use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::recoveries::commands::AdvanceRecovery;
 use tidelog_broker_metadata::metadata::recoveries::commands::BeginRecovery;
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use tidelog_proto_recovery::{Recovery, Stage};
+use tidelog_proto_recovery::{MetadataOutcome, Recovery, Stage};
 use tidelog_replication::BrokerId;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -110,8 +110,12 @@ async fn advance(cluster: &Cluster, image: &MetadataImage) -> Result<(), String>
         .filter(|r| r.stage() == Stage::Finished)
     {
         let doubtful = recovery.partitions.iter().filter(|p| p.may_have_lost);
+        let topics = match recovery.metadata() {
+            MetadataOutcome::SetBack => ", and the newest topics may be missing",
+            MetadataOutcome::Intact | MetadataOutcome::Complete => "",
+        };
         tracing::warn!(
-            "the forced recovery has finished: {} of its {} partitions may have lost records; \
+            "the forced recovery has finished: {} of its {} partitions may have lost records{topics}; \
              repeat `tidelog cluster force-recover` for the report",
             doubtful.count(),
             recovery.partitions.len()
@@ -160,6 +164,11 @@ impl Running<'_> {
     async fn choose(&self) -> Result<AdvanceRecovery, String> {
         let replies = self.call(RecoveryStep::Report).await;
         replies.require_brokers(self.survivors())?;
+        if self.recovery.is_restored {
+            // Any copy may have a replica that was reassigned later.
+            let registered = Vec::from_iter(self.image.brokers.keys().copied());
+            replies.require_brokers(self.image.present(&registered).into_iter())?;
+        }
         let alive = Vec::from_iter(replies.done.keys().copied());
         let report_of = |broker, group| replies.done.get(&broker)?.reports.get(&group);
         Ok(AdvanceRecovery {
@@ -235,8 +244,8 @@ impl Running<'_> {
         let replies = self.call(RecoveryStep::WriteMarkers).await;
         replies.require_leaders(cluster, open)?;
         // After the markers, which may have committed offsets.
-        let lower = call_of(image, RecoveryStep::LowerOffsets);
-        self.call_shards(CONSUMER_OFFSETS, lower).await?;
+        let clamp = call_of(image, RecoveryStep::ClampOffsets);
+        self.call_shards(CONSUMER_OFFSETS, clamp).await?;
         Ok(self.completed())
     }
 }

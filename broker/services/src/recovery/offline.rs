@@ -1,7 +1,7 @@
-//! Orders a recovery in a survivor's data directory, for a cluster without a controller. It changes no
-//! log: the broker carries the order out at its next start.
+//! Orders a recovery in a survivor's data directory, for a cluster without a controller or one that is
+//! restored from copies. It changes no log: the broker carries the order out at its next start.
 
-use super::participant::surviving_records;
+use super::outlook::{Outlook, replica_dir};
 use super::request::repeated;
 use anyhow::{Context as _, Result, bail, ensure};
 use arc_swap::ArcSwap;
@@ -9,20 +9,16 @@ use async_recursion::async_recursion as boxed;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tidelog_broker_cluster::data_dir::{self, Inspected};
+use tidelog_broker_cluster::data_dir::{self, Inspected, StoppedBroker};
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::recoveries::begin::begin;
-use tidelog_broker_metadata::metadata::recoveries::commands::BeginRecovery;
-use tidelog_broker_metadata::metadata::recoveries::partitions::Recovering;
 use tidelog_broker_metadata::metadata::state_machine::{Hooks, StateMachine};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_FORCED_RECOVERY;
-use tidelog_proto_recovery::{
-    MetadataOutcome, PartitionOutcome, PartitionRecovery, Recovery, RecoveryResponse,
+use tidelog_broker_metadata::metadata::version::{
+    FIRST_WITH_FORCED_RECOVERY, FIRST_WITH_RESTORED_CLUSTERS,
 };
+use tidelog_proto_recovery::{Recovery, RecoveryResponse};
 use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
-use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP};
 use tokio::sync::watch;
 
 /// Whether a broker with this configuration waits for other survivors at its start.
@@ -37,11 +33,34 @@ pub struct Survivor {
     identity: Inspected,
 }
 
+/// What the operator has asked for.
+pub struct Request<'a> {
+    /// Sorted broker ids.
+    pub lost: &'a [i32],
+    /// The peer addresses of survivors that the directory may not know.
+    pub awaited: &'a BTreeMap<i32, String>,
+    /// The data directories were restored from copies.
+    pub is_restored: bool,
+}
+
 /// What an order would do, as far as one survivor can tell.
 pub struct LocalPlan {
     pub response: RecoveryResponse,
     /// `None` if the response describes a recovery with the same list that has already begun.
     pub order: Option<RecoveryOrder>,
+}
+
+impl LocalPlan {
+    fn report(recovery: &Recovery) -> LocalPlan {
+        let response = RecoveryResponse {
+            recovery: recovery.clone(),
+            ..RecoveryResponse::default()
+        };
+        LocalPlan {
+            response,
+            order: None,
+        }
+    }
 }
 
 impl Survivor {
@@ -63,71 +82,115 @@ impl Survivor {
         })
     }
 
-    /// The address for clients, if the broker is running and has no order to carry out first.
-    pub fn client_address(&self) -> Option<String> {
-        let listeners = self.config.client_listeners().ok()?;
-        let is_serving = self.identity.is_locked && !is_ordered(&self.config);
-        Some(
-            listeners
-                .first()
-                .filter(|_| is_serving)?
-                .advertised
-                .to_string(),
-        )
+    /// Whether the broker is running, and has no order to carry out first.
+    fn is_serving(&self) -> bool {
+        self.identity.is_locked && !is_ordered(&self.config)
     }
 
-    /// `lost` must be sorted. `awaited` has the peer addresses of survivors that the directory may not
-    /// know. Blocks on the disk, and asks the other brokers.
+    /// The address for clients, if the broker is serving.
+    pub fn client_address(&self) -> Option<String> {
+        let listeners = self.config.client_listeners().ok()?;
+        let first = listeners.first().filter(|_| self.is_serving())?;
+        Some(first.advertised.to_string())
+    }
+
+    /// Blocks on the disk. It also asks the other brokers, unless the directories were restored.
     ///
     /// # Errors
     /// Says why the recovery is refused.
     #[boxed]
-    pub async fn plan(&self, lost: &[i32], awaited: &BTreeMap<i32, String>) -> Result<LocalPlan> {
-        let me = self.config.broker_id();
+    pub async fn plan(&self, request: &Request<'_>) -> Result<LocalPlan> {
+        let (me, lost) = (self.config.broker_id(), request.lost);
         ensure!(
             !lost.contains(&me.0),
             "this is the data directory of broker {me}, which the list has as lost: run the command \
              on the survivors"
         );
-        let journal_dir = data_dir::journal_files_dir(&self.config)?;
-        let incarnation = self.identity.incarnation.as_u128();
-        let stored = StoredReplicas::read(&self.data_dir, &journal_dir, me, incarnation)?;
-        let image = load_metadata(&stored)?;
-        if let Some(latest) = repeated(&image, lost, &[]) {
-            let response = RecoveryResponse {
-                recovery: latest.clone(),
-                ..RecoveryResponse::default()
-            };
-            return Ok(LocalPlan {
-                response,
-                order: None,
+        let (stored, image) = self.read(request.is_restored)?;
+        if request.is_restored && self.is_serving() {
+            let latest = image.recoveries.latest();
+            let latest = latest.filter(|latest| latest.is_restored && latest.lost == lost);
+            return latest.map(LocalPlan::report).with_context(|| {
+                format!("broker {me} is running: stop all restored brokers, and repeat the command")
             });
         }
+        // A copy of a cluster that was recovered earlier needs a recovery of its own.
+        let is_new = request.is_restored || stored.is_replaced();
+        if let Some(latest) = repeated(&image, lost, &[]).filter(|_| !is_new) {
+            return Ok(LocalPlan::report(latest));
+        }
         let version = self.identity.format_version;
+        let needed = match request.is_restored {
+            true => FIRST_WITH_RESTORED_CLUSTERS,
+            false => FIRST_WITH_FORCED_RECOVERY,
+        };
         ensure!(
-            version >= FIRST_WITH_FORCED_RECOVERY || stored.is_rebuilding,
-            "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
-             directory is at {version}; see docs/guides/recovery.md"
+            version >= needed || stored.is_rebuilding,
+            "this forced recovery needs metadata.version {needed}, and this data directory is at \
+             {version}; see docs/guides/recovery.md"
         );
-        let mut addresses = self.addresses(&stored, &image);
-        addresses.extend(awaited.clone());
+        let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
         let order = RecoveryOrder {
             lost: lost.to_vec(),
             position: stored.recoveries.len(),
-            addresses,
-            awaited: awaited.keys().copied().collect(),
-            choice: None,
+            addresses: self.addresses(&stored, &image, request),
+            awaited: request.awaited.keys().copied().collect(),
+            is_restored: request.is_restored,
+            was_replaced: stored.is_replaced() || earlier.is_some_and(|order| order.was_replaced),
+            ..RecoveryOrder::of_current_user()
         };
-        self.check_other_brokers(&stored, &order).await?;
-        // Some of the lost brokers may have joined after this directory was last written.
-        ensure!(
-            lost.iter()
-                .any(|broker| order.addresses.contains_key(broker)),
-            "none of the listed brokers is a member of the cluster, as far as this data directory shows"
-        );
+        if !order.is_restored {
+            self.check_other_brokers(&stored, &order).await?;
+            // Some of the lost brokers may have joined after this directory was last written.
+            ensure!(
+                lost.iter()
+                    .any(|broker| order.addresses.contains_key(broker)),
+                "none of the listed brokers is a member of the cluster, as far as this data directory shows"
+            );
+        }
+        let outlook = Outlook {
+            me,
+            data_dir: &self.data_dir,
+            stored: &stored,
+            order: &order,
+        };
         Ok(LocalPlan {
-            response: self.describe(&stored, image, &order)?,
+            response: outlook.describe(image)?,
             order: Some(order),
+        })
+    }
+
+    /// Whether the broker is stopped, and has two volumes that were copied separately.
+    fn has_two_copies(&self, is_restored: bool) -> bool {
+        is_restored && !self.identity.is_locked && !self.config.fixed.journal_dir.is_empty()
+    }
+
+    fn read(&self, is_restored: bool) -> Result<(StoredReplicas, MetadataImage)> {
+        let (me, incarnation) = (self.config.broker_id(), self.identity.incarnation.as_u128());
+        let read = |journal_dir: &Path| -> Result<_> {
+            let stored = StoredReplicas::read(&self.data_dir, journal_dir, me, incarnation)?;
+            let image = load_metadata(&stored)?;
+            Ok((stored, image))
+        };
+        if !self.has_two_copies(is_restored) {
+            return read(&data_dir::journal_files_dir(&self.config)?);
+        }
+        let journal_dir = StoppedBroker::lock(&self.config)?.layout.check_restored()?;
+        let checked = read(&journal_dir).and_then(|(stored, image)| {
+            for topic in image.topics.values() {
+                for (index, meta) in topic.partitions.iter().enumerate() {
+                    let dir = replica_dir(&self.data_dir, &topic.name, index);
+                    stored.check_segments(meta.group, &dir)?;
+                }
+            }
+            Ok((stored, image))
+        });
+        checked.with_context(|| {
+            format!(
+                "the copies of data.dir and journal.dir do not fit together. Restore a later copy of \
+                 data.dir, or add broker {me} to --lost on the other brokers; see \
+                 docs/guides/volume-snapshots.md"
+            )
         })
     }
 
@@ -138,32 +201,53 @@ impl Survivor {
     pub fn store(&self, order: &RecoveryOrder) -> Result<PathBuf> {
         let path = RecoveryOrder::path(&self.data_dir);
         let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
+        let key = |order: &RecoveryOrder| (order.lost.clone(), order.position, order.is_restored);
         let is_equal = |earlier: RecoveryOrder| {
-            (&earlier.lost, earlier.position) == (&order.lost, order.position)
-                && (earlier.choice.is_some() || earlier == *order)
+            key(&earlier) == key(order) && (earlier.choice.is_some() || earlier == *order)
         };
         let written = match earlier.is_some_and(is_equal) {
             true => RecoveryOrder::renew(&self.data_dir),
             false => order.write(&self.data_dir),
         };
         written.with_context(|| format!("cannot write {}", path.display()))?;
+        // Only with the order is it safe to remove what keeps the broker from starting.
+        RecoveryOrder::clear_replaced_mark(&self.data_dir, self.identity.incarnation.as_u128())
+            .with_context(|| format!("cannot write to {}", self.data_dir.display()))?;
+        if self.has_two_copies(order.is_restored) {
+            StoppedBroker::lock(&self.config)?
+                .layout
+                .accept_restored()?;
+        }
         Ok(path)
     }
 
-    fn addresses(&self, stored: &StoredReplicas, image: &MetadataImage) -> BTreeMap<i32, String> {
-        let seeds = self
-            .config
-            .seeds()
-            .into_iter()
-            .map(|s| (s.broker.0, s.address));
-        let registered = image
-            .brokers
-            .values()
-            .map(|b| (b.id.0, b.peer_address.clone()));
-        seeds
-            .chain(stored.admission().1.clone())
-            .chain(registered)
-            .collect()
+    /// The stored addresses are those of the original cluster if this broker runs at another one.
+    fn addresses(
+        &self,
+        stored: &StoredReplicas,
+        image: &MetadataImage,
+        request: &Request<'_>,
+    ) -> BTreeMap<i32, String> {
+        let seeds = self.config.seeds().into_iter();
+        let seeds = Vec::from_iter(seeds.map(|seed| (seed.broker.0, seed.address)));
+        let registered = image.brokers.values();
+        let mut known = stored.admission().1.clone();
+        known.extend(registered.map(|broker| (broker.id.0, broker.peer_address.clone())));
+        let has_moved = known.get(&self.config.broker_id().0) != Some(&self.config.peer_address());
+        if request.is_restored && has_moved {
+            known.clear();
+        }
+        for (broker, address) in seeds {
+            // Otherwise a lost broker that runs at its registered address could go unnoticed.
+            if request.is_restored
+                || !request.lost.contains(&broker)
+                || !known.contains_key(&broker)
+            {
+                known.insert(broker, address);
+            }
+        }
+        known.extend(request.awaited.clone());
+        known
     }
 
     async fn check_other_brokers(
@@ -193,107 +277,6 @@ impl Survivor {
             }
         }
         Ok(())
-    }
-
-    /// Assumes that the other survivors are intact, and that the metadata has the voters.
-    fn describe(
-        &self,
-        stored: &StoredReplicas,
-        mut image: MetadataImage,
-        order: &RecoveryOrder,
-    ) -> Result<RecoveryResponse> {
-        let (me, lost) = (self.config.broker_id(), &order.lost);
-        let members = stored
-            .report(METADATA_GROUP)?
-            .membership
-            .and_then(|m| m.membership);
-        let voter_sets = members.into_iter().flat_map(|members| members.configs);
-        let survival = voter_sets.map(|set| {
-            let surviving = set
-                .voters
-                .iter()
-                .filter(|id| !lost.contains(&(**id as i32)));
-            (surviving.count() * 2).cmp(&set.voters.len())
-        });
-        let metadata = match survival.min() {
-            Some(std::cmp::Ordering::Greater) => MetadataOutcome::Intact,
-            Some(std::cmp::Ordering::Equal) => MetadataOutcome::Complete,
-            _ => MetadataOutcome::SetBack,
-        };
-        let command = BeginRecovery {
-            lost: lost.clone(),
-            ordered_number: u64::MAX,
-            metadata: metadata.into(),
-            ..BeginRecovery::default()
-        };
-        let earlier_lost = image.replacements.absent();
-        begin(&mut image, &command);
-        let mut partitions = Vec::new();
-        for recovering in image.recovering() {
-            partitions.extend(self.describe_partition(
-                stored,
-                &image,
-                recovering,
-                &earlier_lost,
-            )?);
-        }
-        let mut survivors = stored.members()?;
-        survivors.extend(order.awaited.iter().copied().map(BrokerId).chain([me]));
-        survivors.retain(|broker| !lost.contains(&broker.0));
-        let others = survivors.iter().filter(|broker| **broker != me);
-        let others = Vec::from_iter(others.map(BrokerId::to_string));
-        Ok(RecoveryResponse {
-            recovery: Recovery {
-                partitions,
-                ..image.recoveries.latest().cloned().unwrap_or_default()
-            },
-            is_plan: true,
-            survivors: survivors.iter().map(|broker| broker.0).collect(),
-            waiting_for: match &others[..] {
-                [] => String::new(),
-                [other] => format!("the same command and a restart on broker {other}"),
-                _ => format!(
-                    "the same command and a restart on the brokers {}",
-                    others.join(", ")
-                ),
-            },
-            ..RecoveryResponse::default()
-        })
-    }
-
-    /// `None` if the partition keeps a majority.
-    fn describe_partition(
-        &self,
-        stored: &StoredReplicas,
-        image: &MetadataImage,
-        Recovering { part, meta, .. }: Recovering<'_>,
-        earlier_lost: &[BrokerId],
-    ) -> Result<Option<PartitionRecovery>> {
-        let survival = meta.voter_sets().map(|set| {
-            let voters = set.iter().filter(|broker| !earlier_lost.contains(broker));
-            (image.present(set).len() * 2).cmp(&voters.count().max(1))
-        });
-        let survival = survival[0].min(survival[1]);
-        if survival.is_gt() {
-            return Ok(None);
-        }
-        let mut part = part.clone();
-        let survivors = image.present(&meta.replicas);
-        part.set_outcome(match survivors.is_empty() {
-            true => PartitionOutcome::Restarted,
-            false => PartitionOutcome::Forced,
-        });
-        part.may_have_lost |= survival.is_lt() || stored.is_rebuilding;
-        part.chosen = survivors
-            .first()
-            .filter(|_| survivors.len() == 1)
-            .map(|broker| broker.0);
-        let name = MetadataImage::partition_dir_name(&part.topic, part.partition as usize);
-        let dir = self.data_dir.join("partitions").join(name);
-        part.records = stored
-            .summary(GroupId(part.group), &dir)?
-            .map(|log| surviving_records(&log));
-        Ok(Some(part))
     }
 }
 

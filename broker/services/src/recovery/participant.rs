@@ -12,7 +12,7 @@ use tidelog_broker_cluster::rpc::TopicIndex;
 use tidelog_broker_cluster::rpc::recovery::{
     CoordinatedTransaction, RecoveryCall, RecoveryReply, RecoveryStep,
 };
-use tidelog_broker_coordinator::group::{self, GroupResponse, GroupShard, OffsetsByPartition};
+use tidelog_broker_coordinator::group::{self, BoundsByPartition, GroupResponse, GroupShard};
 use tidelog_broker_coordinator::transaction::state::{State, Transaction, VERSION_2};
 use tidelog_broker_coordinator::transaction::{self, TransactionShard};
 use tidelog_broker_coordinator::{Coordinator, Marker, Shard};
@@ -66,7 +66,7 @@ impl Participant<'_> {
             RecoveryStep::Transactions => Ok(self.coordinated(&image, &call.producer_ids).await),
             RecoveryStep::RetireProducers => Ok(self.retire_producers(&image).await),
             RecoveryStep::WriteMarkers => self.write_markers(&image).await,
-            RecoveryStep::LowerOffsets => Ok(self.lower_offsets(&image).await),
+            RecoveryStep::ClampOffsets => Ok(self.clamp_offsets(&image).await),
         }
     }
 
@@ -286,11 +286,13 @@ impl Participant<'_> {
         reply
     }
 
-    async fn lower_offsets(&self, image: &MetadataImage) -> RecoveryReply {
-        let ends = image.lost_ends();
-        let ends = ends.map(|(topic, partition, end)| ((topic.to_owned(), partition), end));
-        let ends = Arc::new(OffsetsByPartition::from_iter(ends));
-        let request = |_| group::Request::LowerOffsets(ends.clone());
+    async fn clamp_offsets(&self, image: &MetadataImage) -> RecoveryReply {
+        let bounds = image.cut_logs().map(|(part, records)| {
+            let partition = (part.topic.clone(), part.partition);
+            (partition, (records.start_offset, records.end_offset))
+        });
+        let bounds = Arc::new(BoundsByPartition::from_iter(bounds));
+        let request = |_| group::Request::ClampOffsets(bounds.clone());
         call_shards(self.groups, image, CONSUMER_OFFSETS, request)
             .await
             .0

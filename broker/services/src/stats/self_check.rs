@@ -3,9 +3,11 @@
 use super::ring::STEP_MS;
 use super::{Collector, Metric};
 use std::time::Duration;
+use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
+use tidelog_replication::METADATA_GROUP;
 use tidelog_replication::journal_volume::VolumeSpace;
 use tidelog_storage::journal::JournalMetrics;
 use tidelog_storage::volume::VolumeMetrics;
@@ -38,6 +40,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
         &cluster.config,
         cluster.metadata.load().brokers.len(),
     ));
+    findings.extend(outdated_seeds(cluster));
     findings.extend(slow_syncs(&journal));
     findings.extend(limiting_disks(&journal));
     findings.extend(filling_disk(cluster.disk_space(), &stored));
@@ -116,6 +119,33 @@ fn few_default_replicas(config: &BrokerConfig, brokers: usize) -> Option<BrokerF
             "Set default.replication.factor = 3, and restart the broker.",
         )
     })
+}
+
+/// A broker with an empty data directory knows only `seed.brokers`.
+fn outdated_seeds(cluster: &Cluster) -> Option<BrokerFinding> {
+    let image = cluster.metadata.load();
+    let seeds = Vec::from_iter(cluster.config.seeds().iter().map(|seed| seed.broker));
+    let is_member = |id| image.brokers.contains_key(id) && !image.replacements.is_absent(*id);
+    if seeds.is_empty() || seeds.iter().any(is_member) || !*cluster.registered.borrow() {
+        return None;
+    }
+    let members = cluster.node.members(METADATA_GROUP)?;
+    let voters = image
+        .brokers
+        .values()
+        .filter(|meta| members.is_voter(meta.id) && is_member(&meta.id));
+    let list = Vec::from_iter(voters.map(|meta| format!("{}@{}", meta.id, meta.peer_address)));
+    Some(finding(
+        "seeds",
+        "seed.brokers names no member of the cluster, so a broker with this list and an empty data \
+         directory would not find the cluster."
+            .to_owned(),
+        &format!(
+            "Set seed.brokers = \"{}\" and cluster.formation.enable = false, and restart the brokers \
+             one at a time.",
+            list.join(",")
+        ),
+    ))
 }
 
 fn slow_syncs(journal: &JournalMetrics) -> Option<BrokerFinding> {

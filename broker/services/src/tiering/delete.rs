@@ -62,16 +62,7 @@ pub async fn sweep(replica: &Replica, age_ms: i64) -> Result<(), TaskError> {
     let (log, prefix) = (replica.log(), replica.key().prefix());
     let listed_before = log.remote_ranges(i64::MIN, i64::MAX);
     let objects = replica.bucket.list(&prefix).await?.objects;
-    // Another leader may have listed objects that this replica does not know.
-    if !replica
-        .partition
-        .confirm_leader(replica.check_leader()?)
-        .await
-    {
-        return Err(TaskError::Interrupted(
-            "the leadership is unconfirmed".to_owned(),
-        ));
-    }
+    replica.confirm_leader().await?;
     // Only committed records are uploaded, so no orphan extends beyond the log.
     let ranges = objects
         .iter()

@@ -1,15 +1,19 @@
 //! Makes a partition's objects and its log agree again after a forced recovery.
 //!
 //! Any object that covers an offset counts as correct. That no longer holds for those of a lost tail,
-//! because the new history gives their offsets to other records.
+//! because the new history gives their offsets to other records. A held cluster leaves them where they
+//! are, because they belong to its original, and does this work after its release.
 
 use super::replica::{Replica, TaskError};
 use super::{adopt, ownership};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::controller::changes::propose;
 use tidelog_broker_cluster::remote::{Bucket, RemoteError};
 use tidelog_broker_metadata::metadata::Topic;
+use tidelog_broker_metadata::metadata::command::Command;
+use tidelog_broker_metadata::metadata::releases::FinishMatch;
 use tidelog_remote::{ObjectInfo, PART_BYTES_MIN};
 use tidelog_replication::{Partition, Role};
 use tidelog_storage::log::{Adoption, RemoteRange};
@@ -54,7 +58,7 @@ pub async fn stored_objects(
     };
     let found = async {
         if topic.owns_objects() {
-            ownership::check(cluster, &replica.bucket).await?;
+            ownership::check_for_reading(cluster, &replica.bucket).await?;
         }
         Ok(adopt::find_objects(&replica).await?)
     };
@@ -72,17 +76,38 @@ pub async fn match_objects(
     partition: &Arc<Partition>,
     number: u64,
 ) -> Result<(), String> {
-    match tiered(cluster, topic, partition).filter(|_| topic.owns_objects()) {
-        Some(replica) => match_objects_of(&replica, number).await.map_err(described),
+    let may_change = topic.owns_objects() && !cluster.is_held();
+    match tiered(cluster, topic, partition).filter(|_| may_change) {
+        Some(replica) => match_objects_of(&replica, number, i64::MAX)
+            .await
+            .map_err(described),
         None => Ok(()),
     }
 }
 
-async fn match_objects_of(replica: &Replica, number: u64) -> Result<(), TaskError> {
+/// As [`match_objects`], for the first task of a partition after a release. The original may have
+/// deleted the records that the restore is to bring back, so those on the leader's disk stay.
+pub(super) async fn match_after_release(replica: &Replica) -> Result<(), TaskError> {
+    let number = replica.cluster.metadata.load().recoveries.number();
+    match_objects_of(replica, number, replica.log().local_start_offset()).await?;
+    let group = replica.partition.spec().group.0;
+    let finished = propose(
+        &replica.cluster,
+        Command::FinishMatch(FinishMatch { group }),
+    )
+    .await;
+    finished
+        .map(drop)
+        .map_err(|error| TaskError::Interrupted(error.message))
+}
+
+/// The log start rises no higher than `start_max`.
+async fn match_objects_of(replica: &Replica, number: u64, start_max: i64) -> Result<(), TaskError> {
     let (bucket, log, prefix) = (&replica.bucket, replica.log(), replica.key().prefix());
     // This also shuts the lost brokers out of the store.
     ownership::check(&replica.cluster, bucket).await?;
     let objects = bucket.list(&prefix).await?.objects;
+    replica.confirm_leader().await?;
     let listed = log.remote_ranges(i64::MIN, i64::MAX);
     let names: BTreeSet<String> = listed.iter().map(RemoteRange::object_name).collect();
     for object in &objects {
@@ -101,12 +126,10 @@ async fn match_objects_of(replica: &Replica, number: u64) -> Result<(), TaskErro
     let present: BTreeSet<&str> = objects.iter().map(|object| &*object.name).collect();
     let is_missing = |range: &&RemoteRange| !present.contains(&*range.object_name());
     if let Some(expired) = listed.iter().take_while(is_missing).last()
-        && expired.end > log.log_start_offset()
+        && let start = expired.end.min(start_max)
+        && start > log.log_start_offset()
     {
-        replica
-            .partition
-            .propose_mirrored_start(expired.end)
-            .await?;
+        replica.partition.propose_mirrored_start(start).await?;
     }
     Ok(())
 }

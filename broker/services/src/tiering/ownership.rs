@@ -34,7 +34,25 @@ pub async fn probe(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
             }
         }
     }
-    check(cluster, bucket).await
+    check_for_reading(cluster, bucket).await
+}
+
+/// As [`check`], but a held cluster only verifies that the store is the one of its original.
+pub async fn check_for_reading(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> {
+    if !cluster.is_held() {
+        return check(cluster, bucket).await;
+    }
+    let image = cluster.metadata.load_full();
+    let cluster_id = image.cluster_id.clone();
+    match bucket.owner().await? {
+        Some(owner) if owner != cluster_id => Err(RemoteError::OtherOwner { owner }.into()),
+        None if !may_claim(&image) => Err(RemoteError::Unclaimed { cluster_id }.into()),
+        _ => Ok(()),
+    }
+}
+
+fn may_claim(image: &MetadataImage) -> bool {
+    !image.has_claimed_store || is_unused(image)
 }
 
 /// Checks the store's owner. Call it before each upload and deletion.
@@ -42,13 +60,13 @@ pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
     // Read before loading the image, so that it holds for that image.
     let is_current = *cluster.registered.borrow();
     let image = cluster.metadata.load_full();
-    let may_claim = !image.has_claimed_store || is_unused(&image);
+    let may_claim = may_claim(&image);
     let stale = || {
         Err(TaskError::Interrupted(
             "the metadata may be stale".to_owned(),
         ))
     };
-    let (cluster_id, recovery) = (&image.cluster_id, image.recoveries.epoch());
+    let (cluster_id, recovery) = (&image.cluster_id, image.store_fence());
     match bucket
         .check_owner(cluster_id, recovery, may_claim && is_current)
         .await

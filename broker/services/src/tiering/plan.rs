@@ -24,6 +24,8 @@ pub enum Task {
     WriteMarkers,
     /// Searches the adopted objects for cut transactions that have no marker.
     EndCutTransactions,
+    /// Moves the objects of the original cluster's later history aside, after a release.
+    MatchObjects,
     Disable,
     /// Deletes the objects that end at or below this offset.
     DeleteExpired(i64),
@@ -81,6 +83,14 @@ impl LeaderState {
         }
         if log.next_unended_cut().is_some() {
             return Some(Task::WriteMarkers);
+        }
+        if replica.cluster.is_held() {
+            return None;
+        }
+        // Loaded after that check, so that it has the release.
+        let group = replica.partition.spec().group;
+        if replica.cluster.metadata.load().releases.is_unmatched(group) {
+            return Some(Task::MatchObjects);
         }
         // Once begun, this is completed even if tiering is enabled again.
         if summary.is_disabled || tiering.is_deleting && summary.end > 0 {
@@ -171,8 +181,9 @@ pub fn next_local_task(replica: &Replica, is_disk_nearly_full: bool) -> Option<T
     }
     let retention = match (is_disk_nearly_full, tiering.is_copying) {
         (true, _) => Limits { ms: 0, bytes: 0 },
-        (false, true) => tiering.local_retention,
-        (false, false) => return None,
+        // The original of a held cluster may delete the objects at any time.
+        (false, true) if !replica.cluster.is_held() => tiering.local_retention,
+        (false, _) => return None,
     };
     let summary = log.remote_summary();
     let uploaded_end = if summary.is_disabled { 0 } else { summary.end };

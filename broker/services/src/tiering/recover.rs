@@ -190,7 +190,7 @@ async fn take_over(
         Access::TakeOver | Access::ForcedTakeOver => {}
     }
     bucket
-        .take_over(&image.cluster_id, image.recoveries.epoch())
+        .take_over(&image.cluster_id, image.store_fence())
         .await?;
     tracing::warn!("took remote storage over from cluster {owner:?}");
     Ok(())

@@ -94,6 +94,16 @@ impl Replica {
         epoch.ok_or_else(|| TaskError::Interrupted("the replica no longer leads".to_owned()))
     }
 
+    /// Checks with a majority that no other leader has listed objects that this replica does not know.
+    pub async fn confirm_leader(&self) -> Result<(), TaskError> {
+        match self.partition.confirm_leader(self.check_leader()?).await {
+            true => Ok(()),
+            false => Err(TaskError::Interrupted(
+                "the leadership is unconfirmed".to_owned(),
+            )),
+        }
+    }
+
     /// Proposes a change, and fails unless it is applied.
     pub async fn propose(&self, change: RemoteChange) -> Result<(), TaskError> {
         let epoch = self.check_leader()?;

@@ -6,7 +6,7 @@
 use super::description::Description;
 use super::plan::{Intervals, LeaderState, Task, next_local_task};
 use super::replica::{Replica, TaskError};
-use super::{adopt, cut, delete, local, ownership, upload};
+use super::{adopt, cut, delete, forced, local, ownership, upload};
 use crate::housekeeping::retention::is_nearly_full;
 use futures_util::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,10 +200,14 @@ impl Scheduler {
     /// The probe, the response to a challenge and, on the metadata leader, the purges of deleted topics.
     fn cluster_work(&mut self, seen: &mut BTreeSet<Lane>) -> Vec<(Lane, Work)> {
         let mut due = Vec::new();
-        for (lane, work) in [(Lane::Probe, Work::Probe), (Lane::Respond, Work::Respond)] {
-            if Self::ready(&mut self.lanes, seen, lane, Duration::ZERO).is_some() {
-                due.push((lane, work));
-            }
+        if Self::ready(&mut self.lanes, seen, Lane::Probe, Duration::ZERO).is_some() {
+            due.push((Lane::Probe, Work::Probe));
+        }
+        if self.cluster.is_held() {
+            return due;
+        }
+        if Self::ready(&mut self.lanes, seen, Lane::Respond, Duration::ZERO).is_some() {
+            due.push((Lane::Respond, Work::Respond));
         }
         if self.cluster.node.metadata_leader() != Some(self.cluster.id) {
             return due;
@@ -388,6 +392,7 @@ async fn perform(
             Err(error) => Err(error).into(),
         },
         Task::EndCutTransactions => cut::end_remaining(replica).await.into(),
+        Task::MatchObjects => forced::match_after_release(replica).await.into(),
         Task::Disable => delete::disable(replica).await.into(),
         Task::DeleteExpired(offset) => delete::expired(replica, offset).await.into(),
         Task::Sweep => delete::sweep(replica, intervals.sweep.as_millis() as i64)

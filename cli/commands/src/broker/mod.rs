@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
-use tidelog_client::{Admin, ConfigResource};
+use tidelog_client::{Admin, ConfigResource, ErrorCode};
 
 #[derive(Debug, Args)]
 #[command(
@@ -81,6 +81,9 @@ enum Command {
     Versions { id: i32 },
     /// Remove a lost or retired broker from the cluster; its replicas must be moved first
     ///
+    /// A voter first leaves the metadata quorum. The command is rejected if the other voters would have
+    /// no live majority.
+    ///
     /// A running Tidelog broker shuts down when it is unregistered, and its data directory is
     /// rejected from then on. To add the machine again, start it with an empty data directory; below
     /// metadata.version 8 it also needs a new id.
@@ -135,7 +138,7 @@ impl Broker {
                 }
                 Command::Decommission(decommission) => decommission.run(admin, json).await,
                 Command::Unregister { id } => {
-                    admin.unregister_broker(id).await?;
+                    unregister(admin, id).await?;
                     settings::print_result(json, "broker", id, "unregistered")
                 }
                 Command::Alter { id, changes } => {
@@ -163,6 +166,18 @@ async fn check_listed(admin: &Admin, id: i32) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// A broker that handles its own removal may exit before it responds, and the retry then finds it gone.
+async fn unregister(admin: &Admin, id: i32) -> Result<()> {
+    let brokers = admin.describe_cluster().await?.brokers;
+    let was_running = brokers.iter().any(|broker| broker.id == id);
+    match admin.unregister_broker(id).await {
+        Err(error) if was_running && error.code() == Some(ErrorCode::BROKER_ID_NOT_REGISTERED) => {
+            Ok(())
+        }
+        result => Ok(result?),
+    }
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<()> {

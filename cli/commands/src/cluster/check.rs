@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 15] = [
+const CHECKS: [&str; 17] = [
     "replicas",
     "racks",
     "tls",
@@ -23,6 +23,8 @@ const CHECKS: [&str; 15] = [
     "lost",
     "recovery",
     "absent",
+    "held",
+    "seeds",
     "unchecked",
 ];
 /// The text output names at most this many topics of a finding.

@@ -6,6 +6,7 @@ pub mod diagnosis;
 mod feature;
 pub mod force_recover;
 mod quorum;
+mod release;
 mod status;
 
 use crate::output::{self, Target};
@@ -56,6 +57,15 @@ enum Command {
                       --dry-run\n  tidelog cluster force-recover --profile prod --lost 4,5"
     )]
     ForceRecover(force_recover::ForceRecover),
+    /// End the hold of a cluster that was restored from copies
+    ///
+    /// The cluster takes the object store over from its original, and starts its links, webhooks and
+    /// subscriptions. Stop the original first, and never release a rehearsal. This cannot be undone.
+    /// See docs/guides/restored-cluster-hold.md.
+    #[command(
+        after_help = "Examples:\n  tidelog cluster release --dry-run\n  tidelog cluster release"
+    )]
+    Release(release::Release),
     /// Back up topics with their records, settings and committed offsets to a directory
     Backup(backup::Backup),
     /// Restore a backup, or some of its topics with their queues
@@ -75,6 +85,9 @@ impl Cluster {
                 target.administer(async |admin, json| feature.run(admin, json).await)
             }
             Command::ForceRecover(recover) => recover.run(target, open_data_dir),
+            Command::Release(release) => {
+                target.administer(async |admin, json| release.run(admin, json).await)
+            }
             Command::Backup(backup) => {
                 target.administer(async |admin, _| backup.run(target, admin).await)
             }

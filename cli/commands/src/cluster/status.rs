@@ -270,6 +270,8 @@ impl<'a> Status<'a> {
     }
 
     fn print_json(&self, out: &mut impl Write) -> Result<()> {
+        let findings = self.diagnosis.recovery.iter();
+        let (held, recovery): (Vec<_>, Vec<_>) = findings.partition(|found| found.check == "held");
         let brokers = self.brokers.iter().map(|broker| {
             json!({
                 "id": broker.id,
@@ -290,7 +292,9 @@ impl<'a> Status<'a> {
             "partitions_moving": self.moving,
             "partitions_refusing_writes": self.diagnosis.unwritable,
             "problems": self.problems(),
-            "recovery": Vec::from_iter(self.diagnosis.recovery.iter().map(check::to_json)),
+            "recovery": Vec::from_iter(recovery.into_iter().map(check::to_json)),
+            // Without a controller, no findings are requested.
+        "held": self.diagnosis.quorum_error.is_none().then_some(!held.is_empty()),
             "brokers": brokers.collect::<Vec<_>>(),
         });
         Ok(writeln!(out, "{status}")?)

@@ -96,7 +96,7 @@ fn link_object(link: &Link, response: &LinkResponse) -> Value {
     json!({
         "everything": link.copies_everything, "missing": missing_objects(link.missing()),
         "state_lag_seconds": state_lag_ms.map(|ms| ms / 1000),
-        "name": link.name, "state": link.state_name(), "source": link.source,
+        "name": link.name, "state": link.state_name(response.is_held), "source": link.source,
         "source_cluster_id": link.source_cluster_id, "topic_pattern": link.topics,
         "group_pattern": Some(&link.groups).filter(|groups| !groups.is_empty()), "acls": link.copies_acls || link.copies_everything,
         "throttle": Some(link.throttle_bytes_per_second).filter(|rate| *rate > 0),

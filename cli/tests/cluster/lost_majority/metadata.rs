@@ -45,6 +45,7 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     for report in [&plan, &report] {
         let (orders, pairs) = (entry(report, TOPIC, 0), entry(report, "pairs", 0));
         ensure!(report["metadata"] == "may_have_lost", "{report}");
+        ensure!(report["may_have_lost"] == true, "{report}");
         ensure!(
             orders["end_offset"] == 10 && orders["may_have_lost"] == true,
             "{orders}"
@@ -57,6 +58,10 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
             pairs["end_offset"] == 4 && pairs["may_have_lost"] == false,
             "{pairs}"
         );
+    }
+    for result in ["allowed", "done"] {
+        let event = format!(r#""event":"change","result":"{result}","principal":"Uid:"#);
+        await_log(&cluster, 1, &event).await?;
     }
     ensure!(entry(&report, TOPIC, 0)["highest_committed_offset"] == 7);
     ensure!(write(&cluster, TOPIC, 20..22).await? == 10);

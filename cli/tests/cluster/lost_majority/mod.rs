@@ -1,9 +1,12 @@
 //! `tidelog cluster force-recover`, after the loss of a majority.
 
+mod groups;
 mod metadata;
 mod orders;
 mod partitions;
 mod readers;
+mod returning;
+mod snapshots;
 mod transactions;
 
 use std::fs;
@@ -43,7 +46,12 @@ pub fn force_recover(cluster: &Cluster, id: BrokerId, lost: &str, flags: &str) -
     let config = cluster.broker(id).config_path.to_str().context("a path")?;
     let command = ["cluster", "force-recover", "--json", "--config", config];
     let flags = Vec::from_iter(flags.split(' '));
-    let output = dev::run(&[&command[..], &["--lost", lost], &flags].concat())?;
+    let lost = if lost.is_empty() {
+        vec![]
+    } else {
+        vec!["--lost", lost]
+    };
+    let output = dev::run(&[&command[..], &lost, &flags].concat())?;
     ensure!(
         output.status.success(),
         "{}",

@@ -9,9 +9,9 @@ use tidelog_tests::broker::http_status;
 use tidelog_tests::{Cluster, wait};
 
 use super::{TOPIC, await_log, create_on, entry, expect_values, force_recover};
-use super::{start_with_records, write};
+use super::{recover_alone, start_with_records, write};
 use crate::RECOVERY_TIMEOUT;
-use crate::lost_disk::take_disk;
+use crate::lost_disk::{start_failing, take_disk};
 
 fn kill(cluster: &mut Cluster, brokers: &[i32]) -> Result<()> {
     brokers
@@ -39,6 +39,7 @@ async fn an_order_is_cancelled_when_the_lost_brokers_return_or_after_an_hour() -
     await_port(&cluster, 2).await?;
     cluster.restart(1).await?;
     await_log(&cluster, 1, "broker 2 is listed as lost, but it responds").await?;
+    await_log(&cluster, 1, r#""reason":"the order was cancelled""#).await?;
     write(&cluster, TOPIC, 11..12).await?;
 
     // They have run without the survivor, and are down when it starts.
@@ -92,4 +93,24 @@ async fn a_survivor_waits_for_one_that_has_joined_after_it_stopped() -> Result<(
     let report = force_recover(&cluster, 1, "2,3", "--yes")?;
     ensure!(entry(&report, "late", 0)["end_offset"] == 5, "{report}");
     expect_values(&cluster, TOPIC, &[1], 0..10).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_of_brokers_that_were_declared_lost_can_be_chosen_after_all() -> Result<()> {
+    let mut cluster = start_with_records().await?;
+    kill(&mut cluster, &[1])?;
+    write(&cluster, TOPIC, 10..15).await?;
+    kill(&mut cluster, &[2, 3])?;
+    recover_alone(&mut cluster, 1, "2,3").await?;
+    for id in [2, 3] {
+        let logged = start_failing(&mut cluster, id).await?;
+        ensure!(logged.contains("declared this one lost"), "{logged}");
+    }
+    take_disk(&mut cluster, 1)?;
+    for id in [2, 3] {
+        let plan = force_recover(&cluster, id, "1", "--yes")?;
+        ensure!(plan["may_have_lost"] == true, "{plan}");
+    }
+    cluster.start_all().await?;
+    expect_values(&cluster, TOPIC, &[1, 2, 3], 0..15).await
 }

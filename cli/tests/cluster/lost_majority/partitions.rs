@@ -4,8 +4,9 @@ use anyhow::{Result, ensure};
 use tidelog_tests::batch::Batch;
 use tidelog_tests::produce::produce;
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Cluster, topics, wait};
+use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
+use super::groups::{Groups, await_positions, commit_with_epoch, expect_first_offsets};
 use super::{commit, committed, create_on, entry, expect_values, force_recover};
 use super::{wait_until_healed, write};
 use crate::RECOVERY_TIMEOUT;
@@ -14,7 +15,18 @@ use crate::lost_disk::{start, status_with_controller, take_disk};
 
 /// Five brokers. Those from 1 to 3 have the committed offsets.
 async fn start_five() -> Result<Cluster> {
-    let cluster = start(5).await?;
+    let settings = [
+        ("balance.enable", "false"),
+        ("group.initial.rebalance.delay.ms", "0"),
+    ];
+    let cluster = Cluster::start_with(ClusterOptions {
+        brokers: 5,
+        settings: settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+        ..ClusterOptions::default()
+    })
+    .await?;
     topics::create(&cluster, "first", 1, 3).await?;
     commit(&cluster, "first", "first", 0).await?;
     for topic in ["__consumer_offsets", "first"] {
@@ -43,6 +55,11 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     write(&cluster, "behind", 10..15).await?;
     commit(&cluster, "billing", "behind", 15).await?;
     commit(&cluster, "billing", "gone", 8).await?;
+    let (early, late) = (Groups::new("early"), Groups::new("late"));
+    for groups in [&early, &late] {
+        groups.commit(&cluster, "behind", 15).await?;
+        groups.commit(&cluster, "gone", 4).await?;
+    }
     // The process of broker 4 outlives the recovery.
     cluster.broker(4).pause()?;
     take_disk(&mut cluster, 5)?;
@@ -81,8 +98,15 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
         "{gone}"
     );
     ensure!(committed(&cluster, "billing", "behind").await? == Some(10));
-    ensure!(write(&cluster, "behind", 20..21).await? == 10);
+    let mut members = early.join(&cluster, &["behind", "gone"]).await?;
+    await_positions(&mut members, 2).await?;
+    ensure!(write(&cluster, "behind", 20..30).await? == 10);
     ensure!(write(&cluster, "gone", 20..21).await? == 8);
+    members.extend(late.join(&cluster, &["behind", "gone"]).await?);
+    expect_first_offsets(members, &[("behind", 10), ("gone", 8)]).await?;
+    // A consumer that has run through the recovery commits its old position.
+    commit_with_epoch(&cluster, "billing", "behind", 15).await?;
+    ensure!(committed(&cluster, "billing", "behind").await? == Some(10));
     ensure!(write(&cluster, "kept", 10..11).await? == 10);
 
     let logged = broker_log_bytes(cluster.broker(4));
@@ -92,7 +116,7 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     take_disk(&mut cluster, 4)?;
     cluster.start_all().await?;
     wait_until_healed(&cluster).await?;
-    expect_values(&cluster, "behind", &[3, 4, 5], (0..10).chain([20])).await?;
+    expect_values(&cluster, "behind", &[3, 4, 5], (0..10).chain(20..30)).await?;
     expect_values(&cluster, "kept", &[1, 2, 4], 0..11).await?;
     ensure!(write(&cluster, "gone", 21..22).await? == 9);
     ensure!(force(&cluster, "4,5", "--yes").await? == report);

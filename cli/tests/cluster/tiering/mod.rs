@@ -3,6 +3,8 @@
 mod commands;
 mod cut_transactions;
 mod faults;
+#[cfg(feature = "rest")]
+mod hold;
 mod lifecycle;
 mod lost_majority;
 mod queues;

@@ -63,6 +63,7 @@ pub async fn respond(context: &Context, request: &LinkRequest) -> Result<LinkRes
     let link = plan.link.filter(|_| request.is_dry_run).or(stored);
     Ok(LinkResponse {
         cluster_id: call.view.cluster_id.clone(),
+        is_held: call.view.is_held,
         links: link.into_iter().collect(),
         topics: plan.topics,
         missing: bounded(plan.missing),

@@ -35,6 +35,8 @@ pub async fn check(context: &Context, link: &Link) -> Result<LinkResponse> {
     let view = context.host.view();
     if link.is_paused {
         missing.push(of_link("it is paused"));
+    } else if view.is_held && !link.has_ended {
+        missing.push(of_link(crate::context::HELD));
     } else if link.has_ended && !mirrors_of(&view, link).iter().any(|it| it.is_copying()) {
         missing.push(of_link("it has ended"));
     } else if let Err(error) = Box::pin(compare_with_source(

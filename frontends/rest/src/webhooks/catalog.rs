@@ -87,8 +87,8 @@ impl<'a> Catalog<'a> {
     }
 
     async fn with_progress(&self, queue: &Arc<Queue>, deadline: Instant) -> Value {
-        let mut fields =
-            Webhook::of(queue, &*self.vault).map_or(Value::Null, |webhook| webhook.describe());
+        let mut fields = Webhook::of(queue, &*self.vault)
+            .map_or(Value::Null, |webhook| webhook.describe(self.core.is_held()));
         let progress = join(self.core.count(queue, false), self.core.last_failure(queue));
         let (counts, failure) = timeout_at(deadline, progress).await.ok().unzip();
         let counts = counts.and_then(Result::ok);

@@ -75,23 +75,34 @@ impl Webhooks {
 
     pub async fn serve(&self, call: WebhookCall<'_>) -> Result<Reply> {
         let (catalog, fields) = (self.catalog(call.user), json::parse::<Fields>(call.body)?);
+        let is_held = self.core.is_held();
         let described = match (call.method, call.path) {
             ("GET", []) => catalog.list().boxed().await,
             ("POST", []) => {
                 return Ok(Reply::from(self.create(call, fields).boxed().await?).with_status(201));
             }
             ("GET", [name]) => catalog.describe(name).boxed().await?,
-            ("POST", [name]) => self.alter(call, name, fields).boxed().await?.describe(),
+            ("POST", [name]) => self
+                .alter(call, name, fields)
+                .boxed()
+                .await?
+                .describe(is_held),
             ("DELETE", [name]) => return catalog.delete(name).await.map(|()| Reply::EMPTY),
             ("POST", [name, "pause"]) => {
                 let pause = |webhook: &mut Webhook| {
                     webhook.pause = Some(format!("paused by {}", call.user.name));
                     Ok(())
                 };
-                catalog.update(name, &pause).boxed().await?.describe()
+                catalog
+                    .update(name, &pause)
+                    .boxed()
+                    .await?
+                    .describe(is_held)
             }
-            ("POST", [name, "resume"]) => self.resume(call, name).boxed().await?.describe(),
-            ("POST", [name, "secret"]) => rotate(&catalog, name, fields).boxed().await?,
+            ("POST", [name, "resume"]) => self.resume(call, name).boxed().await?.describe(is_held),
+            ("POST", [name, "secret"]) => {
+                with_secret(&rotate(&catalog, name, fields).boxed().await?, is_held)
+            }
             ("POST", [name, "test"]) => self.test(call.user, name).boxed().await?,
             _ => return Err(ApiError::unknown_call()),
         };
@@ -192,7 +203,7 @@ impl Webhooks {
         if started.is_err() {
             catalog.delete(&webhook.name).await?;
         }
-        Ok(with_secret(&started?))
+        Ok(with_secret(&started?, self.core.is_held()))
     }
 
     async fn alter(&self, call: WebhookCall<'_>, name: &str, fields: Fields) -> Result<Webhook> {
@@ -317,7 +328,7 @@ impl Webhooks {
     }
 }
 
-async fn rotate(catalog: &Catalog<'_>, name: &str, mut fields: Fields) -> Result<Value> {
+async fn rotate(catalog: &Catalog<'_>, name: &str, mut fields: Fields) -> Result<Webhook> {
     let secret = new_secret(take_text(&mut fields, "secret")?)?;
     let overlap_ms = fields
         .remove("overlap_ms")
@@ -335,7 +346,7 @@ async fn rotate(catalog: &Catalog<'_>, name: &str, mut fields: Fields) -> Result
         }
         Ok(())
     };
-    Ok(with_secret(&catalog.update(name, &change).await?))
+    catalog.update(name, &change).await
 }
 
 fn check_readable(parameters: &Parameters) -> Result<()> {
@@ -348,8 +359,8 @@ fn check_readable(parameters: &Parameters) -> Result<()> {
     }
 }
 
-fn with_secret(webhook: &Webhook) -> Value {
-    let mut fields = webhook.describe();
+fn with_secret(webhook: &Webhook, is_held: bool) -> Value {
+    let mut fields = webhook.describe(is_held);
     fields["secret"] = json!(webhook.parameters.secrets.current);
     fields
 }

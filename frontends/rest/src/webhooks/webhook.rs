@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tidelog_broker_api::User;
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Forwarding, Queue, QueueSettings};
 use tidelog_messaging::{Client, SEALED_PREFIX, Vault};
+use tidelog_push::PushError;
 
 pub const HANDLER: &str = "webhook";
 pub const QUEUE_PREFIX: &str = "webhook.";
@@ -164,18 +165,22 @@ impl Webhook {
         }
     }
 
-    /// What a user with Describe may see.
-    pub fn describe(&self) -> Value {
+    /// What a user with Describe may see. `is_held` says whether the cluster is held.
+    pub fn describe(&self, is_held: bool) -> Value {
         let mut fields = json!(self.settings());
         fields["name"] = json!(self.name);
         fields["topic"] = json!(self.topic);
         fields["url"] = json!(self.settings().shown_url());
         fields["owner"] = json!(self.owner.name);
         fields["dead_letter_topic"] = json!(self.dead_letter_topic());
-        fields["reason"] = json!(self.stop_reason());
+        fields["reason"] = json!(
+            self.stop_reason()
+                .or_else(|| is_held.then(|| PushError::Held.to_string()))
+        );
         fields["state"] = json!(match (&self.pause, &self.parameters.challenge) {
             (Some(_), _) => "paused",
             (None, Some(_)) => "unvalidated",
+            (None, None) if is_held => "held",
             (None, None) => "active",
         });
         fields

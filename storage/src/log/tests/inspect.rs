@@ -171,3 +171,20 @@ fn aborted_transactions_are_read_and_corruption_is_reported() {
         aborted_transactions(&path).expect_err("a corrupt index");
     }
 }
+
+#[test]
+fn a_checkpoint_fits_later_segments_but_not_earlier_ones() {
+    let dir = scratch();
+    let log = open(dir.path(), None);
+    let mut moments = Vec::new();
+    while log.segments().len() < 3 {
+        append(&log, &Sample::of(30, 120, 1_000), 1);
+        moments.push((flush(&log), copy_dir(dir.path())));
+    }
+    for (taken, (checkpoint, _)) in moments.iter().enumerate() {
+        for (copied, (_, copy)) in moments.iter().enumerate() {
+            let checked = crate::log::inspect::check_against(copy.path(), checkpoint);
+            assert_eq!(checked.is_ok(), taken <= copied, "{checked:?}");
+        }
+    }
+}

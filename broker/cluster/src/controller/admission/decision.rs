@@ -2,9 +2,9 @@
 
 use crate::rpc::ProbeReply;
 use std::collections::BTreeMap;
-use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::replacements::majority::Endangered;
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_REPLACEMENTS;
+use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_replication::{Admission, BrokerId, Incarnation};
 
 /// What a sponsor knows.
@@ -57,7 +57,8 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
         // The response to an earlier request was lost.
         return Decision::Respond(Admission::Admitted { generation: latest });
     }
-    let is_unused = known.is_none() && !is_retired;
+    // A forced recovery may have declared an id lost that its survivors had never heard of.
+    let is_unused = known.is_none() && !is_retired && recorded == 0;
     let is_voter = facts.voters.iter().any(|set| set.contains(&applicant));
     let can_replace = facts.version >= FIRST_WITH_REPLACEMENTS;
     if is_unused && !(is_voter && can_replace) {
@@ -81,10 +82,25 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
             .get(&broker)
             .is_some_and(|p| p.rebuild.is_none())
     };
-    match Endangered::find(image, facts.voters, applicant, is_intact) {
+    let has_left = |broker, partition: &PartitionMeta| has_left(facts, broker, partition);
+    match Endangered::find(image, facts.voters, applicant, is_intact, has_left) {
         Some(endangered) => Decision::Respond(Admission::Wait(no_majority(facts, &endangered))),
         None => Decision::Replace(latest + 1),
     }
+}
+
+/// Whether all intact replicas of the partition that have responded report that `broker` is no voter.
+fn has_left(facts: &Facts<'_>, broker: BrokerId, partition: &PartitionMeta) -> bool {
+    let probes = partition
+        .replicas
+        .iter()
+        .filter_map(|b| facts.probes.get(b));
+    let mut intact = probes.filter(|probe| probe.rebuild.is_none()).peekable();
+    intact.peek().is_some()
+        && intact.all(|probe| {
+            let left = probe.left_groups.get(&broker.0);
+            left.is_some_and(|left| left.groups.binary_search(&partition.group.0).is_ok())
+        })
 }
 
 fn old_version(facts: &Facts<'_>, is_retired: bool) -> String {
@@ -109,7 +125,7 @@ fn no_majority(facts: &Facts<'_>, endangered: &Endangered) -> String {
     let state = |broker: &BrokerId| match facts.probes.contains_key(broker) {
         true => format!("broker {broker} is being rebuilt"),
         false if facts.image.replacements.is_absent(*broker) => {
-            format!("broker {broker} was declared lost, and must be started with an empty data.dir")
+            format!("broker {broker} was declared lost, and has no data")
         }
         false => format!("broker {broker} is down, unreachable or has an empty data directory too"),
     };
@@ -128,7 +144,11 @@ fn no_majority(facts: &Facts<'_>, endangered: &Endangered) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rpc::LeftGroups;
+    use std::sync::Arc;
+    use tidelog_broker_metadata::metadata::Topic;
     use tidelog_broker_metadata::metadata::command::brokers_of;
+    use tidelog_replication::GroupId;
 
     const OLD: Incarnation = Incarnation {
         id: 1,
@@ -139,16 +159,25 @@ mod tests {
     fn decision(change: impl FnOnce(&mut Facts<'_>), probes: &[(i32, ProbeReply)]) -> Decision {
         let mut image = MetadataImage::default();
         image.retired.insert(BrokerId(7));
+        image.replacements.declare_lost(BrokerId(8), 1_000);
         let probes = probes.iter().map(|(id, p)| (BrokerId(*id), p.clone()));
+        decision_with(&image, &probes.collect(), change)
+    }
+
+    fn decision_with(
+        image: &MetadataImage,
+        probes: &BTreeMap<BrokerId, ProbeReply>,
+        change: impl FnOnce(&mut Facts<'_>),
+    ) -> Decision {
         let mut facts = Facts {
             sponsor: BrokerId(1),
             applicant: BrokerId(3),
             directory: 9,
             known: Some(OLD),
-            image: &image,
+            image,
             version: FIRST_WITH_REPLACEMENTS,
             voters: &[brokers_of(&[1, 2, 3])],
-            probes: &probes.collect(),
+            probes,
         };
         change(&mut facts);
         decide(&facts)
@@ -169,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_counts_as_used_if_it_is_a_voter_or_was_unregistered() {
+    fn an_id_counts_as_used_if_it_is_a_voter_or_was_unregistered_or_declared_lost() {
         let of = |id, version| {
             let change = |facts: &mut Facts<'_>| {
                 (facts.applicant, facts.known, facts.version) = (BrokerId(id), None, version);
@@ -181,6 +210,7 @@ mod tests {
             (of(3, 8), of(7, 8)),
             (Decision::Replace(1), Decision::Replace(1))
         );
+        assert_eq!(of(8, 8), Decision::Replace(1_001));
         assert_eq!(of(3, 7), Decision::Register);
         assert!(matches!(
             of(7, 7),
@@ -208,6 +238,45 @@ mod tests {
                 panic!("admitted although broker {state}");
             };
             assert!(reason.contains(state) && reason.contains("the metadata group"));
+        }
+    }
+
+    #[test]
+    fn a_broker_that_was_declared_lost_counts_until_the_other_replicas_have_removed_it() {
+        let mut image = MetadataImage::default();
+        image.replacements.declare_lost(BrokerId(8), 1);
+        let topic = Topic {
+            name: "t".to_owned(),
+            id: uuid::Uuid::nil(),
+            partitions: vec![PartitionMeta::new(GroupId(5), brokers_of(&[1, 3, 8]))],
+            configs: BTreeMap::new(),
+            first_sequences: false,
+            remote: None,
+        };
+        image.topics.insert("t".to_owned(), Arc::new(topic));
+        let rebuilding = ProbeReply {
+            rebuild: Some(String::new()),
+            ..ProbeReply::default()
+        };
+        for (groups, has_returned, is_admitted) in [
+            (vec![5], false, true),
+            (vec![5], true, true),
+            (vec![4], false, false),
+            (vec![], true, false),
+        ] {
+            let left_groups = [(8, LeftGroups { groups })].into();
+            let probe = ProbeReply {
+                left_groups,
+                ..ProbeReply::default()
+            };
+            let mut probes = BTreeMap::from([(BrokerId(1), probe)]);
+            probes.extend(has_returned.then(|| (BrokerId(8), rebuilding.clone())));
+            let decision = decision_with(&image, &probes, |facts| facts.voters = &[]);
+            assert_eq!(
+                decision == Decision::Replace(5),
+                is_admitted,
+                "{decision:?}"
+            );
         }
     }
 

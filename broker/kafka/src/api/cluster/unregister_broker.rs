@@ -5,7 +5,7 @@ use crate::api::context::RequestContext;
 use crate::wire::layout::{INT32, Layout, Shape, shape};
 use crate::wire::text::text;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
-use tidelog_broker_cluster::controller::changes::unregister_broker;
+use tidelog_broker_cluster::controller::unregister::unregister_broker;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_replication::BrokerId;
 

@@ -104,6 +104,7 @@ pub async fn handle(
     fields.extend(super::catalog_backup::handle(context, tagged, false).await);
     fields.extend(super::links::handle(context, tagged, false).await);
     fields.extend(super::force_recover::handle(context, tagged).await);
+    fields.extend(super::release::handle(context, tagged).await);
     response.with_unknown_tagged_fields(fields)
 }
 

@@ -11,6 +11,7 @@ mod force_recover;
 mod incremental_alter_configs;
 mod links;
 mod list_config_resources;
+mod release;
 
 use super::table::apis;
 use kafka_protocol::messages::*;

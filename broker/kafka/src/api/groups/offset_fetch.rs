@@ -204,7 +204,31 @@ async fn fetch(
             context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, name)
         });
     }
+    leave_lost_histories(&context.broker.cluster.metadata.load(), &mut topics);
     Ok(Fetched { topics, forbidden })
+}
+
+/// Corrects the offsets that consumers have committed for records which a forced recovery had lost.
+fn leave_lost_histories(image: &MetadataImage, topics: &mut [FetchedTopic]) {
+    for (name, offsets) in topics {
+        let Some(topic) = image
+            .topic(name)
+            .filter(|topic| image.loss_count(topic) > 0)
+        else {
+            continue;
+        };
+        for fetched in offsets {
+            if let Some(committed) = &mut fetched.committed
+                && let Some(epoch) = committed.leader_epoch
+            {
+                let offset =
+                    image.surviving_commit(topic, fetched.partition, epoch, committed.offset);
+                if offset != committed.offset {
+                    (committed.offset, committed.leader_epoch) = (offset, None);
+                }
+            }
+        }
+    }
 }
 
 /// A partition's offset, leader epoch, metadata and error code. The numbers are −1 if nothing is

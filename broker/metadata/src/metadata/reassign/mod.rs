@@ -74,8 +74,8 @@ fn check(
         && image.replacements.is_lost(only, meta.group)
     {
         let lost = format!(
-            "The only replica was lost with a data directory of broker {only}, so there is nothing \
-             to copy; see docs/guides/recovery.md."
+            "The only replica was lost with a data directory or journal of broker {only}, so there \
+             is nothing to copy; see docs/guides/recovery.md."
         );
         return Err((Rejection::InvalidReplicaAssignment, lost));
     }

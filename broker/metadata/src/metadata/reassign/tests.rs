@@ -192,7 +192,14 @@ fn invalid_targets_are_rejected() {
 fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back() {
     let mut image = cluster();
     let unregister = |image: &mut MetadataImage| {
-        run(image, Command::UnregisterBroker(UnregisterBroker { id: 1 })).refusal()
+        run(
+            image,
+            Command::UnregisterBroker(UnregisterBroker {
+                id: 1,
+                needs_decommission: false,
+            }),
+        )
+        .refusal()
     };
     assert_eq!(unregister(&mut image), Rejection::BrokerInUse);
     change(&mut image, &[4, 2, 3], false);
@@ -213,7 +220,10 @@ fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back(
         image.topics = Default::default();
         let last = run(
             &mut image,
-            Command::UnregisterBroker(UnregisterBroker { id }),
+            Command::UnregisterBroker(UnregisterBroker {
+                id,
+                needs_decommission: false,
+            }),
         )
         .refusal();
         let expected = if id == 5 {

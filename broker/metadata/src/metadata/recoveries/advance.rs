@@ -3,7 +3,7 @@
 use super::commands::AdvanceRecovery;
 use super::lost_tails;
 use crate::metadata::command::{Rejection, Reply, rejected};
-use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
+use crate::metadata::image::{Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use crate::metadata::state_machine::next_group;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +55,7 @@ fn is_still_replica(image: &MetadataImage, part: &PartitionRecovery) -> bool {
         .map(BrokerId)
         .is_some_and(|chosen| match part.index {
             0 => image.brokers.contains_key(&chosen),
+            _ if part.former_replicas.contains(&chosen.0) => image.brokers.contains_key(&chosen),
             _ => meta_of(image, part).is_some_and(|meta| meta.replicas.contains(&chosen)),
         })
 }
@@ -76,14 +77,45 @@ fn apply_choices(image: &mut MetadataImage, partitions: &mut [PartitionRecovery]
         }
         // No replica may bootstrap the group any more.
         meta.founders.clear();
-        if part.index == 0 {
-            restart(image, meta, part);
+        let former = std::mem::take(&mut part.former_replicas);
+        match part.index {
+            0 => restart(image, meta, part),
+            _ => settle_former_replicas(image, meta, part, &former),
         }
         let record = image.recoveries.change();
         record.highest_term = record.highest_term.max(part.term);
     }
     for (name, topic) in topics {
         image.topics.insert(name, Arc::new(topic));
+    }
+}
+
+/// Repeats the reassignment from the chosen one of the `former` replicas, and has the others removed.
+fn settle_former_replicas(
+    image: &mut MetadataImage,
+    meta: &mut PartitionMeta,
+    part: &PartitionRecovery,
+    former: &[i32],
+) {
+    for broker in former.iter().copied().map(BrokerId) {
+        if meta.replicas.contains(&broker) || !image.brokers.contains_key(&broker) {
+            continue;
+        }
+        if part.chosen == Some(broker.0) {
+            meta.reassignment = Some(Reassignment {
+                id: image.next_change_id(),
+                target: meta.target().to_vec(),
+                original: vec![broker],
+            });
+            meta.replicas.push(broker);
+            image.dropped.remove(&(broker, meta.group));
+        } else {
+            let dropped = Dropped {
+                dir_name: MetadataImage::partition_dir_name(&part.topic, part.partition as usize),
+                removing: false,
+            };
+            image.dropped.insert((broker, meta.group), dropped);
+        }
     }
 }
 

@@ -34,12 +34,20 @@ pub fn begin(image: &mut MetadataImage, command: &BeginRecovery) -> Reply {
         partitions: Vec::new(),
         transactions: earlier.transactions.clone(),
         paused_links: earlier.paused_links.clone(),
+        is_restored: command.is_restored || earlier.is_restored,
     };
+    if command.is_restored {
+        // The replica that a reassignment has left behind may be the only copy with the records.
+        image.dropped.clear();
+    }
     let is_set_back = command.metadata() == MetadataOutcome::SetBack;
     if is_set_back {
         skip_ids(image, ID_GAP);
         image.recoveries.change().id_gap += ID_GAP;
-        recovery.paused_links.extend(pause_links(image));
+        // The hold of a restored cluster stops its links until the operator has checked them.
+        if !command.is_restored {
+            recovery.paused_links.extend(pause_links(image));
+        }
     }
     for broker in command.lost.iter().filter(|b| !command.running.contains(b)) {
         fence(image, BrokerId(*broker), is_set_back);
@@ -107,7 +115,7 @@ fn affected(
         for (index, meta) in (0..).zip(&topic.partitions) {
             let unfinished = earlier.partition(meta.group.0).cloned();
             partitions.extend(unfinished.or_else(|| {
-                is_affected(meta).then(|| PartitionRecovery {
+                (command.is_restored || is_affected(meta)).then(|| PartitionRecovery {
                     topic: topic.name.clone(),
                     partition: index,
                     group: meta.group.0,
@@ -116,6 +124,9 @@ fn affected(
                 })
             }));
         }
+    }
+    for partition in &mut partitions {
+        partition.may_have_lost |= command.is_restored;
     }
     partitions.sort_unstable_by_key(|partition| partition.group);
     partitions

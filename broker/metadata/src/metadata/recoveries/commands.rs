@@ -27,6 +27,9 @@ pub struct BeginRecovery {
     pub ordered_number: u64,
     #[prost(enumeration = "MetadataOutcome", tag = "6")]
     pub metadata: i32,
+    /// The data directories were restored from copies, so every partition is forced.
+    #[prost(bool, tag = "7")]
+    pub is_restored: bool,
 }
 
 impl BeginRecovery {
@@ -41,6 +44,7 @@ impl BeginRecovery {
             lost: agreed.lost.clone(),
             ordered_number: number,
             metadata: metadata.into(),
+            is_restored: agreed.is_restored,
             ..BeginRecovery::default()
         }
     }

@@ -4,39 +4,45 @@
 //! reader in the broker that keeps a plain offset keeps its topic's [latest
 //! recovery](MetadataImage::recovery_of) with it, and goes back if that has changed.
 
-use super::Cut;
+use super::{Beginning, Cut};
 use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::version::FIRST_WITH_CUT_TERMS;
 use std::collections::BTreeMap;
+use tidelog_proto_recovery::{PartitionRecovery, SurvivingRecords};
 
 /// Records the ends that the running recovery has found, and forgets deleted topics.
 pub(super) fn record(image: &mut MetadataImage) {
-    let mut ends: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
-    for (topic, partition, end) in image.lost_ends() {
-        ends.entry(topic.to_owned())
-            .or_default()
-            .insert(partition, end);
-    }
     let recovery = image.recoveries.epoch();
+    let mut cuts: BTreeMap<String, Cut> = BTreeMap::new();
+    for (part, records) in image.cut_logs() {
+        let cut = cuts.entry(part.topic.clone()).or_default();
+        cut.recovery = recovery;
+        cut.ends.insert(part.partition, records.end_offset);
+        if image.metadata_version() >= FIRST_WITH_CUT_TERMS {
+            let (term, start_offset) = (part.term, records.start_offset);
+            cut.beginnings
+                .insert(part.partition, Beginning { term, start_offset });
+        }
+    }
     let mut all = std::mem::take(&mut image.recoveries.change().lost_tails);
     let id_of = |name: &str| image.topic(name).map(|topic| topic.id.as_bytes().to_vec());
     all.retain(|name, tails| id_of(name).is_some_and(|id| id == tails.topic_id));
-    for (name, ends) in ends {
+    for (name, cut) in cuts {
         let topic_id = id_of(&name).unwrap_or_default();
         let tails = all.entry(name).or_default();
         tails.topic_id = topic_id;
-        tails.cuts.push(Cut { recovery, ends });
+        tails.cuts.push(cut);
     }
     image.recoveries.change().lost_tails = all;
 }
 
 impl MetadataImage {
-    /// The topic, partition and end of each log whose tail the running recovery may have lost. A mirror
-    /// copies its tail again.
-    pub fn lost_ends(&self) -> impl Iterator<Item = (&str, i32, i64)> {
+    /// The logs whose tails the running recovery may have lost. A mirror copies its tail again.
+    pub fn cut_logs(&self) -> impl Iterator<Item = (&PartitionRecovery, SurvivingRecords)> {
         let parts = self.recovering().map(|recovering| recovering.part);
         parts
             .filter(|part| part.may_have_lost && self.following_mirror(&part.topic).is_none())
-            .filter_map(|part| Some((&*part.topic, part.partition, part.records?.end_offset)))
+            .filter_map(|part| Some((part, part.records?)))
     }
 
     fn cuts(&self, topic: &Topic) -> &[Cut] {
@@ -61,5 +67,20 @@ impl MetadataImage {
         let later = self.cuts(topic).iter().filter(|cut| cut.recovery > since);
         let ends = later.filter_map(|cut| cut.ends.get(&partition).copied());
         ends.fold(offset, i64::min)
+    }
+
+    /// Where a group continues that has committed `offset` with a leader `epoch`. A consumer that has
+    /// run through a recovery can commit a position of the lost history afterwards.
+    pub fn surviving_commit(&self, topic: &Topic, partition: i32, epoch: i32, offset: i64) -> i64 {
+        // Some clients send 0 for an unknown epoch, and a mirror has the epochs of its source.
+        if epoch <= 0 || self.mirrors.contains_key(&topic.name) {
+            return offset;
+        }
+        let bounds = self.cuts(topic).iter().filter_map(|cut| {
+            let beginning = cut.beginnings.get(&partition)?;
+            let is_later = beginning.term > u64::from(epoch.unsigned_abs());
+            is_later.then_some((beginning.start_offset, *cut.ends.get(&partition)?))
+        });
+        bounds.fold(offset, |offset, (start, end)| offset.max(start).min(end))
     }
 }

@@ -60,6 +60,19 @@ struct Cut {
     /// The ends of the partitions that may have lost records.
     #[prost(btree_map = "int32, int64", tag = "2")]
     ends: BTreeMap<i32, i64>,
+    /// For the same partitions, from `metadata.version` 9 on.
+    #[prost(btree_map = "int32, message", tag = "3")]
+    beginnings: BTreeMap<i32, Beginning>,
+}
+
+/// How the new history of one partition began.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Beginning {
+    /// Every later record has at least this leader epoch.
+    #[prost(uint64, tag = "1")]
+    term: u64,
+    #[prost(int64, tag = "2")]
+    start_offset: i64,
 }
 
 impl Recoveries {

@@ -224,6 +224,54 @@ fn metadata_that_was_set_back_skips_ids_and_pauses_links_once() {
     assert!(link.is_paused && image.replacements.generation(BrokerId(2)) == 1_000);
 }
 
+#[test]
+fn copies_force_every_partition_and_can_continue_on_a_former_replica() {
+    let mut image = cluster(&[&[1, 2, 3], &[4]]);
+    let command = Command::BeginRecovery(BeginRecovery {
+        ordered_number: 1,
+        is_restored: true,
+        ..BeginRecovery::default()
+    });
+    assert_eq!(command.version(), 9);
+    run(&mut image, command);
+    let mut partitions = Vec::from_iter(image.recovering().map(|r| r.part.clone()));
+    assert!(partitions.len() == 2 && partitions.iter().all(|part| part.may_have_lost));
+    for (part, chosen) in partitions.iter_mut().zip([1, 5]) {
+        part.set_outcome(PartitionOutcome::Forced);
+        (part.chosen, part.index, part.term) = (Some(chosen), 1, 1_000_007);
+        part.former_replicas = vec![5];
+    }
+    let command = AdvanceRecovery {
+        number: 1,
+        partitions,
+        ..AdvanceRecovery::default()
+    };
+    assert_eq!(
+        run(&mut image, Command::AdvanceRecovery(command)),
+        Rejection::None
+    );
+    let [kept, moved] = &image.topics["t"].partitions[..] else {
+        panic!("the topic has two partitions");
+    };
+    assert_eq!(
+        Vec::from_iter(image.dropped.keys()),
+        [&(BrokerId(5), kept.group)]
+    );
+    assert_eq!(moved.replicas, brokers_of(&[4, 5]));
+    assert_eq!(moved.target(), brokers_of(&[4]));
+
+    // The logs end at offset 10. Only a commit of the lost history goes back.
+    advance(&mut image);
+    let resumed = |epoch, offset| image.surviving_commit(&image.topics["t"], 0, epoch, offset);
+    let offsets = [
+        resumed(7, 15),
+        resumed(7, 4),
+        resumed(1_000_008, 15),
+        resumed(0, 15),
+    ];
+    assert_eq!(offsets, [10, 4, 15, 15]);
+}
+
 proptest! {
     #[test]
     fn every_partition_ends_with_a_replica_on_a_survivor(

@@ -2,10 +2,12 @@
 
 use super::majority::Endangered;
 use crate::metadata::command::{
-    FinishRebuild, Rejection, ReplaceBroker, Reply, RestoreReplicas, brokers_of, rejected,
+    FinishRebuild, LoseReplicas, Rejection, ReplaceBroker, Reply, RestoreReplicas, brokers_of,
+    rejected,
 };
-use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use crate::metadata::state_machine::store_registration;
+use crate::metadata::version::FIRST_WITH_PROBED_VOTERS;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
@@ -50,17 +52,46 @@ pub fn replace(image: &mut MetadataImage, command: &ReplaceBroker) -> Reply {
     reply
 }
 
-/// Two proposers may each have found their replacement safe without knowing of the other's.
+/// Two proposers may each have found their replacement safe without knowing of the other's. A broker
+/// that was declared lost has had nothing to give up, so its admission changes no proposer's result.
 fn endangered_by_rebuilds(image: &MetadataImage, command: &ReplaceBroker) -> Option<String> {
     let broker = BrokerId(command.registration.id);
     let voters = command.voters.iter().map(|set| brokers_of(&set.brokers));
     let replacements = &image.replacements;
     let is_intact = |other| !replacements.is_rebuilding(other) && !replacements.is_absent(other);
-    let endangered = Endangered::find(image, &Vec::from_iter(voters), broker, is_intact)?;
-    Some(format!(
+    let is_probed = image.metadata_version() >= FIRST_WITH_PROBED_VOTERS;
+    let has_left = |other, _: &PartitionMeta| is_probed && replacements.is_declared_lost(other);
+    let endangered = Endangered::find(image, &Vec::from_iter(voters), broker, is_intact, has_left)?;
+    let mut reason = format!(
         "too many replicas of {} are being rebuilt",
         endangered.groups()
-    ))
+    );
+    if !is_probed
+        && endangered
+            .brokers
+            .iter()
+            .any(|b| replacements.is_declared_lost(*b))
+    {
+        reason += &format!(
+            " or were declared lost; from metadata.version {FIRST_WITH_PROBED_VOTERS} on, the latter \
+             do not count"
+        );
+    }
+    Some(reason)
+}
+
+pub fn lose(image: &mut MetadataImage, command: &LoseReplicas) -> Reply {
+    let broker = BrokerId(command.broker);
+    if image.replacements.generation(broker) != command.generation {
+        let reason = format!("the data directory of broker {broker} has been replaced");
+        return rejected(Rejection::OutdatedVersion, reason);
+    }
+    let groups: BTreeSet<GroupId> = command.groups.iter().copied().map(GroupId).collect();
+    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    let lost = partitions.filter(|p| groups.contains(&p.group) && p.replicas.contains(&broker));
+    let lost = Vec::from_iter(lost.map(|partition| partition.group));
+    image.replacements.change(broker).lost.extend(lost);
+    Reply::default()
 }
 
 pub fn restore(image: &mut MetadataImage, command: &RestoreReplicas) -> Reply {
@@ -218,6 +249,47 @@ mod tests {
     }
 
     #[test]
+    fn a_broker_loses_only_the_replicas_that_it_has_in_its_current_directory() {
+        for (version, generation, lost) in [(9, 0, 1), (9, 1, 0), (8, 0, 0)] {
+            let mut image = cluster(version, &[&[1], &[2]]);
+            let groups = image.topics["t"].partitions.iter().map(|p| p.group.0);
+            let command = LoseReplicas {
+                broker: 1,
+                generation,
+                groups: groups.chain([7]).collect(),
+            };
+            run(&mut image, Command::LoseReplicas(command));
+            assert_eq!(image.replacements.lost_count(BrokerId(1)), lost);
+        }
+    }
+
+    #[test]
+    fn a_broker_that_was_declared_lost_counts_only_below_version_9() {
+        for (version, expected) in [(8, Rejection::BrokerInUse), (9, Rejection::None)] {
+            let mut image = cluster(version, &[&[1, 2, 3]]);
+            image.replacements.declare_lost(BrokerId(3), 1);
+            assert_eq!(admit(&mut image.clone(), 1, 1), expected);
+            assert_eq!(admit(&mut image, 3, 1), Rejection::None);
+            assert_eq!(admit(&mut image, 1, 1), expected);
+        }
+    }
+
+    #[test]
+    fn a_cancelled_decommission_keeps_a_broker_registered() {
+        let mut image = cluster(version::NEWEST, &[&[1, 2, 3]]);
+        let command = Command::UnregisterBroker(UnregisterBroker {
+            id: 5,
+            needs_decommission: true,
+        });
+        assert_eq!(run(&mut image, command.clone()), Rejection::BrokerInUse);
+        let switch = [(crate::config::DECOMMISSION.to_owned(), "true".to_owned())];
+        image
+            .broker_configs
+            .insert(Some(BrokerId(5)), switch.into());
+        assert_eq!(run(&mut image, command), Rejection::None);
+    }
+
+    #[test]
     fn a_restored_replica_is_no_founder_any_more() {
         let mut image = cluster(version::NEWEST, &[&[1], &[1, 2]]);
         admit(&mut image, 1, 1);
@@ -245,7 +317,10 @@ mod tests {
         admit(&mut image, 5, 1);
         run(
             &mut image,
-            Command::UnregisterBroker(UnregisterBroker { id: 5 }),
+            Command::UnregisterBroker(UnregisterBroker {
+                id: 5,
+                needs_decommission: false,
+            }),
         );
         assert!(!image.replacements.is_rebuilding(BrokerId(5)));
         earlier.is_fenced = true;

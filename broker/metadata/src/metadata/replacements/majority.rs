@@ -1,6 +1,6 @@
 //! Finds the Raft groups that could not be rebuilt if a broker's data directory were given up.
 
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, PartitionMeta};
 use std::collections::BTreeSet;
 use tidelog_replication::BrokerId;
 
@@ -22,11 +22,15 @@ impl Endangered {
     /// The groups that are endangered if `broker` loses its state, and only the brokers that are
     /// `is_intact` have theirs. `None` if there is none. A sole replica is lost in any case, and
     /// does not count. Nor does a broker whose state a forced recovery has given up.
+    ///
+    /// Such a broker stays in the replica lists. `has_left` says whether it is known to be no voter
+    /// of a partition.
     pub fn find(
         image: &MetadataImage,
         metadata_voters: &[Vec<BrokerId>],
         broker: BrokerId,
         is_intact: impl Fn(BrokerId) -> bool,
+        has_left: impl Fn(BrokerId, &PartitionMeta) -> bool,
     ) -> Option<Endangered> {
         if image.replacements.is_declared_lost(broker) {
             return None;
@@ -46,7 +50,13 @@ impl Endangered {
         let mut partitions = Vec::new();
         for topic in image.topics.values() {
             for (index, partition) in topic.partitions.iter().enumerate() {
-                if partition.voter_sets().into_iter().any(&mut is_endangered) {
+                let is_set_endangered = |listed: &[BrokerId]| {
+                    let voters = listed.iter().copied().filter(|b| !has_left(*b, partition));
+                    let voters = Vec::from_iter(voters);
+                    // The only voter of several replicas would not be marked as lost.
+                    is_endangered(if voters.len() > 1 { &voters } else { listed })
+                };
+                if partition.voter_sets().into_iter().any(is_set_endangered) {
                     partitions.push(MetadataImage::partition_dir_name(&topic.name, index));
                 }
             }

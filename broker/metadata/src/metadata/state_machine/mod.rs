@@ -13,6 +13,7 @@ use super::image::{MetadataImage, PartitionMeta, Topic};
 use super::links;
 use super::reassign;
 use super::recoveries::{self, commands::BeginRecovery};
+use super::releases;
 use super::remote::{self, FinishPurge};
 use super::replacements;
 use super::version::{self, Decoded};
@@ -164,6 +165,9 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::RestoreReplicas(c)) => replacements::apply::restore(image, &c),
         Some(Command::BeginRecovery(c)) => recoveries::begin::begin(image, &c),
         Some(Command::AdvanceRecovery(c)) => recoveries::advance::advance(image, c),
+        Some(Command::LoseReplicas(c)) => replacements::apply::lose(image, &c),
+        Some(Command::ReleaseCluster(c)) => releases::release(image, &c),
+        Some(Command::FinishMatch(c)) => releases::finish_match(image, &c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
             Ok(()) => Reply::default(),
@@ -268,6 +272,10 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
                  `tidelog broker decommission {id}`, which also works while the broker is down"
             ),
         );
+    }
+    if command.needs_decommission && !image.decommissioning().contains(&id) {
+        let reason = format!("the decommission of broker {id} has just been cancelled");
+        return rejected(Rejection::BrokerInUse, reason);
     }
     image.brokers.remove(&id);
     image.broker_configs.remove(&Some(id));
@@ -380,6 +388,7 @@ fn delete_partition(image: &mut MetadataImage, topic: &Topic, index: usize) {
         .dropped
         .retain(|(_, group), _| *group != partition.group);
     image.deleted.insert(partition.group, &dir_name);
+    image.releases.remove_unmatched(partition.group);
     for broker in &partition.replicas {
         image.replacements.remove_lost(*broker, partition.group);
     }

@@ -511,7 +511,9 @@ impl SharePartition {
     }
 
     fn read_error(&self, error: &ReadFailure, offset_ranges: &[(i64, i64)]) -> ShareError {
-        tracing::error!("cannot read records for a share group: {error}");
+        if !matches!(error, ReadFailure::Storage(StorageError::Closed { .. })) {
+            tracing::error!("cannot read records for a share group: {error}");
+        }
         if let (ReadFailure::Storage(StorageError::Corrupt { .. }), Some((first, _))) =
             (error, offset_ranges.first())
         {

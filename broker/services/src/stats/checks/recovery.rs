@@ -32,7 +32,23 @@ pub async fn check(cluster: &Cluster, is_visible: &(dyn Fn(&str) -> bool + Sync)
         .chain(lost_replicas(cluster, &image, is_visible))
         .chain(running_recovery(cluster, &image))
         .chain(declared_lost(&image))
+        .chain(cluster.is_held().then(held))
         .collect()
+}
+
+fn held() -> Finding {
+    Finding {
+        check: "held".to_owned(),
+        problem:
+            "The cluster was restored from copies, and is held: it changes nothing in the object \
+                  store, and its links, webhooks and subscriptions send nothing."
+                .to_owned(),
+        remedy:
+            "Once the original cluster is stopped for good, run `tidelog cluster release`. Never \
+                 release a rehearsal."
+                .to_owned(),
+        ..Finding::default()
+    }
 }
 
 fn running_recovery(cluster: &Cluster, image: &MetadataImage) -> Option<Finding> {
@@ -91,7 +107,9 @@ fn lost_replicas(
     let names = topics.map(|topic| topic.name.clone());
     Some(Finding {
         check: "lost".to_owned(),
-        problem: format!("The only replica of {partitions} was lost with a data directory."),
+        problem: format!(
+            "The only replica of {partitions} was lost with a data directory or journal."
+        ),
         remedy: "Reopen them with `tidelog cluster force-recover`, as \"A lost partition\" in \
                  docs/guides/recovery.md describes."
             .to_owned(),

@@ -1,4 +1,5 @@
-//! `tidelog cluster force-recover`: continues from the survivors after the loss of a majority.
+//! `tidelog cluster force-recover`: continues from the survivors after the loss of a majority, or from
+//! restored copies of the data directories.
 
 mod report;
 
@@ -28,9 +29,14 @@ pub trait DataDir {
     /// The address for clients, if the broker is running.
     fn client_address(&self) -> Option<String>;
     /// What a recovery without the `lost` brokers would do, or has done. It waits for the
-    /// `survivors` at these peer addresses, and for those that the data directory knows.
-    fn plan(&mut self, lost: &[i32], survivors: &BTreeMap<i32, String>)
-    -> Result<RecoveryResponse>;
+    /// `survivors` at these peer addresses, and for those that the data directory knows. With
+    /// `is_restored`, no survivor counts as intact.
+    fn plan(
+        &mut self,
+        lost: &[i32],
+        survivors: &BTreeMap<i32, String>,
+        is_restored: bool,
+    ) -> Result<RecoveryResponse>;
     /// Stores the order for the last plan, and returns its path.
     fn store_order(&self) -> Result<PathBuf>;
 }
@@ -41,8 +47,12 @@ pub type OpenDataDir = fn(Option<PathBuf>, Vec<String>) -> Result<Box<dyn DataDi
 #[derive(Debug, Args)]
 pub struct ForceRecover {
     /// The ids of all brokers that are lost for good
-    #[arg(long, required = true, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long, required_unless_present = "restored", value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     lost: Vec<i32>,
+    /// The data directories were restored from snapshots or other copies. Run this on each of them
+    /// before you start its broker
+    #[arg(long)]
+    restored: bool,
     /// Surviving brokers that a plan without a controller does not list, with their peer addresses
     #[arg(long, value_name = "ID@HOST:PORT,...", value_delimiter = ',', value_parser = parse_survivor)]
     survivors: Vec<(i32, String)>,
@@ -78,6 +88,11 @@ impl ForceRecover {
         let is_in_container =
             std::env::var_os("TIDELOG_DATA_DIR").is_some() && !target.is_named_by_flag();
         if self.config.is_none() && self.set.is_empty() && !is_in_container {
+            ensure!(
+                !self.restored,
+                "--restored changes a data directory, and is never sent to a cluster: pass the \
+                 restored broker's file with --config"
+            );
             if let Some(reason) = quorum_error(target)? {
                 bail!(
                     "the cluster has no controller ({reason}): run the command with --config on every \
@@ -87,7 +102,7 @@ impl ForceRecover {
             return self.run_online(target, &lost);
         }
         let mut data_dir = open_data_dir(self.config.clone(), self.set.clone())?;
-        let Some(address) = data_dir.client_address() else {
+        let Some(address) = data_dir.client_address().filter(|_| !self.restored) else {
             return self.run_offline(target, &lost, &mut *data_dir);
         };
         let target = target.clone().or_bootstrap(address);
@@ -103,17 +118,27 @@ impl ForceRecover {
 
     fn run_offline(&self, target: &Target, lost: &[i32], data_dir: &mut dyn DataDir) -> Result<()> {
         let survivors = BTreeMap::from_iter(self.survivors.iter().cloned());
-        let plan = data_dir.plan(lost, &survivors)?;
+        let plan = data_dir.plan(lost, &survivors, self.restored)?;
+        ensure!(
+            plan.is_plan || self.dry_run || !self.restored,
+            "the broker is running: pass --dry-run for the report of its recovery, or stop all \
+             restored brokers to order another one"
+        );
         report::print(&plan, target.json())?;
         if !plan.is_plan || !self.is_confirmed()? {
             return Ok(());
         }
         let path = data_dir.store_order()?;
-        eprintln!(
-            "The order is stored. Start or restart this broker within an hour to carry it out, and \
-             then repeat the command with --dry-run for the report.\nUntil then, deleting {} cancels it.",
-            path.display()
-        );
+        let next = "to carry it out, and then repeat the command with --dry-run for the report.";
+        match self.restored {
+            // A copy must not start without its order.
+            true => eprintln!("The order is stored. Start this broker {next}"),
+            false => eprintln!(
+                "The order is stored. Start or restart this broker within an hour {next}\nUntil then, \
+                 deleting {} cancels it.",
+                path.display()
+            ),
+        }
         Ok(())
     }
 

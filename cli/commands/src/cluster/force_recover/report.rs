@@ -51,8 +51,10 @@ fn to_json(response: &RecoveryResponse) -> Value {
         })
     };
     json!({
-        "state": state(response), "lost": recovery.lost,
+        "state": state(response), "lost": recovery.lost, "restored": recovery.is_restored,
+        "may_have_lost": !is_lossless(response),
         "metadata": match recovery.metadata() {
+            MetadataOutcome::Intact if has_unseen_survivors(response) => "may_have_lost",
             MetadataOutcome::Intact => "intact",
             MetadataOutcome::Complete => "complete",
             MetadataOutcome::SetBack => "may_have_lost",
@@ -63,6 +65,20 @@ fn to_json(response: &RecoveryResponse) -> Value {
         "paused_links": recovery.paused_links,
         "waiting_for": Some(&response.waiting_for).filter(|reason| !reason.is_empty()),
     })
+}
+
+/// Whether this is the plan of one survivor, which knows nothing about the disks of the others.
+fn has_unseen_survivors(response: &RecoveryResponse) -> bool {
+    response.survivors.len() > 1
+}
+
+/// Whether it is certain that the recovery loses no acknowledged record. Lost changes of the metadata
+/// may have created topics that no list here shows.
+fn is_lossless(response: &RecoveryResponse) -> bool {
+    let recovery = &response.recovery;
+    recovery.metadata() != MetadataOutcome::SetBack
+        && !has_unseen_survivors(response)
+        && !recovery.partitions.iter().any(may_have_lost)
 }
 
 fn may_have_lost(part: &PartitionRecovery) -> bool {
@@ -90,11 +106,19 @@ fn or_dash(value: Option<impl ToString>) -> String {
 fn print_text(response: &RecoveryResponse, out: &mut impl Write) -> Result<()> {
     let recovery = &response.recovery;
     writeln!(out, "recovery      {}", state(response))?;
-    writeln!(out, "lost brokers  {}", ids(&recovery.lost))?;
+    if recovery.is_restored {
+        writeln!(out, "directories   restored from copies")?;
+    }
+    if !recovery.lost.is_empty() {
+        writeln!(out, "lost brokers  {}", ids(&recovery.lost))?;
+    }
     if !response.survivors.is_empty() {
         writeln!(out, "survivors     {}", ids(&response.survivors))?;
     }
     let metadata = match recovery.metadata() {
+        MetadataOutcome::Intact if has_unseen_survivors(response) => {
+            "has a majority if the other survivors are intact"
+        }
         MetadataOutcome::Intact => "has a majority",
         MetadataOutcome::Complete => "has lost its majority, but no change",
         MetadataOutcome::SetBack => "may have lost its latest changes",
@@ -183,14 +207,27 @@ fn print_transactions(transactions: &[TransactionRecovery], out: &mut impl Write
 
 fn notes(response: &RecoveryResponse) -> Vec<String> {
     let recovery = &response.recovery;
-    let mut notes = vec![match recovery.partitions.iter().any(may_have_lost) {
-        true => "Where the loss is unknown, any number of acknowledged records after END may be lost.",
-        false => "No acknowledged record is lost.",
-    }.to_owned()];
+    let mut notes = Vec::new();
+    if is_lossless(response) {
+        notes.push("This recovery loses no acknowledged record.".to_owned());
+    }
+    if recovery.partitions.iter().any(may_have_lost) {
+        notes.push(
+            "Where the loss is unknown, any number of acknowledged records after END may be lost."
+                .to_owned(),
+        );
+    }
     if recovery.metadata() == MetadataOutcome::SetBack {
         notes.push(
-            "Deleted topics, revoked credentials and old ACLs may be back, and the newest topics may \
-             be missing."
+            "The newest topics and partitions may be lost with all their records, and are not listed \
+             here. Deleted topics, revoked credentials and old ACLs may be back."
+                .to_owned(),
+        );
+    }
+    if has_unseen_survivors(response) {
+        notes.push(
+            "This plan shows only this broker's data. Other partitions may lose records too, which \
+             only the report shows."
                 .to_owned(),
         );
     }
@@ -207,9 +244,49 @@ fn notes(response: &RecoveryResponse) -> Vec<String> {
             "The recovery pauses these links; check each before you resume it: {links}."
         ));
     }
-    notes.push(
-        "Never start a lost broker on its old data directory. It can return with an empty one."
-            .to_owned(),
-    );
+    if recovery.is_restored {
+        notes.push(
+            "A restored cluster is on hold until `tidelog cluster release`; see \
+             docs/guides/restored-cluster-hold.md."
+                .to_owned(),
+        );
+    }
+    if !recovery.lost.is_empty() {
+        notes.push(
+            "Never start a lost broker on its old data directory. It can return with an empty one."
+                .to_owned(),
+        );
+    }
     notes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_loss_is_claimed_only_if_neither_the_metadata_nor_an_unseen_survivor_can_hide_one() {
+        for (metadata, survivors, is_known) in [
+            (MetadataOutcome::Intact, vec![], true),
+            (MetadataOutcome::Complete, vec![1], true),
+            (MetadataOutcome::SetBack, vec![], false),
+            (MetadataOutcome::SetBack, vec![1], false),
+            (MetadataOutcome::Intact, vec![1, 2], false),
+        ] {
+            let mut response = RecoveryResponse {
+                survivors,
+                ..RecoveryResponse::default()
+            };
+            response.recovery.set_metadata(metadata);
+            let notes = notes(&response).join(" ");
+            assert_eq!(
+                notes.contains("no acknowledged record"),
+                is_known,
+                "{notes}"
+            );
+            let json = to_json(&response);
+            assert_eq!(json["may_have_lost"], !is_known);
+            assert_eq!(json["metadata"] == "may_have_lost", !is_known);
+        }
+    }
 }

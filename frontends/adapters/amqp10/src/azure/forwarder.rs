@@ -127,6 +127,10 @@ fn dead_letter(reason: &str) -> ForwardResult {
 }
 
 impl Forwarder for ServiceBus {
+    fn is_outgoing(&self) -> bool {
+        false
+    }
+
     fn keeps_order(&self) -> bool {
         true
     }

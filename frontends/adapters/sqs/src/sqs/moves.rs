@@ -40,6 +40,10 @@ fn named_destination(forwarding: &Forwarding) -> Option<&str> {
 }
 
 impl Forwarder for Mover {
+    fn is_outgoing(&self) -> bool {
+        false
+    }
+
     fn forward(&self, queue: Arc<Queue>, delivery: Delivery) -> BoxFuture<'_, ForwardResult> {
         Box::pin(async move {
             match self.destination(&queue, &delivery).await {

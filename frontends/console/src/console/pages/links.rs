@@ -27,9 +27,16 @@ struct ListQuery {
 struct Page {
     frame: Frame,
     links: Vec<Link>,
+    is_held: bool,
     warnings: Vec<Warning>,
     topics: Vec<TopicStatus>,
     pagination: Pagination,
+}
+
+impl Page {
+    fn state_of(&self, link: &Link) -> &'static str {
+        link.state_name(self.is_held)
+    }
 }
 
 fn is_stopped(topic: &TopicStatus) -> bool {
@@ -79,6 +86,7 @@ async fn show(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     let page = Page {
         frame: request.frame(Section::Links, "Cluster links"),
         links: described.links,
+        is_held: described.is_held,
         warnings: described.warnings,
         topics: pagination.select(topics),
         pagination,

@@ -1,0 +1,79 @@
+//! An operator's request to end the hold of a restored cluster.
+
+use crate::broker::Broker;
+use kafka_protocol::error::ResponseError;
+use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::controller::changes::{CATCH_UP_TIMEOUT, propose};
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::command::Command;
+use tidelog_broker_metadata::metadata::releases::ReleaseCluster;
+use tidelog_proto_recovery::release::{ReleaseRequest, ReleaseResponse};
+
+/// Describes what the release starts, and releases the cluster unless the request is a dry run.
+///
+/// # Errors
+/// Says why the release is refused, in which case the cluster stays held.
+pub async fn handle(
+    broker: &Broker,
+    request: &ReleaseRequest,
+) -> Result<ReleaseResponse, ApiError> {
+    let cluster = &broker.cluster;
+    let caught_up = cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await;
+    caught_up.map_err(|_| {
+        ApiError::new(
+            ResponseError::NotController,
+            "the cluster has no controller",
+        )
+    })?;
+    let Some(number) = cluster.unreleased_restore() else {
+        return Ok(ReleaseResponse::default());
+    };
+    let image = cluster.metadata.load_full();
+    let tiered = image.topics.values().filter(|topic| topic.owns_objects());
+    let links = image
+        .links
+        .values()
+        .filter(|link| !link.is_paused && !link.has_ended);
+    let response = ReleaseResponse {
+        was_held: true,
+        has_store: cluster.remote.is_some(),
+        tiered_topics: tiered.map(|topic| topic.name.clone()).collect(),
+        purged_topics: image.unpurged.len() as u64,
+        links: links.map(|link| link.name.clone()).collect(),
+        deliveries: broker
+            .messaging()
+            .map_or_else(Vec::new, |core| core.outgoing_deliveries()),
+        ..ReleaseResponse::default()
+    };
+    if request.is_dry_run {
+        return Ok(response);
+    }
+    if cluster.is_recovering(&image) {
+        return Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "The forced recovery has not finished; see `tidelog cluster status`.",
+        ));
+    }
+    let stored_fence = stored_fence(cluster, &image.cluster_id).await?;
+    let command = Command::ReleaseCluster(ReleaseCluster {
+        number,
+        stored_fence,
+    });
+    propose(cluster, command).await?;
+    tracing::warn!("the restored cluster is released, and takes the place of its original");
+    Ok(response)
+}
+
+async fn stored_fence(cluster: &Cluster, cluster_id: &str) -> Result<u64, ApiError> {
+    let Some(remote) = &cluster.remote else {
+        return Ok(0);
+    };
+    remote
+        .bucket
+        .recorded_recovery(cluster_id)
+        .await
+        .map_err(|error| {
+            let reason = format!("The release must take remote storage over, but {error}.");
+            ApiError::new(ResponseError::InvalidRequest, reason)
+        })
+}
