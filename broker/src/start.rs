@@ -46,7 +46,7 @@ use tidelog_broker_messaging_core::{self as messaging, Core};
 use tidelog_broker_metadata::config::{Address, BrokerConfig};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::state_machine::{Hooks, StateMachine};
-use tidelog_broker_metadata::metadata::version::NEWEST;
+use tidelog_broker_metadata::metadata::version::{FIRST_WITH_TIMELINES, NEWEST};
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use tidelog_broker_queues::topic_logs::TopicLogs;
 use tidelog_broker_queues::{self as queues, QueueManager};
@@ -476,6 +476,7 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         incarnation: data_dir.incarnation.as_u128(),
         cluster_id: data_dir.cluster_id(),
         metadata_version: NEWEST,
+        allows_older_builds: data_dir.format_version() < FIRST_WITH_TIMELINES,
         data_dir: data_dir.path().to_owned(),
         journal_volume: data_dir.journal_volume.clone(),
         peer_listener: fixed.peer_listener.clone(),

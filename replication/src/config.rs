@@ -27,6 +27,8 @@ pub struct NodeConfig {
     pub cluster_id: String,
     /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
+    /// Builds without timelines can open the data directory, and may have run on it.
+    pub allows_older_builds: bool,
     pub data_dir: PathBuf,
     /// The volume of the journal; with `None`, the journal is in the data directory.
     pub journal_volume: Option<Arc<JournalVolume>>,

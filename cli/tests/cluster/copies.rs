@@ -93,6 +93,8 @@ async fn an_older_copy_of_both_volumes_is_set_aside_and_rebuilt_with_consent() -
     cluster.restart(3).await?;
 
     // The copy is from the run that the broker crashes in, so only its journal's position is older.
+    // Broker 2 sees nothing of the later state.
+    cluster.broker_mut(2).kill()?;
     cluster.broker(3).pause()?;
     let snapshots = [snapshot(&dirs[0])?, snapshot(&dirs[1])?];
     cluster.broker(3).resume()?;
@@ -104,6 +106,7 @@ async fn an_older_copy_of_both_volumes_is_set_aside_and_rebuilt_with_consent() -
     for (snapshot, dir) in snapshots.iter().zip(&dirs) {
         copy(snapshot, dir)?;
     }
+    cluster.restart(2).await?;
     cluster.start_one(3)?;
     await_readiness(cluster.broker(3), 503, "tidelog directory admit").await?;
     ensure!(!dirs[0].join("older-copy-1").exists());
@@ -195,7 +198,12 @@ async fn neither_a_second_process_nor_a_recovery_on_a_copy_harms_the_cluster() -
     )
     .await?;
     await_readiness(cluster.broker(2), 200, "two processes have broker.id = 3").await?;
+    cluster.broker_mut(3).kill()?;
     second.kill()?;
+    second.start(binary()?)?;
+    await_readiness(&second, 503, "tidelog directory admit").await?;
+    second.kill()?;
+    cluster.restart(3).await?;
 
     // Only their timelines tell the others that the recovery is not that of broker 1.
     cluster.broker_mut(1).kill()?;

@@ -127,6 +127,9 @@ pub struct Hello {
     /// The addresses at which the sender's peers have last said that they are.
     #[prost(message, repeated, tag = "14")]
     pub peers: ::prost::alloc::vec::Vec<Member>,
+    /// Why the sender has halted, because of its history. Empty if it has not.
+    #[prost(string, tag = "15")]
+    pub halt: ::prost::alloc::string::String,
 }
 /// The latest runs of one data directory (replication/src/copies/timeline.rs).
 #[derive(Clone, PartialEq, ::prost::Message)]

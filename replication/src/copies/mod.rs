@@ -13,7 +13,7 @@ mod timelines;
 
 pub use file::FILE_NAME;
 pub(crate) use timeline::{Verdict, compare};
-pub(crate) use timelines::{Claim, Contest, Timelines};
+pub(crate) use timelines::{Claim, Contest, JournalOrigin, Timelines};
 
 use tidelog_proto_peer::peer::Timeline;
 

@@ -93,6 +93,27 @@ impl Claim {
     }
 }
 
+/// Whether a starting broker's journal is the one that its last run has written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JournalOrigin {
+    Same,
+    /// An older build may have run since, and may have lost and rebuilt the journal.
+    Unknown,
+    /// The journal is lost, and is being rebuilt.
+    Lost,
+}
+
+impl JournalOrigin {
+    /// The end of the last run, which has stored `stored_end` in its timeline.
+    fn previous_end(self, found_end: u64, stored_end: u64) -> u64 {
+        match self {
+            JournalOrigin::Lost => UNKNOWN_END,
+            JournalOrigin::Unknown if found_end < stored_end => UNKNOWN_END,
+            JournalOrigin::Same | JournalOrigin::Unknown => found_end,
+        }
+    }
+}
+
 /// Another process holds the broker id.
 pub struct Contest {
     /// The peer address of that process.
@@ -111,7 +132,7 @@ impl Timelines {
         data_dir: &Path,
         (broker, incarnation): (BrokerId, u128),
         journal: &Journal,
-        is_journal_lost: bool,
+        origin: JournalOrigin,
     ) -> io::Result<()> {
         let (file, mut stored) = TimelineFile::open(data_dir)?;
         let incarnation = Bytes::copy_from_slice(&incarnation.to_be_bytes());
@@ -124,11 +145,8 @@ impl Timelines {
             incarnation,
             ..Timeline::default()
         });
+        let found_end = origin.previous_end(journal.recovered_batch() + 1, own.journal_end);
         own.journal_end = end_of(journal);
-        let found_end = match is_journal_lost {
-            true => UNKNOWN_END,
-            false => journal.recovered_batch() + 1,
-        };
         let id = RandomState::new().hash_one(SystemTime::now());
         timeline::begin_run(&mut own, id, found_end);
         let seen = |timeline: Timeline| (BrokerId(timeline.broker), Seen::new(timeline));
@@ -359,6 +377,13 @@ mod tests {
     fn claim(timelines: &Timelines, run_id: u64, is_alive: bool) -> Option<Arc<Claim>> {
         let claim = timelines.claim((PEER, "b:1"), Some(&process(run_id)), is_alive);
         claim.ok()
+    }
+
+    #[test]
+    fn only_an_older_build_can_have_set_the_journal_back_behind_its_timeline() {
+        assert_eq!(JournalOrigin::Unknown.previous_end(5, 9), UNKNOWN_END);
+        assert_eq!(JournalOrigin::Unknown.previous_end(9, 9), 9);
+        assert_eq!(JournalOrigin::Same.previous_end(5, 9), 5);
     }
 
     #[tokio::test]

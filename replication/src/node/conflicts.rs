@@ -3,12 +3,13 @@
 
 use super::Node;
 use crate::config::NodeConfig;
+use crate::copies::{self, JournalOrigin};
 use crate::error::ReplicationError;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
+use crate::tasks;
 use crate::transport::{Conflict, Halt, Transport};
-use crate::{copies, tasks};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -38,7 +39,12 @@ pub(super) async fn begin_run(
 ) -> Result<(), ReplicationError> {
     let (timelines, journal) = (transport.timelines.clone(), journal.clone());
     let (data_dir, directory) = (config.data_dir.clone(), (config.broker, config.incarnation));
-    let begin = move || timelines.begin_run(&data_dir, directory, &journal, is_journal_lost);
+    let origin = match (is_journal_lost, config.allows_older_builds) {
+        (true, _) => JournalOrigin::Lost,
+        (false, true) => JournalOrigin::Unknown,
+        (false, false) => JournalOrigin::Same,
+    };
+    let begin = move || timelines.begin_run(&data_dir, directory, &journal, origin);
     let begun = transport.host.spawn_blocking(begin).await;
     let begun = begun.map_err(io::Error::other).flatten();
     begun.map_err(|error| unusable(config, error))
@@ -104,6 +110,7 @@ async fn await_check(transport: &Transport) {
         match peers.iter().find_map(|peer| peer.id_in_use()) {
             None if is_checked => return,
             Some(reason) if began.elapsed() >= ID_IN_USE_LIMIT + 2 * transport.timing.suspicion => {
+                set_duplicate(transport, true).await;
                 transport.fail(format!(
                     "{reason}. Stop the other process if this one is to take its place; see \
                      docs/guides/copies.md"
@@ -122,6 +129,15 @@ async fn record_taking_part(transport: &Transport, metadata: &RaftGroup) {
         sleep_until(transport.next_tick(transport.timing.heartbeat)).await;
     }
     transport.timelines.record_taking_part();
+    set_duplicate(transport, false).await;
+}
+
+async fn set_duplicate(transport: &Transport, is_duplicate: bool) {
+    let fence = &transport.fence;
+    if fence.read(|roster| roster.is_duplicate) != is_duplicate {
+        fence.update(|roster| roster.is_duplicate = is_duplicate);
+        transport.sync_fence().await;
+    }
 }
 
 async fn store_timelines(transport: &Transport) {
@@ -192,6 +208,19 @@ impl Node {
 
     pub fn watch_halt(&self) -> watch::Receiver<Option<Halt>> {
         self.shared.transport.conflicts.watch_halt()
+    }
+
+    /// Whether this directory has been started beside a running broker with its id, and has not taken
+    /// part since. It must not replace that broker during a restart.
+    pub fn is_duplicate(&self) -> bool {
+        let fence = &self.shared.transport.fence;
+        fence.read(|roster| roster.is_duplicate)
+    }
+
+    /// Records durably that another process runs with this broker's id.
+    #[crate::boxed]
+    pub async fn mark_duplicate(&self) {
+        set_duplicate(&self.shared.transport, true).await;
     }
 
     /// The peers that have seen a later state of this data directory.

@@ -76,6 +76,7 @@ impl Transport {
             recoveries: self.history.to_wire(),
             timelines: self.timelines.to_wire(),
             peers: self.announced_addresses(),
+            halt: self.halt_reason().unwrap_or_default(),
         }
     }
 
@@ -133,7 +134,8 @@ impl Transport {
         }
         let reason = format!(
             "seed.brokers differ: broker {id} has \"{peer_seeds}\", broker {me} has \
-             \"{local_seeds}\"; a broker that joins an existing cluster must not list itself"
+             \"{local_seeds}\"; give both the same list, or leave a broker that joins an existing \
+             cluster out of its own"
         );
         Err(HelloRejection::new(Kind::Other, reason))
     }
@@ -295,14 +297,9 @@ impl Transport {
         if let Some(hello) = &refused.hello
             && self.check_compatible(hello).is_ok()
             && refused.kind() != Kind::Unregistered
+            && (self.check_lineage(hello, Direction::Outgoing).await).is_err()
         {
-            let lineage = self.check_lineage(hello, Direction::Outgoing).await;
-            if lineage.is_err() {
-                return;
-            }
-            if refused.kind() == Kind::Conflict {
-                self.report(hello, refused.reason.clone(), false);
-            }
+            return;
         }
         match refused.kind() {
             Kind::Conflict | Kind::IdInUse => {}
@@ -506,6 +503,20 @@ mod tests {
                 is_restored
             );
         }
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_has_halted_is_reported_and_not_accepted() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let here = member(dir.path());
+        let halted = wire::Hello {
+            halt: "it is an older copy".to_owned(),
+            ..hello_of(0)
+        };
+        assert_eq!(rejection(&here, &halted).await, Some(Kind::Conflict));
+        assert_eq!(here.conflicts.current().len(), 1);
+        assert_eq!(rejection(&here, &hello_of(0)).await, None);
+        assert_eq!(here.conflicts.current(), []);
     }
 
     #[tokio::test]

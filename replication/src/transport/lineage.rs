@@ -13,6 +13,9 @@ use std::sync::atomic::Ordering;
 use tidelog_proto_peer::peer::refused::Kind;
 use tidelog_proto_peer::peer::{Hello, Timeline};
 
+/// A peer's reason for its halt is cut to this length.
+const REASON_CHARS_MAX: usize = 500;
+
 /// The sender's timeline of its own directory, unless its build is older.
 fn own_timeline(hello: &Hello) -> Option<&Timeline> {
     let mut timelines = hello.timelines.iter();
@@ -37,14 +40,21 @@ impl Transport {
             self.check_recoveries(hello, direction).await?;
             self.check_timelines(hello, direction)?;
         }
-        self.check_not_halted()
+        self.check_not_halted()?;
+        if hello.halt.is_empty() {
+            return Ok(());
+        }
+        let reason = hello.halt.chars().take(REASON_CHARS_MAX).collect();
+        Err(self.report(hello, reason, false))
     }
 
     fn check_not_halted(&self) -> Result<(), HelloRejection> {
-        match self.conflicts.halt() {
-            Some(halt) => Err(HelloRejection::new(Kind::Conflict, self.describe(&halt))),
-            None => Ok(()),
-        }
+        let rejection = |reason| Err(HelloRejection::new(Kind::Conflict, reason));
+        self.halt_reason().map_or(Ok(()), rejection)
+    }
+
+    pub(super) fn halt_reason(&self) -> Option<String> {
+        self.conflicts.halt().map(|halt| self.describe(&halt))
     }
 
     fn describe(&self, halt: &Halt) -> String {
@@ -175,7 +185,7 @@ impl Transport {
         })
     }
 
-    pub(super) fn report(&self, hello: &Hello, reason: String, is_rival: bool) -> HelloRejection {
+    fn report(&self, hello: &Hello, reason: String, is_rival: bool) -> HelloRejection {
         let process = (BrokerId(hello.broker), hello.address.as_str());
         self.conflicts.report(process, &reason, is_rival);
         HelloRejection::new(Kind::Conflict, reason)

@@ -56,6 +56,9 @@ pub struct Roster {
     pub met_cluster: String,
     /// The cluster has admitted another directory in place of this one.
     pub is_replaced: bool,
+    /// Another process with this broker's id was running when this directory was last started.
+    #[serde(default)]
+    pub is_duplicate: bool,
     /// By broker id.
     pub peers: BTreeMap<i32, Incarnation>,
     /// The peer addresses of the metadata group's voters at this directory's admission, by broker
@@ -179,7 +182,7 @@ mod tests {
         ) {
             let dir = tempfile::tempdir().expect("a directory");
             let addresses = voters_at_admission.clone();
-            let roster = Roster { own, met_cluster, is_replaced, peers, voters_at_admission, addresses };
+            let roster = Roster { own, met_cluster, is_replaced, is_duplicate: !is_replaced, peers, voters_at_admission, addresses };
             roster.write(dir.path()).expect("written");
             prop_assert_eq!(Roster::read(dir.path(), own.id).expect("read"), roster);
             let other = !own.id;

@@ -373,7 +373,9 @@ impl Session {
         rejections.record_rejecting(BrokerId(hello.broker), kind, &reason);
         // Every broker that joins is not admitted at first, and conflicts are logged when found.
         let is_quiet = matches!(kind, Kind::NotAdmitted | Kind::Conflict | Kind::IdInUse);
-        if !is_quiet && rejections.should_log(hello.broker, &reason) {
+        // The survivors of a forced recovery begin its history at different moments.
+        let is_recovering = self.transport.history.pending().is_some();
+        if !is_quiet && !is_recovering && rejections.should_log(hello.broker, &reason) {
             tracing::error!("rejected a peer: {reason}");
         }
         let cluster = self.transport.cluster();

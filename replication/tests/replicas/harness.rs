@@ -222,6 +222,7 @@ impl Member {
             broker: BrokerId(id),
             incarnation: id as u128,
             cluster_id: String::new(),
+            allows_older_builds: false,
             metadata_version: 1,
             data_dir: dir.clone(),
             journal_volume: None,

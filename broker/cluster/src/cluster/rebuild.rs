@@ -1,6 +1,7 @@
 //! The state of a broker that has lost its journal or its data directory.
 
 use super::Cluster;
+use super::recovery::awaits_restore;
 use tidelog_replication::NewDirectory;
 
 impl Cluster {
@@ -16,7 +17,9 @@ impl Cluster {
 
     /// Whether this broker keeps the connections of clients.
     pub fn serves_clients(&self) -> bool {
-        self.node.may_take_part() && !self.has_lost_metadata()
+        self.node.may_take_part()
+            && !self.has_lost_metadata()
+            && !awaits_restore(&self.node, &self.metadata.load())
     }
 
     /// How far the rebuild of this broker has come; `None` if there is none.

@@ -84,7 +84,10 @@ pub(super) fn carry_out(path: &Path, broker: BrokerId) -> Result<(), DataDirErro
     let file = path.join(ORDER);
     let parse = |bytes: Vec<u8>| Ok(serde_json::from_slice::<Order>(&bytes)?);
     let order = std::fs::read(&file).and_then(parse);
-    let order = order.map_err(|e| io_error(&file, e))?;
+    let order = order.map_err(|error| DataDirError::Unreadable {
+        path: file.clone(),
+        reason: format!("{error}; delete this file, and start the broker again"),
+    })?;
     if read(path, broker)?.is_some_and(|found| found.incarnation == order.incarnation) {
         if let Some(dir) = &order.journal_dir {
             journal_volume::set_aside(dir, order.incarnation.as_u128(), &order.name)?;

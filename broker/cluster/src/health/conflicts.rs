@@ -56,7 +56,7 @@ pub fn notes(cluster: &Cluster) -> Vec<String> {
     let kept = cluster.data_dir.older_copies().into_iter().map(|name| {
         let name = printable(&name);
         format!(
-            "data.dir holds {name}, which was set aside; delete it once nobody needs its records"
+            "data.dir holds {name}, which was set aside; delete it when you do not need its records"
         )
     });
     conflicts.chain(kept).collect()

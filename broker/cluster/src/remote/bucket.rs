@@ -44,9 +44,15 @@ pub enum RemoteError {
     Unclaimed { cluster_id: String },
     #[error(
         "the store belongs to a forced recovery of this cluster that this broker has missed: if it \
-         was declared lost, stop it; see docs/guides/recovery.md"
+         was declared lost, stop it. If that recovery was made on a copy, see docs/guides/copies.md"
     )]
     Recovered,
+    #[error(
+        "brokers of this cluster that have missed its forced recovery are using the store, so \
+         nothing in it was changed: if they are the original and this is a copy, stop this broker. \
+         Otherwise stop them, or set remote.storage.takeover.wait.ms = 0 to shut them out"
+    )]
+    StillRunning,
     #[error("the topic has records in remote storage, but remote.log.storage.system.enable is off")]
     Disabled,
     /// A failure on this broker.

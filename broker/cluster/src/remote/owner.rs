@@ -6,6 +6,7 @@ use super::bucket::{Bucket, RemoteError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
+use std::time::Duration;
 use tidelog_broker_metadata::escape::printable;
 
 const KEY: &str = "cluster.json";
@@ -44,6 +45,15 @@ impl Bucket {
         Ok(own.map_or(0, |owner| owner.recovery))
     }
 
+    pub(super) async fn is_owner(
+        &self,
+        cluster_id: &str,
+        recovery: u64,
+    ) -> Result<bool, RemoteError> {
+        let owner = self.read_owner().await?;
+        Ok(owner.is_some_and(|owner| owner.cluster_id == cluster_id && owner.recovery == recovery))
+    }
+
     async fn read_owner(&self) -> Result<Option<Owner>, RemoteError> {
         let Some(bytes) = self.get_document(KEY).await? else {
             return Ok(None);
@@ -59,15 +69,16 @@ impl Bucket {
     }
 
     /// Checks that this cluster may write to the store, and claims a store without an owner if
-    /// `may_claim` is set. A `recovery` that is later than the store's is recorded there.
+    /// `may_claim` is set. A `recovery` that is later than the store's is recorded there, unless
+    /// brokers without it respond within `wait`.
     ///
     /// # Errors
-    /// Returns [`RemoteError::OtherOwner`], [`RemoteError::Unclaimed`], [`RemoteError::Recovered`], or
-    /// the error of a request.
+    /// Returns [`RemoteError::OtherOwner`], [`RemoteError::Unclaimed`], [`RemoteError::Recovered`],
+    /// [`RemoteError::StillRunning`], or the error of a request.
     pub async fn check_owner(
         &self,
         cluster_id: &str,
-        recovery: u64,
+        (recovery, wait): (u64, Duration),
         may_claim: bool,
     ) -> Result<(), RemoteError> {
         let owner = match self.read_owner().await? {
@@ -89,7 +100,14 @@ impl Bucket {
             let owner = owner.cluster_id;
             return Err(RemoteError::OtherOwner { owner });
         }
-        match owner.recovery.cmp(&recovery) {
+        let mut recorded = owner.recovery;
+        if recorded < recovery && !wait.is_zero() {
+            if self.is_history_alive(cluster_id, recorded, wait).await? {
+                return Err(RemoteError::StillRunning);
+            }
+            recorded = self.recorded_recovery(cluster_id).await?;
+        }
+        match recorded.cmp(&recovery) {
             Ordering::Less => self.take_over(cluster_id, recovery).await,
             Ordering::Equal => Ok(()),
             Ordering::Greater => Err(RemoteError::Recovered),

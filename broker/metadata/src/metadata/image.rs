@@ -38,10 +38,10 @@ pub struct BrokerMeta {
 
 impl BrokerMeta {
     /// The host and port of this broker for clients of `listener`, on any broker. `None` if this
-    /// broker has no listener of that name.
+    /// broker has no listener of that name, or has not registered since the cluster was restored.
     pub fn address_for(&self, listener: &str) -> Option<(&str, u16)> {
         if self.endpoints.is_empty() {
-            return Some((&self.host, self.port));
+            return (!self.host.is_empty()).then_some((&self.host, self.port));
         }
         let own = self.endpoints.iter().find(|e| e.listener == listener);
         own.map(|endpoint| (&*endpoint.address.host, endpoint.address.port))

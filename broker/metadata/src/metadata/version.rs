@@ -91,6 +91,8 @@ pub const FIRST_WITH_STANDBYS: u32 = 8;
 pub const FIRST_WITH_RABBITMQ_OPTIONS: u32 = 8;
 /// The first version in which a broker may keep its journal in `journal.dir`.
 pub const FIRST_WITH_JOURNAL_DIR: u32 = 9;
+/// The first version whose builds all keep the timelines of data directories.
+pub const FIRST_WITH_TIMELINES: u32 = 9;
 /// The first version that can be recovered from copies of its data directories.
 pub const FIRST_WITH_RESTORED_CLUSTERS: u32 = 9;
 /// The first version that keeps the term and the start of each log that a recovery has cut.

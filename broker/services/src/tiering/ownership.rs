@@ -4,13 +4,17 @@
 //! system or a wrong prefix, where uploaded records would be lost.
 
 use super::replica::TaskError;
+use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes;
 use tidelog_broker_cluster::remote::{Bucket, RemoteError};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::remote::ClaimStore;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_TIERING;
+use tidelog_broker_metadata::metadata::version::{
+    FIRST_WITH_RESTORED_CLUSTERS, FIRST_WITH_TIERING,
+};
+use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
 /// Whether the cluster has no objects of its own.
@@ -55,6 +59,20 @@ fn may_claim(image: &MetadataImage) -> bool {
     !image.has_claimed_store || is_unused(image)
 }
 
+/// How long a forced recovery waits for a sign that it was made on a copy of a running cluster. The
+/// release of a restored cluster has answered that question, and an older build would respond itself.
+fn wait_for_original(cluster: &Cluster) -> Duration {
+    let node = &cluster.node;
+    let is_current = |broker: &BrokerId| {
+        node.supported_metadata_version(*broker) >= Some(FIRST_WITH_RESTORED_CLUSTERS)
+    };
+    let latest = node.metadata_recoveries().pop();
+    match latest.is_some_and(|r| !r.is_restored) && node.alive_brokers().iter().all(is_current) {
+        true => Duration::from_millis(cluster.config.fixed.remote_storage_takeover_wait_ms),
+        false => Duration::ZERO,
+    }
+}
+
 /// Checks the store's owner. Call it before each upload and deletion.
 pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> {
     // Read before loading the image, so that it holds for that image.
@@ -67,6 +85,7 @@ pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
         ))
     };
     let (cluster_id, recovery) = (&image.cluster_id, image.store_fence());
+    let recovery = (recovery, wait_for_original(cluster));
     match bucket
         .check_owner(cluster_id, recovery, may_claim && is_current)
         .await

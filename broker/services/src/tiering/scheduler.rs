@@ -309,9 +309,11 @@ impl Scheduler {
             match work {
                 Work::Probe => ownership::probe(&cluster, &bucket).await.into(),
                 Work::Respond => {
-                    let cluster_id = cluster.metadata.load().cluster_id.clone();
+                    let image = cluster.metadata.load_full();
+                    let responded =
+                        bucket.respond_to_challenge(&image.cluster_id, image.store_fence());
                     // The probe reports a store that fails. A backoff could miss the next challenge.
-                    if let Err(error) = bucket.respond_to_challenge(&cluster_id).await {
+                    if let Err(error) = responded.await {
                         tracing::debug!("cannot look for a challenge in remote storage: {error}");
                     }
                     Ok(()).into()

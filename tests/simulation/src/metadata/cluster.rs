@@ -84,6 +84,7 @@ impl Cluster {
             broker: id(broker),
             incarnation: broker as u128,
             cluster_id: String::new(),
+            allows_older_builds: false,
             metadata_version: 1,
             data_dir: self.data_dir(broker),
             journal_volume: None,

@@ -118,15 +118,18 @@ impl<'a> Refusals<'a> {
 
 /// What the operator must do, if this broker may not replace its earlier directory without consent.
 pub(super) fn awaited_consent(cluster: &Cluster) -> Option<String> {
-    let is_needed = cluster.config.fixed.broker_replacement_consent;
-    (is_needed && !cluster.data_dir.has_consent()).then(|| {
-        format!(
-            "broker.replacement.consent is set, and nothing was changed. Start broker {} on its \
-             current data directory, or, if that is lost for good, run `tidelog directory admit` \
-             with this broker's configuration. Partitions without another replica are then lost",
-            cluster.id
-        )
-    })
+    let cause = match cluster.config.fixed.broker_replacement_consent {
+        _ if cluster.data_dir.has_consent() => return None,
+        true => "broker.replacement.consent is set",
+        false if cluster.node.is_duplicate() => "another process has been running with this id",
+        false => return None,
+    };
+    Some(format!(
+        "{cause}, and nothing was changed. Start broker {} on its current data directory, or, if that \
+         is lost for good, run `tidelog directory admit` with this broker's configuration. Partitions \
+         without another replica are then lost",
+        cluster.id
+    ))
 }
 
 async fn ask(cluster: &Cluster, sponsor: BrokerId, registration: &RegisterBroker) -> Admission {

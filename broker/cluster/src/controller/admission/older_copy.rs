@@ -32,6 +32,13 @@ pub async fn run(
     }
 }
 
+fn wait(reason: &str) -> Admission {
+    Admission::Wait(format!(
+        "{reason}. If other brokers were restored from snapshots too, follow \
+         docs/guides/volume-snapshots.md instead"
+    ))
+}
+
 /// Returns why the broker stops, with or without having ordered its next start to set the copy aside.
 async fn set_aside(cluster: &Cluster, registration: RegisterBroker) -> Result<String, String> {
     let successor = RegisterBroker {
@@ -54,10 +61,17 @@ async fn set_aside(cluster: &Cluster, registration: RegisterBroker) -> Result<St
                     None => break,
                 }
             }
+            Ok(Admission::IdInUse(_)) => {
+                cluster.node.mark_duplicate().await;
+                Admission::IdInUse(format!(
+                    "broker {} is running on another data directory, of which this one is an older \
+                     copy: stop this process, and keep it from starting again",
+                    cluster.id
+                ))
+            }
             // The operator may yet choose this copy's history, so the broker keeps reporting it.
-            Ok(Admission::Rejected(reason)) => Admission::Wait(reason),
-            Ok(refusal) => refusal,
-            Err(error) => Admission::Wait(error.to_string()),
+            Ok(Admission::Rejected(reason) | Admission::Wait(reason)) => wait(&reason),
+            Err(error) => wait(&error.to_string()),
         };
         refusals.record(refusal)?;
         tokio::time::sleep(RETRY_BACKOFF).await;

@@ -51,6 +51,12 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         _ if !is_current => {
             return Admission::Wait(no_controller(me, applicant, &voters, &probes));
         }
+        // Such an applicant remembers an id that is in use, so the other process must have responded.
+        Decision::Respond(Admission::IdInUse(_))
+            if application.keeps_predecessor && !probes.contains_key(&applicant) =>
+        {
+            return Admission::Wait(format!("broker {applicant} has only just stopped"));
+        }
         Decision::Respond(admission) => return admission,
         Decision::Register => (Command::RegisterBroker(registration), 0),
         Decision::Replace(_) if cluster.is_recovering(&image) => {

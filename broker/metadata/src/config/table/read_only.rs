@@ -599,8 +599,8 @@ settings! {
     remote_storage_sweep_interval_ms: u64 = 86400000, Kind::Int(1000, 31_536_000_000),
         "remote.storage.sweep.interval.ms";
 
-    /// how long `topic recover --take-over` waits for a response from the store's owner, whose
-    /// brokers look for the request every 3 s
+    /// how long `topic recover --take-over`, and a forced recovery without a controller, wait for a
+    /// response from the store's owner, whose brokers look for the request every 3 s
     remote_storage_takeover_wait_ms: u64 = 10000, Kind::Int(0, 25_000),
         "remote.storage.takeover.wait.ms";
 

@@ -39,6 +39,11 @@ pub fn begin(image: &mut MetadataImage, command: &BeginRecovery) -> Reply {
     if command.is_restored {
         // The replica that a reassignment has left behind may be the only copy with the records.
         image.dropped.clear();
+        // Clients would otherwise be sent to the original cluster, until each broker has registered.
+        for broker in image.brokers.values_mut() {
+            (broker.host, broker.port) = (String::new(), 0);
+            broker.endpoints.clear();
+        }
     }
     let is_set_back = command.metadata() == MetadataOutcome::SetBack;
     if is_set_back {

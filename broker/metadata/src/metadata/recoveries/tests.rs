@@ -233,7 +233,11 @@ fn copies_force_every_partition_and_can_continue_on_a_former_replica() {
         ..BeginRecovery::default()
     });
     assert_eq!(command.version(), 9);
+    for broker in image.brokers.values_mut() {
+        broker.host = "original".to_owned();
+    }
     run(&mut image, command);
+    assert!(image.brokers.values().all(|b| b.address_for("").is_none()));
     let mut partitions = Vec::from_iter(image.recovering().map(|r| r.part.clone()));
     assert!(partitions.len() == 2 && partitions.iter().all(|part| part.may_have_lost));
     for (part, chosen) in partitions.iter_mut().zip([1, 5]) {

@@ -17,8 +17,7 @@ pub fn check(
         check: "conflict".to_owned(),
         problem,
         remedy: format!(
-            "Keep the data directory of broker {broker} until you have chosen the history, as \
-             docs/guides/copies.md describes."
+            "Follow docs/guides/copies.md, and keep the data directories of broker {broker} until then."
         ),
         brokers: vec![broker],
         topics,
