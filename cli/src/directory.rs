@@ -17,7 +17,7 @@ pub enum Directory {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Let a stopped broker start again, although a peer has told it that its data directory was
+    /// Let a stopped broker start again, although a peer has reported that its data directory was
     /// replaced or lost
     #[command(
         after_help = "Example:\n  tidelog directory reinstate --config /etc/tidelog/broker.toml"
@@ -70,7 +70,8 @@ fn reinstate(config: &BrokerConfig) -> Result<()> {
     }
     roster.write(path).with_context(failed)?;
     println!(
-        "broker {broker} can start again; it stops again if it meets a broker that has replaced it"
+        "broker {broker} can start again, and ignores the forced recovery that has declared it lost. \
+         It stops again if its cluster has admitted another data directory in its place"
     );
     Ok(())
 }

@@ -13,8 +13,9 @@ use crate::exposition::page;
 pub use accept::Caller;
 use access::{Access, Denied};
 use axum::Router;
-use axum::extract::{ConnectInfo, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub(crate) use connection::serve_connection;
@@ -60,6 +61,7 @@ pub async fn serve(
         probes: None,
     };
     let listener = Listener::of(config, HTTP);
+    let pages = pages.layer(from_fn_with_state(broker.clone(), reject_if_halted));
     let server = Arc::new(Server {
         broker,
         access,
@@ -82,6 +84,19 @@ pub async fn serve(
         .with_state(server)
         .merge(pages);
     port.serve(socket, routes, stop).await;
+}
+
+/// The pages of a broker that has halted would show a history that is not the cluster's.
+async fn reject_if_halted(
+    State(broker): State<Arc<Broker>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if broker.cluster.node.halt().is_none() {
+        return next.run(request).await;
+    }
+    let text = "this broker has halted; /readyz has the reason\n";
+    (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
 }
 
 impl Server {

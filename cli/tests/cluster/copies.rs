@@ -93,7 +93,7 @@ async fn an_older_copy_of_both_volumes_is_set_aside_and_rebuilt_with_consent() -
     cluster.restart(3).await?;
 
     // The copy is from the run that the broker crashes in, so only its journal's position is older.
-    // Broker 2 sees nothing of the later state.
+    // Broker 2 learns of the later state only from broker 1.
     cluster.broker_mut(2).kill()?;
     cluster.broker(3).pause()?;
     let snapshots = [snapshot(&dirs[0])?, snapshot(&dirs[1])?];
@@ -152,6 +152,7 @@ async fn a_copy_that_no_reachable_peer_knows_is_revealed_by_a_later_contact() ->
     await_readiness(cluster.broker(1), 503, "has halted").await?;
     let served = read::read_replica_once(cluster.broker(1).kafka, TOPIC, 0, 1);
     ensure!(served.await.is_err());
+    assert_eq!(http_get(cluster.broker(1).http, "/ui/").await?.0, 503);
     for id in [2, 3] {
         await_readiness(cluster.broker(id), 200, "conflicting histories").await?;
     }
@@ -166,14 +167,17 @@ async fn a_copy_that_no_reachable_peer_knows_is_revealed_by_a_later_contact() ->
     cluster.restart(1).await?;
     expect_values(&cluster, TOPIC, &[1], 0..20).await?;
 
-    // A broker that has been told that it is lost stays down until it is reinstated.
+    // A broker that is marked as lost stays down until it is reinstated.
     start_failing(&mut cluster, 2).await?;
     cluster.broker_mut(1).kill()?;
     ensure!(start_failing(&mut cluster, 2).await?.contains("reinstate"));
     run_local(cluster.broker(2), "directory reinstate")?;
     cluster.start_one(3)?;
     cluster.restart(2).await?;
-    expect_values(&cluster, TOPIC, &[2], (0..10).chain(50..60)).await
+    expect_values(&cluster, TOPIC, &[2], (0..10).chain(50..60)).await?;
+    cluster.broker_mut(3).kill()?;
+    cluster.start_one(1)?;
+    await_readiness(cluster.broker(2), 503, "was reinstated").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -113,9 +113,19 @@ fn has_forked(one: &Timeline, other: &Timeline) -> bool {
     is_cut_short || earlier.runs.iter().any(differs)
 }
 
+/// Whether `later` is a later state of the same branch as `earlier`.
+pub fn continues(later: &Timeline, earlier: &Timeline) -> bool {
+    later.incarnation == earlier.incarnation
+        && position(earlier) < position(later)
+        && !has_forked(earlier, later)
+}
+
+fn position(timeline: &Timeline) -> (u64, u64) {
+    (last_number(timeline), timeline.journal_end)
+}
+
 /// Whether a directory, whose current timeline is `own`, lacks a state that a peer has `seen`.
 fn lacks(own: &Timeline, seen: &Timeline) -> bool {
-    let position = |timeline| (last_number(timeline), timeline.journal_end);
     position(own) < position(seen) || has_forked(own, seen)
 }
 

@@ -30,6 +30,9 @@ pub struct Timelines {
     has_changed: AtomicBool,
     has_new_runs: AtomicBool,
     on_change: Notify,
+    /// The journal has not been written for a while.
+    is_idle: AtomicBool,
+    on_write_after_idle: Notify,
 }
 
 #[derive(Default)]
@@ -200,6 +203,23 @@ impl Timelines {
         self.is_cleared.load(Ordering::Acquire)
     }
 
+    /// Records that the journal has not been written for a while.
+    pub fn set_idle(&self) {
+        self.is_idle.store(true, Ordering::Relaxed);
+    }
+
+    /// Records a durable write. Unless the journal was idle, this costs one atomic load.
+    pub fn note_write(&self) {
+        if self.is_idle.load(Ordering::Relaxed) && self.is_idle.swap(false, Ordering::Relaxed) {
+            self.on_write_after_idle.notify_one();
+        }
+    }
+
+    /// Waits for the first write of an idle journal. Only one task may wait.
+    pub async fn written_after_idle(&self) {
+        self.on_write_after_idle.notified().await;
+    }
+
     /// Records that this broker has worked with a majority in this run.
     pub fn record_taking_part(&self) {
         let mut state = self.state.lock();
@@ -285,6 +305,20 @@ impl Timelines {
             None => state.seen.remove(&claim.peer),
         };
         if before.and_then(|seen| seen.run_id()) != claim.run_id() {
+            self.note_new_runs();
+        }
+    }
+
+    /// Adopts what an accepted peer knows of a third broker, if that is later than what this broker
+    /// knows. A broker that is connected reports on itself.
+    pub fn adopt(&self, reported: &Timeline) {
+        let (broker, mut state) = (BrokerId(reported.broker), self.state.lock());
+        let claim = state.claims.get(&broker).and_then(Weak::upgrade);
+        let known = state.seen.get(&broker).map(|seen| seen.current());
+        if claim.is_none_or(|claim| claim.is_revoked())
+            && known.is_none_or(|known| timeline::continues(reported, &known))
+        {
+            state.seen.insert(broker, Seen::new(reported.clone()));
             self.note_new_runs();
         }
     }
@@ -411,6 +445,21 @@ mod tests {
         timelines.observe(&second, 1);
         drop(second);
         assert!(claim(&timelines, 3, true).is_some());
+    }
+
+    #[tokio::test]
+    async fn only_a_later_state_of_a_broker_that_is_not_connected_is_adopted() {
+        let timelines = Timelines::default();
+        let at = |run_id, journal_end| Timeline {
+            journal_end,
+            ..process(run_id)
+        };
+        for reported in [at(5, 7), at(5, 9), at(5, 8), at(6, 20)] {
+            timelines.adopt(&reported);
+        }
+        let _connected = claim(&timelines, 5, true);
+        timelines.adopt(&at(5, 30));
+        assert_eq!(timelines.all(), [at(5, 9)]);
     }
 
     #[tokio::test]

@@ -188,6 +188,7 @@ impl RaftGroup {
     /// Reports durable writes. Events queued in the meantime go to a worker, to keep the journal
     /// thread free.
     fn written(self: &Arc<Self>, io: u64) {
+        self.context.transport.timelines.note_write();
         if let Some(event) = self.inbox.put(Event::Written(io)) {
             self.handle(event);
             if !self.inbox.release_if_empty() {

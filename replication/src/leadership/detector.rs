@@ -11,6 +11,10 @@ use tidelog_proto_peer::peer as wire;
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
+/// After this long without a write, the peers learn of the next one at once. Under load, they learn of
+/// the journal's end with each message.
+const IDLE_JOURNAL_MS: u64 = 1_000;
+
 /// Sends heartbeats and marks unresponsive peers as suspected, until `stop`.
 pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
     let timing = shared.transport.timing;
@@ -18,10 +22,17 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
     // peers.
     let counted_max = timing.heartbeat * 2;
     let mut last_ms = shared.transport.now_ms();
+    let timelines = &shared.transport.timelines;
+    let (mut journal_end, mut written_ms) = (0, last_ms);
     loop {
-        tokio::select! {
-            () = sleep_until(shared.transport.next_tick(timing.heartbeat)) => {}
+        let is_tick = tokio::select! {
+            () = sleep_until(shared.transport.next_tick(timing.heartbeat)) => true,
+            () = timelines.written_after_idle() => false,
             _ = stop.wait_for(|s| *s) => return,
+        };
+        if !is_tick {
+            send_heartbeats(&shared).await;
+            continue;
         }
         shared.transport.interruptions.tick();
         let now_ms = shared.transport.now_ms();
@@ -34,6 +45,11 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
             }
         }
         last_ms = now_ms;
+        if std::mem::replace(&mut journal_end, timelines.journal_end()) != journal_end {
+            written_ms = now_ms;
+        } else if now_ms - written_ms >= IDLE_JOURNAL_MS {
+            timelines.set_idle();
+        }
     }
 }
 

@@ -106,6 +106,7 @@ impl Transport {
         self.timelines.forget_others(id, incarnation.id);
         let claim = self.claim_id(hello)?;
         self.conflicts.resolve(id, &hello.address);
+        self.adopt_timelines(hello);
         self.rejections.record_accepted(id);
         if !hello.cluster.is_empty() && !self.has_no_cluster() {
             self.rejections.record_member();

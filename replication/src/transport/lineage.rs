@@ -111,18 +111,43 @@ impl Transport {
                 let reason = format!("a forced recovery has declared broker {id} lost");
                 Err(HelloRejection::new(Kind::Replaced, reason))
             }
+            Lineage::ThisIsLost if self.is_overruled(theirs) => {
+                let reason = format!(
+                    "brokers {id} and {me} have conflicting histories: broker {me} was reinstated \
+                     after the forced recovery of broker {id} had declared it lost"
+                );
+                Err(self.report(hello, reason, direction == Direction::Outgoing))
+            }
             Lineage::ThisIsLost => {
+                let lost_by = self.first_missed(theirs);
+                self.fence
+                    .update(|roster| (roster.is_replaced, roster.lost_by) = (true, lost_by));
                 self.record_replaced().await;
                 other(format!("a forced recovery has declared broker {me} lost"))
             }
             Lineage::PeerHasMissed => missed(id, me),
             Lineage::ThisHasMissed => missed(me, id),
-            Lineage::Diverged => other(format!(
-                "brokers {id} and {me} were recovered separately, and their histories cannot be \
-                 merged: keep one of them, and start the other with an empty data.dir; see \
-                 docs/guides/recovery.md"
-            )),
+            Lineage::Diverged => {
+                let reason = format!(
+                    "brokers {id} and {me} were recovered separately, and have conflicting \
+                     histories: keep one of them, and start the other with an empty data.dir"
+                );
+                Err(self.report(hello, reason, false))
+            }
         }
+    }
+
+    /// The checksum of the first of a peer's recoveries that this broker has missed.
+    fn first_missed(&self, theirs: &[bytes::Bytes]) -> Option<u32> {
+        let missed = theirs.get(self.history.recoveries().len())?;
+        Some(crc32fast::hash(missed))
+    }
+
+    /// Whether an operator has reinstated this directory after that recovery.
+    fn is_overruled(&self, theirs: &[bytes::Bytes]) -> bool {
+        let missed = self.first_missed(theirs);
+        self.fence
+            .read(|roster| !roster.is_replaced && roster.lost_by == missed)
     }
 
     /// Whether the sender of `hello` is a copy of a broker that has continued without its recovery.
@@ -166,6 +191,18 @@ impl Transport {
             None => reason,
         };
         Err(self.report(hello, reason, is_rival))
+    }
+
+    /// Makes this broker a witness of what an accepted peer has seen while this one was down.
+    pub(super) fn adopt_timelines(&self, hello: &Hello) {
+        for timeline in hello.timelines.iter().filter(|t| t.broker != hello.broker) {
+            let accepted = self.incarnation_of(BrokerId(timeline.broker));
+            if accepted
+                .is_some_and(|accepted| timeline.incarnation[..] == accepted.id.to_be_bytes())
+            {
+                self.timelines.adopt(timeline);
+            }
+        }
     }
 
     /// Gives the peer's id to the process that has sent `hello`, unless another one holds it.

@@ -56,6 +56,10 @@ pub struct Roster {
     pub met_cluster: String,
     /// The cluster has admitted another directory in place of this one.
     pub is_replaced: bool,
+    /// The checksum of the forced recovery that has declared this directory lost. If `is_replaced` is
+    /// not set, an operator has overruled that recovery.
+    #[serde(default)]
+    pub lost_by: Option<u32>,
     /// Another process with this broker's id was running when this directory was last started.
     #[serde(default)]
     pub is_duplicate: bool,
@@ -182,7 +186,10 @@ mod tests {
         ) {
             let dir = tempfile::tempdir().expect("a directory");
             let addresses = voters_at_admission.clone();
-            let roster = Roster { own, met_cluster, is_replaced, is_duplicate: !is_replaced, peers, voters_at_admission, addresses };
+            let (lost_by, is_duplicate) = (is_replaced.then_some(7), !is_replaced);
+            let roster = Roster {
+                own, met_cluster, is_replaced, lost_by, is_duplicate, peers, voters_at_admission, addresses,
+            };
             roster.write(dir.path()).expect("written");
             prop_assert_eq!(Roster::read(dir.path(), own.id).expect("read"), roster);
             let other = !own.id;

@@ -14,9 +14,7 @@ use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::state_machine::{Hooks, StateMachine};
-use tidelog_broker_metadata::metadata::version::{
-    FIRST_WITH_FORCED_RECOVERY, FIRST_WITH_RESTORED_CLUSTERS,
-};
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_FORCED_RECOVERY;
 use tidelog_proto_recovery::{Recovery, RecoveryResponse};
 use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
 use tokio::sync::watch;
@@ -120,14 +118,10 @@ impl Survivor {
             return Ok(LocalPlan::report(latest));
         }
         let version = self.identity.format_version;
-        let needed = match request.is_restored {
-            true => FIRST_WITH_RESTORED_CLUSTERS,
-            false => FIRST_WITH_FORCED_RECOVERY,
-        };
         ensure!(
-            version >= needed || stored.is_rebuilding,
-            "this forced recovery needs metadata.version {needed}, and this data directory is at \
-             {version}; see docs/guides/recovery.md"
+            version >= FIRST_WITH_FORCED_RECOVERY || stored.is_rebuilding,
+            "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
+             directory is at {version}; see docs/guides/recovery.md"
         );
         let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
         let order = RecoveryOrder {

@@ -27,6 +27,7 @@ async fn the_largest_request_of_every_api_is_served_or_rejected() -> Result<()> 
 
 /// A variant that takes about a minute: most APIs get a tenth of the elements.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the whole machine for a minute; .ci/full runs it"]
 async fn a_large_request_of_every_api_is_served_or_rejected() -> Result<()> {
     run(|api| {
         let version = api.versions.1;

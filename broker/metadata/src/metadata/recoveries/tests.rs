@@ -233,10 +233,14 @@ fn copies_force_every_partition_and_can_continue_on_a_former_replica() {
         ..BeginRecovery::default()
     });
     assert_eq!(command.version(), 9);
+    image
+        .features
+        .insert(version::METADATA_VERSION.to_owned(), 8);
     for broker in image.brokers.values_mut() {
         broker.host = "original".to_owned();
     }
     run(&mut image, command);
+    assert_eq!(image.metadata_version(), 9);
     assert!(image.brokers.values().all(|b| b.address_for("").is_none()));
     let mut partitions = Vec::from_iter(image.recovering().map(|r| r.part.clone()));
     assert!(partitions.len() == 2 && partitions.iter().all(|part| part.may_have_lost));

@@ -122,6 +122,9 @@ impl MetadataMachine for StateMachine {
 
 /// Applies one command.
 pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
+    if let Some(Command::BeginRecovery(begin)) = &envelope.command {
+        recoveries::begin::raise_version_for(image, begin);
+    }
     if let Some(command) = &envelope.command
         && let Err(missing) = version::check(image, command)
     {
