@@ -1,7 +1,7 @@
-//! Makes the store read-only while the cluster is [held](crate::cluster::Hold). Every request of a
+//! Makes the store read-only while the cluster is [held](super::hold::Hold). Every request of a
 //! broker passes through here, whichever task sends it.
 
-use crate::cluster::Hold;
+use super::hold::Hold;
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;

@@ -3,13 +3,14 @@
 //! `bucket` names the objects and gives each request a deadline, and `owner` keeps two clusters from
 //! sharing them; a `challenge` shows whether the owner is alive. `cache` downloads chunks for readers,
 //! `lookup` searches them by timestamp, and `status` counts requests and remembers failures.
-//! `guard` keeps a held cluster from changing the store.
+//! `guard` keeps a cluster from changing the store during its `hold`.
 //! `tiering` in `broker/services` decides what is uploaded and deleted.
 
 mod bucket;
 mod cache;
 pub mod challenge;
 mod guard;
+pub(crate) mod hold;
 pub mod lookup;
 mod owner;
 mod repair;
@@ -19,9 +20,9 @@ pub use bucket::{Bucket, PartitionKey, RemoteError};
 pub use cache::{ChunkCache, Miss, ReaderKind};
 pub use status::{Activity, Status};
 
-use crate::cluster::Hold;
 use arc_swap::ArcSwap;
 use guard::GuardedStore;
+use hold::Hold;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
