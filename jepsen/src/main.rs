@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use tidelog_jepsen::run::disk::DiskOptions;
+use tidelog_jepsen::run::life::{self, EventKind, Script};
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::{self, Options, WORKLOADS, schedule};
 use tokio::signal::unix::{SignalKind, signal};
@@ -27,6 +28,8 @@ enum Command {
     Run(Run),
     /// Start two linked clusters, and promote or fail over between them under kills, pauses and partitions
     Link(Setup),
+    /// Play an operator's years against brokers in three racks, and check the cluster and its status after each event
+    Life(Life),
 }
 
 #[derive(Args)]
@@ -117,6 +120,21 @@ struct Run {
     /// Number of spin loops for the `busy` fault; default: 8 per CPU
     #[arg(long)]
     busy_loops: Option<usize>,
+}
+
+#[derive(Args)]
+struct Life {
+    #[command(flatten)]
+    setup: Setup,
+    /// The events to choose from until the minutes have passed; default: all
+    #[arg(long, value_delimiter = ',')]
+    events: Vec<EventKind>,
+    /// Play exactly these events in this order, however long they take
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["events", "minutes"])]
+    sequence: Vec<EventKind>,
+    /// Path of Prometheus' promtool, which evaluates the alert rules
+    #[arg(long, env = "PROMTOOL", default_value = "promtool")]
+    promtool: PathBuf,
 }
 
 fn setting(text: &str) -> Result<(String, String)> {
@@ -212,6 +230,27 @@ async fn link(setup: Setup) -> Result<bool> {
     Ok(is_valid)
 }
 
+async fn life(args: Life) -> Result<bool> {
+    let script = match args.sequence.is_empty() {
+        true => Script::Random {
+            kinds: args.events,
+            duration: args.setup.duration(),
+        },
+        false => Script::Sequence(args.sequence),
+    };
+    let options = life::Options {
+        seed: args.setup.seed,
+        script,
+        binary: args.setup.binary()?,
+        promtool: args.promtool,
+        dir: args.setup.directory("life-")?.canonicalize()?,
+    };
+    let report = life::run(&options).await?;
+    println!("report: {}", options.dir.join("report.txt").display());
+    print!("{report}");
+    Ok(report.is_valid())
+}
+
 async fn until_signal(command: Command) -> Result<bool> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -219,6 +258,7 @@ async fn until_signal(command: Command) -> Result<bool> {
         match command {
             Command::Run(args) => run(args).await,
             Command::Link(setup) => link(setup).await,
+            Command::Life(args) => life(args).await,
         }
     };
     // Dropping the run stops its brokers and removes its namespaces.

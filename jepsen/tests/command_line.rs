@@ -40,3 +40,15 @@ fn invalid_arguments_are_rejected_before_anything_starts() {
         assert!(stderr.contains(reason), "{arguments:?}: {stderr}");
     }
 }
+
+#[test]
+fn a_life_has_either_a_sequence_of_known_events_or_a_duration() {
+    for (arguments, reason) in [
+        (["--events=flood", "--seed=1"], "lose-rack"),
+        (["--sequence=grow", "--minutes=1"], "cannot be used with"),
+    ] {
+        let stderr =
+            stderr_of_failure(&[&["life", "--binary=/no/broker"], &arguments[..]].concat());
+        assert!(stderr.contains(reason), "{arguments:?}: {stderr}");
+    }
+}

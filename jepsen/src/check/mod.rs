@@ -6,6 +6,7 @@
 mod acquisitions;
 mod cycles;
 mod groups;
+pub mod life;
 pub mod link;
 mod log;
 mod messages;

@@ -30,6 +30,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The number of writers for the `many` workload.
 const MANY_WRITERS: i32 = 4;
 
+/// The pause of each client under a light load.
+const LIGHT_PAUSE: Duration = Duration::from_secs(3);
+
 /// The state that every client of a run has.
 #[derive(Clone)]
 pub struct Client {
@@ -42,6 +45,8 @@ pub struct Client {
     pub partitions: i32,
     /// The group, if the client is a member of one.
     pub group: Option<String>,
+    /// An additional pause between its transactions, appends or commits, for a light load.
+    pub pause: Duration,
 }
 
 impl Client {
@@ -91,13 +96,12 @@ pub struct Clients {
     run: Arc<Run>,
     recorder: Arc<Recorder>,
     next_process: ProcessId,
+    pause: Duration,
 }
 
 impl Clients {
-    /// Starts the clients of the selected workloads.
-    #[must_use]
-    pub fn start(options: &Options, run: &Arc<Run>, recorder: &Arc<Recorder>) -> Self {
-        let mut clients = Self {
+    fn new(run: &Arc<Run>, recorder: &Arc<Recorder>, pause: Duration) -> Self {
+        Self {
             writers: JoinSet::new(),
             readers: JoinSet::new(),
             stop_writers: Arc::default(),
@@ -105,7 +109,34 @@ impl Clients {
             run: Arc::clone(run),
             recorder: Arc::clone(recorder),
             next_process: 0,
-        };
+            pause,
+        }
+    }
+
+    /// Starts a few slow clients of the workloads `append`, `group`, `txn` and `transfers`.
+    pub(super) fn start_light(run: &Arc<Run>, recorder: &Arc<Recorder>, partitions: i32) -> Self {
+        let mut clients = Self::new(run, recorder, LIGHT_PAUSE);
+        clients.write(APPENDED, partitions);
+        clients.group(APPENDED, partitions);
+        let writer = Writer(clients.writer(TRANSACTED, partitions));
+        clients.writers.spawn(writer.transact());
+        for topic in [APPENDED, TRANSACTED] {
+            let reader = Reader(clients.reader(topic, partitions));
+            clients.readers.spawn(reader.follow());
+        }
+        if let Some(bank) = Bank::all(partitions).pop() {
+            let writer = clients.writer(TRANSFERRED, partitions);
+            clients.writers.spawn(transfers::transfer(writer, bank));
+        }
+        let reader = clients.reader(TRANSFERRED, partitions);
+        clients.readers.spawn(transfers::follow(reader));
+        clients
+    }
+
+    /// Starts the clients of the selected workloads.
+    #[must_use]
+    pub fn start(options: &Options, run: &Arc<Run>, recorder: &Arc<Recorder>) -> Self {
+        let mut clients = Self::new(run, recorder, Duration::ZERO);
         for (topic, partitions) in topics(options) {
             clients.write(topic, partitions);
             match topic {
@@ -205,6 +236,7 @@ impl Clients {
             topic: topic.to_owned(),
             partitions,
             group: None,
+            pause: self.pause,
         }
     }
 

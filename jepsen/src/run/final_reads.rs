@@ -1,6 +1,7 @@
 //! The final reads after healing: through a client, and from each broker directly.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use tidelog_client::{Admin, StartPosition};
@@ -20,7 +21,7 @@ use super::{Options, Run, TRANSFERRED, churn, dead_letters, tiering, topics, tra
 use crate::history::{Kind, Op, ProcessId};
 
 /// The first process id of the final readers.
-const LAST_READER: ProcessId = 1_000;
+pub(super) const LAST_READER: ProcessId = 1_000;
 /// The number of partitions compared concurrently.
 const COMPARE_CONCURRENCY: usize = 16;
 
@@ -60,6 +61,7 @@ pub async fn read_topics(
             topic: topic.to_owned(),
             partitions,
             group: None,
+            pause: Duration::ZERO,
         }
     };
     for (topic, partitions) in topics(options) {

@@ -18,7 +18,7 @@
 //!   the result, and [`html`] renders it. [`stalls`] finds the gaps between appends, and explains them
 //!   with the answers to the [`probes`].
 //!
-//! [`link`] is a separate run with two clusters.
+//! [`link`] is a separate run with two clusters, and [`life`] one that plays an operator's years.
 
 pub mod amqp;
 pub mod busy;
@@ -30,6 +30,7 @@ pub mod dead_letters;
 pub mod disk;
 pub mod final_reads;
 pub mod html;
+pub mod life;
 pub mod link;
 mod logs;
 pub mod members;

@@ -132,6 +132,15 @@ impl Network {
         let _ = ip(&format!("{at}neigh del {address} dev {device}"));
     }
 
+    /// Connects a broker's host to the bridge, or disconnects it, as if it had lost its power.
+    ///
+    /// # Errors
+    /// Fails if `ip` fails.
+    pub fn set_connected(&self, id: i32, is_connected: bool) -> Result<()> {
+        let state = if is_connected { "up" } else { "down" };
+        ip(&format!("link set {}v{id} {state}", self.tag))
+    }
+
     /// Removes all cuts and traffic shaping.
     pub fn heal(&self) {
         for from in self.hosts() {

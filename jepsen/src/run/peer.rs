@@ -9,8 +9,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 /// Any 16 bytes in base64.
 const KAFKA_CLUSTER_ID: &str = "dGlkZWxvZy1qZXBzZW4xMA";
-const KAFKA_PORT: u16 = 9092;
-const PEER_PORT: u16 = 9192;
+pub(super) const KAFKA_PORT: u16 = 9092;
+pub(super) const PEER_PORT: u16 = 9192;
 
 /// The address and paths of one broker.
 pub struct BrokerLocation<'a> {

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::clock::Clock;
 use super::disk::{Disk, Loss, LostBlocks};
 use super::network::{Host, Network};
-use super::peer::{BrokerLocation, Peer};
+use super::peer::{BrokerLocation, KAFKA_PORT, Peer};
 
 /// Where a broker keeps its data.
 pub struct Directories {
@@ -137,6 +137,22 @@ impl Process {
             .map(|(name, value)| format!("{name} = {value}\n"));
         fs::write(&self.config_path, String::from_iter(kept.chain(added)))
             .context("write a broker's configuration")
+    }
+
+    /// Makes the broker start on the host that [`Process::new`] gives to the broker `host`.
+    ///
+    /// # Errors
+    /// Fails if its configuration cannot be written.
+    pub fn relocate(&mut self, network: &Network, host: i32) -> Result<()> {
+        self.namespace = network.namespace(host);
+        self.address = format!("{}:{KAFKA_PORT}", network.address(Host::Broker(host)));
+        self.add_settings(&[("advertised.listeners", format!("\"{}\"", self.address))])
+    }
+
+    /// The process id, unless the broker is known to have exited.
+    #[must_use]
+    pub fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
     }
 
     /// Starts the broker unless it is running. It is killed when this process dies.

@@ -77,6 +77,10 @@ impl Reader {
         config
     }
 
+    fn commit_interval(&self) -> Duration {
+        COMMIT_INTERVAL + self.0.pause
+    }
+
     /// The name of a partition in histories. `id` is set for a topic whose name is reused.
     fn key(&self, id: Option<&str>, partition: i32) -> String {
         match id {
@@ -117,7 +121,7 @@ impl Reader {
     }
 
     async fn poll_while_running(&self, consumer: &mut Consumer, commits: bool) -> Result<()> {
-        let mut next_commit = Instant::now() + COMMIT_INTERVAL;
+        let mut next_commit = Instant::now() + self.commit_interval();
         let mut generation = None;
         while self.0.is_running() {
             let began_ms = self.0.recorder.now_ms();
@@ -138,7 +142,7 @@ impl Reader {
             }
             if commits && Instant::now() > next_commit {
                 self.commit(consumer).await?;
-                next_commit = Instant::now() + COMMIT_INTERVAL;
+                next_commit = Instant::now() + self.commit_interval();
             }
         }
         Ok(())
@@ -192,7 +196,7 @@ impl Reader {
         let group_id = group.to_owned();
         let mut group = GroupConfig::new(group)
             .with_session_timeout(Duration::from_secs(6))
-            .with_auto_commit(automatic.then_some(COMMIT_INTERVAL));
+            .with_auto_commit(automatic.then_some(self.commit_interval()));
         if by_broker {
             group = group.assigned_by_broker();
         }
@@ -240,7 +244,7 @@ impl Reader {
             if let Err(error) = fetch_offsets().await {
                 self.0.recorder.error(&error);
             }
-            sleep(COMMIT_INTERVAL).await;
+            sleep(self.commit_interval()).await;
         }
         fetch_offsets()
             .await

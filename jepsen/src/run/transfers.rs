@@ -211,7 +211,7 @@ pub async fn transfer(client: Client, bank: Bank) {
         if transfer_once(&client, &bank, &producer, &mut balances, &mut random).await {
             known = Some((producer, balances));
         }
-        sleep(Duration::from_millis(random.between(5, 60))).await;
+        sleep(client.pause + Duration::from_millis(random.between(5, 60))).await;
     }
 }
 

@@ -62,7 +62,8 @@ impl Writer {
                 false => PADDING_BYTES,
             };
             self.append_once(&producer, partition, count, padding).await;
-            tokio::time::sleep(Duration::from_millis(random.between(1, pause_ms))).await;
+            tokio::time::sleep(self.0.pause + Duration::from_millis(random.between(1, pause_ms)))
+                .await;
         }
         let _ = tokio::time::timeout(Duration::from_secs(10), producer.close()).await;
     }
@@ -167,7 +168,7 @@ impl Writer {
             if transacted.await {
                 known = Some(producer);
             }
-            tokio::time::sleep(Duration::from_millis(random.between(1, 40))).await;
+            tokio::time::sleep(self.0.pause + Duration::from_millis(random.between(1, 40))).await;
         }
     }
 

@@ -97,6 +97,7 @@ pub async fn declare(run: &Arc<Run>) -> Result<()> {
         topic: String::new(),
         partitions: 1,
         group: None,
+        pause: Duration::ZERO,
     };
     let deadline = Instant::now() + SETUP_TIMEOUT;
     loop {

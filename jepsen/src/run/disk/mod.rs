@@ -232,7 +232,26 @@ impl Disk {
         Ok(())
     }
 
-    /// Frees the space taken by [`fill`](Self::fill).
+    /// Fills the disk further, until only `free_bytes` are available.
+    ///
+    /// # Errors
+    /// Fails if the filler file cannot be allocated.
+    pub fn fill_until(&mut self, free_bytes: u64) -> Result<()> {
+        let filler = File::options()
+            .create(true)
+            .append(true)
+            .open(&self.filler)?;
+        let volume = rustix::fs::fstatvfs(&filler)?;
+        let excess = (volume.f_bavail * volume.f_frsize).saturating_sub(free_bytes);
+        if excess > 0 {
+            let at = filler.metadata()?.len();
+            rustix::fs::fallocate(&filler, FallocateFlags::empty(), at, excess)
+                .context("fill the disk")?;
+        }
+        Ok(())
+    }
+
+    /// Frees the space taken by [`fill`](Self::fill) or [`fill_until`](Self::fill_until).
     pub fn empty(&mut self) {
         // The filler may not exist. Truncate it first, because unlinking does not free the space
         // while a newly forked child still holds an inherited descriptor before its exec.

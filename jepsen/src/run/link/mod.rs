@@ -42,6 +42,7 @@ fn client(operator: &Operator<'_>, site: Site, stop: &Arc<AtomicBool>) -> Client
         topic: String::new(),
         partitions: 1,
         group: None,
+        pause: Duration::ZERO,
     }
 }
 
