@@ -17,7 +17,7 @@ use tidelog_broker_messaging_core::{serve, serve_topic, transactions};
 use tidelog_broker_metadata::background::in_background;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::dead_letters::send;
-use tidelog_broker_services::housekeeping::{balance, consumed, preferred};
+use tidelog_broker_services::housekeeping::{consumed, preferred};
 use tidelog_broker_services::recovery::participant::Participant;
 use tidelog_broker_services::shares::leaders;
 use tidelog_broker_services::state_topic::leader::{self, Turns};
@@ -116,12 +116,7 @@ async fn dispatch(
                 ..PeerReply::default()
             };
         }
-        PeerCall::ReplicaSizes(_) => {
-            return PeerReply {
-                sizes: balance::sizes_here(&broker.cluster),
-                ..PeerReply::default()
-            };
-        }
+        PeerCall::ReplicaSizes(_) => return broker.balancer.local_report(),
         PeerCall::Forward(request) => {
             return PeerReply {
                 forwarded: Some(forwarding::handle(broker, unfetched, request).await),

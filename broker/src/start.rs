@@ -24,7 +24,7 @@ use tidelog_broker_cluster::controller::admission::older_copy;
 use tidelog_broker_cluster::controller::catalog::broker_sessions;
 use tidelog_broker_cluster::controller::changes::ProducerIds;
 use tidelog_broker_cluster::controller::{
-    bootstrap_user, members, rebuild, reconcile, registration,
+    bootstrap_user, downtimes, members, rebuild, reconcile, registration, voters,
 };
 use tidelog_broker_cluster::data_dir::DataDir;
 use tidelog_broker_cluster::listeners::accept::{self, Admitter};
@@ -190,6 +190,7 @@ impl RunningBroker {
             metadata_changes: changes.clone(),
             applied_everywhere: AtomicU64::new(0),
             voters_index: AtomicU64::new(0),
+            downtimes: Default::default(),
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),
@@ -236,6 +237,7 @@ impl RunningBroker {
         let sasl_listeners = named.iter().filter_map(|l| l.listener.sasl.clone());
         let collector = config.collector();
         let collector = collector.map_err(|(_, reason)| StartError::InvalidConfig(reason))?;
+        let balancer = Arc::new(balance::Balancer::new(cluster.clone()));
         let broker = Arc::new(Broker {
             messaging: OnceLock::new(),
             cluster: cluster.clone(),
@@ -246,8 +248,10 @@ impl RunningBroker {
                 cluster: cluster.clone(),
                 groups: groups.clone(),
                 shares: shares.clone(),
+                balancer: balancer.clone(),
                 counts: metrics.counters.clone(),
                 budget: budget.clone(),
+                tls: tls.clone(),
                 history: Stats::default(),
             }),
             metrics,
@@ -262,6 +266,7 @@ impl RunningBroker {
                 groups: groups.clone(),
                 transactions: transactions.clone(),
             }),
+            balancer,
             cleaner: Arc::new(CleanerStatus::default()),
             limits: Arc::<Limits>::default(),
             frames: Arc::new(Pool::new(budget::queued_bytes(&config, &budget))),
@@ -312,12 +317,18 @@ impl RunningBroker {
             changes.clone(),
             stopped.clone(),
         ));
+        tasks::spawn(voters::run(
+            cluster.clone(),
+            changes.clone(),
+            stopped.clone(),
+        ));
+        tasks::spawn(downtimes::run(cluster.clone(), stopped.clone()));
         tasks::spawn(reconcile::run(
             cluster.clone(),
             changes.clone(),
             stopped.clone(),
         ));
-        tasks::spawn(balance::run(cluster.clone(), stopped.clone()));
+        tasks::spawn(balance::run(broker.balancer.clone(), stopped.clone()));
         tasks::spawn(catch_up::run(cluster.clone(), stopped.clone()));
         tasks::spawn(retention::run(cluster.clone(), stopped.clone()));
         let removals = Removals::default();

@@ -66,15 +66,15 @@ pub use admin::AccessKey;
 #[doc(hidden)]
 pub use admin::Destination;
 pub use admin::{
-    AclBinding, AclBindingFilter, Admin, ApiRange, ClusterFinding, ClusterInfo, ConfigChange,
-    ConfigDescription, ConfigEntry, ConfigResource, ConfigSource, DelegationToken, Election,
-    ExportedCatalog, ExportedCredential, Feature, GroupDescription, GroupListing, GroupMember,
-    GroupSummary, MetadataQuorum, NameFilter, NamePattern, NewDelegationToken, NewTopic, Operation,
-    PartitionContents, PartitionProducer, QueueRecords, QueueStatus, QuorumReplica, Quota,
-    QuotaEntity, QuotaName, Reassignment, RecordPage, RecoveredPartition, RecoveredTopic,
-    ReplicaOnDisk, ResourceType, ScramCredential, ScramUser, ShareGroupProgress, StoredBatch,
-    StreamsTask, TieredSize, TopicReader, TopicRecovery, TransactionDescription,
-    TransactionFilters, TransactionListing,
+    AclBinding, AclBindingFilter, Admin, ApiRange, BalanceMove, BrokerBalance, ClusterBalance,
+    ClusterFinding, ClusterInfo, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource,
+    ConfigSource, DelegationToken, Election, ExportedCatalog, ExportedCredential, Feature,
+    GroupDescription, GroupListing, GroupMember, GroupSummary, MetadataQuorum, NameFilter,
+    NamePattern, NewDelegationToken, NewTopic, Operation, PartitionContents, PartitionProducer,
+    QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment,
+    RecordPage, RecoveredPartition, RecoveredTopic, ReplicaOnDisk, ResourceType, ScramCredential,
+    ScramUser, ShareGroupProgress, StoredBatch, StreamsTask, TieredSize, TopicReader,
+    TopicRecovery, TransactionDescription, TransactionFilters, TransactionListing,
 };
 pub use admin::{
     CutTransaction, DeclaredQueue, QueueCounts, QueueDeletion, QueuePosition, QueueSettings,

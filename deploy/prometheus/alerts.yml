@@ -41,6 +41,22 @@ groups:
             A majority of their replicas is unreachable. `tidelog cluster status` lists the
             partitions and the missing brokers.
 
+      - alert: TidelogPartitionsRejectWrites
+        expr: sum by (job) (tidelog_unwritable_partitions) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} partitions have a leader but reject writes"
+          description: "Too few replicas are in sync, or disks are full or hang. `tidelog cluster status` lists the partitions."
+
+      - alert: TidelogDiskHangs
+        expr: tidelog_disk_syncs_hang > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The syncs of {{ $labels.instance }} hang"
+          description: "The broker has handed over its leaderships where it could. Check its volumes."
+
       - alert: TidelogUnderReplicated
         expr: sum by (job) (tidelog_under_replicated_partitions) > 0
         for: 5m
@@ -71,6 +87,17 @@ groups:
           summary: "The data disk of {{ $labels.instance }} is filling up"
           description: >-
             Less than 20% of the disk is free, or it will be full within two days at the current rate.
+
+      - alert: TidelogDiskNotRelieved
+        # Only the controller reports the disks, and it may change.
+        expr: max by (job) (tidelog_balance_unrelieved_disks) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Balancing cannot relieve {{ $value }} data disks above balance.disk.max.percent"
+          description: >-
+            `tidelog cluster balance` names the brokers, and shows whether balancing is paused. Enlarge
+            the disks, add a broker, shorten the retention, or use tiered storage.
 
       - alert: TidelogJournalVolumeShort
         expr: tidelog_journal_volume_usable_bytes < tidelog_journal_volume_needed_bytes

@@ -22,6 +22,31 @@ tests:
               summary: A broker runs on a copy of a data directory, or has another history
               description: Keep all data directories, and see docs/guides/copies.md. /readyz names the broker.
 
+  - name: syncs hang, and a partition without another replica rejects writes
+    interval: 1m
+    input_series:
+      - series: 'tidelog_disk_syncs_hang{job="tidelog", instance="a"}'
+        values: '0 1x3 0x5'
+      - series: 'tidelog_unwritable_partitions{job="tidelog", instance="a"}'
+        values: '0 2x3 0x5'
+    alert_rule_test:
+      - alertname: TidelogDiskHangs
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, job: tidelog, instance: a}
+            exp_annotations:
+              summary: The syncs of a hang
+              description: The broker has handed over its leaderships where it could. Check its volumes.
+      - alertname: TidelogPartitionsRejectWrites
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, job: tidelog}
+            exp_annotations:
+              summary: 2 partitions have a leader but reject writes
+              description: Too few replicas are in sync, or disks are full or hang. `tidelog cluster status` lists the partitions.
+      - alertname: TidelogPartitionsRejectWrites
+        eval_time: 6m
+
   - name: a broker dies and comes back
     interval: 1m
     input_series:
@@ -122,6 +147,23 @@ tests:
             value: 1
           - labels: '{alertname="TidelogDiskFull", instance="a"}'
             value: 1
+
+  - name: a disk stays above the limit while the controller changes
+    interval: 1m
+    input_series:
+      - series: 'tidelog_balance_unrelieved_disks{job="tidelog", instance="a"}'
+        values: '1x9 0x30'
+      - series: 'tidelog_balance_unrelieved_disks{job="tidelog", instance="b"}'
+        values: '0x9 1x14 0x15'
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - labels: '{alertname="TidelogDiskNotRelieved"}'
+            value: 1
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
 
   - name: other files fill a journal volume
     interval: 1m

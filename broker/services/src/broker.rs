@@ -1,5 +1,6 @@
 //! The services available to the request handlers of every protocol.
 
+use crate::housekeeping::balance::Balancer;
 use crate::housekeeping::cleaner::CleanerStatus;
 use crate::metrics::Metrics;
 use crate::produce::Appender;
@@ -35,6 +36,7 @@ use tidelog_messaging::Messaging;
 pub struct Broker {
     pub cluster: Arc<Cluster>,
     pub metrics: Arc<Metrics>,
+    pub balancer: Arc<Balancer>,
     pub cleaner: Arc<CleanerStatus>,
     pub limits: Arc<Limits>,
     /// The memory of all clients.

@@ -19,6 +19,7 @@ use tidelog_storage::journal::JournalMetrics;
 pub struct Sources<'a> {
     broker: &'a Broker,
     node: &'a NodeMetrics,
+    health: Health,
     telemetry: telemetry::Counts,
     audit: audit::Counts,
     adapters: AdapterTotals,
@@ -31,11 +32,11 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 29] = [
+pub const GAUGES: [Metric; 32] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
-        |sources| Health::of(&sources.broker.cluster).is_ready().into(),
+        |sources| sources.health.is_ready().into(),
     ),
     ("connections", "Client connections", |sources| {
         sources.broker.limits.connections() as u64
@@ -62,6 +63,20 @@ pub const GAUGES: [Metric; 29] = [
         "leaderless_partitions",
         "Partitions of the cluster without a leader, as far as this broker knows",
         |sources| leaderless(&sources.broker.cluster),
+    ),
+    (
+        "unwritable_partitions",
+        "Partitions led by this broker that reject writes, for lack of in-sync replicas or of a disk",
+        |sources| sources.health.partitions.rejecting_writes() as u64,
+    ),
+    (
+        "disk_syncs_hang",
+        "Whether a sync of this broker has not returned for seconds",
+        |sources| {
+            let cluster = &sources.broker.cluster;
+            let fault = cluster.node.write_fault(cluster.id);
+            (fault == Some(tidelog_replication::WriteFault::SyncsHang)).into()
+        },
     ),
     (
         "raft_groups",
@@ -102,6 +117,11 @@ pub const GAUGES: [Metric; 29] = [
         "recent_batches_bytes",
         "Memory of the produced batches that are kept for consumers at the end of the log",
         |sources| sources.broker.cluster.recent_batches.used_bytes() as u64,
+    ),
+    (
+        "balance_unrelieved_disks",
+        "On the controller, the data disks above balance.disk.max.percent that no move relieves",
+        |sources| sources.broker.balancer.unrelieved_count(),
     ),
     ("disk_total_bytes", "Size of the data disk", |sources| {
         sources.disk.0
@@ -273,6 +293,7 @@ pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
     let sources = Sources {
         broker,
         node,
+        health: Health::of(&broker.cluster),
         telemetry: broker.telemetry.counts(),
         audit: broker.audit.counts(),
         adapters: broker.adapter_connections.totals(),

@@ -12,6 +12,7 @@ mod backup;
 mod backup_contents;
 mod bad_input;
 mod balance;
+mod balance_rules;
 mod bench_disk;
 mod catch_up;
 mod changed_settings;
@@ -127,6 +128,7 @@ mod transfers;
 mod unregistering;
 mod upgrade;
 mod waits;
+mod years;
 
 use std::time::Duration;
 

@@ -7,6 +7,7 @@ mod acls;
 mod brokers;
 mod catalog_export;
 mod catalog_queues;
+mod cluster_balance;
 mod cluster_check;
 mod configs;
 mod credential_export;
@@ -36,6 +37,7 @@ pub use acls::{AclBinding, AclBindingFilter, NameFilter, NamePattern, Operation,
 pub use brokers::ApiRange;
 pub use catalog_export::ExportedCatalog;
 pub use catalog_queues::{DeclaredQueue, QueueCounts, QueueDeletion, QueuePosition, QueueSettings};
+pub use cluster_balance::{BalanceMove, BrokerBalance, ClusterBalance};
 pub use cluster_check::ClusterFinding;
 pub use credential_export::ExportedCredential;
 pub use elections::Election;

@@ -24,6 +24,7 @@ pub mod alter_share_group_offsets;
 pub mod api_versions;
 pub mod catalog_backup;
 pub mod catalog_queues;
+pub mod cluster_balance;
 pub mod cluster_check;
 pub mod delete_groups;
 pub mod describe_log_dirs;

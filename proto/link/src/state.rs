@@ -371,7 +371,7 @@ impl Mirror {
 pub fn is_local_setting(name: &str) -> bool {
     matches!(
         name,
-        "min.insync.replicas" | "unclean.leader.election.enable"
+        "leader.racks" | "min.insync.replicas" | "unclean.leader.election.enable"
     ) || name.ends_with(".throttled.replicas")
         || name.starts_with("remote.")
         || name.starts_with("local.retention.")

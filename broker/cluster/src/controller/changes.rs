@@ -1,5 +1,6 @@
 //! Metadata changes for request handlers: validate, propose, wait.
 
+use super::placement::{check_leader_racks, conditions};
 use super::replication_factor::default_replication_factor;
 use crate::cluster::Cluster;
 use async_recursion::async_recursion as boxed;
@@ -180,6 +181,7 @@ pub fn plan_topic(
     check_topic_settings(&new.configs)
         .and_then(|()| check_compaction_lags(&new.configs, &cluster.config, &image.broker_configs))
         .and_then(|()| super::cleanup_policy::check(&image, &new.configs))
+        .and_then(|()| check_leader_racks(&image, &new.configs))
         .and_then(|()| super::schema_validation::check(cluster, &new.configs))
         .and_then(|()| super::tiering::check(cluster, &new.name, &new.configs, None))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
@@ -191,7 +193,7 @@ pub fn plan_topic(
     }
     let sets = match &new.assignments {
         Some(sets) => {
-            check_assignments(&image.brokers.keys().copied().collect::<Vec<_>>(), sets)?;
+            check_assignments(&image, &new.name, sets)?;
             sets.clone()
         }
         None => {
@@ -202,8 +204,8 @@ pub fn plan_topic(
                 Some(factor) => usize::try_from(factor).unwrap_or(0),
                 None => default_replication_factor(&cluster.config, &image),
             };
-            let alive = cluster.node.alive_brokers();
-            place(&image, &alive, count as usize, factor, planned)
+            let conditions = conditions(cluster, &new.name, &new.configs);
+            place(&image, &conditions, count as usize, factor, planned)
                 .map_err(|m| ApiError::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };
@@ -256,7 +258,11 @@ fn check_capacity(
     taken.map_err(|m| ApiError::new(ResponseError::PolicyViolation, m))
 }
 
-fn check_assignments(brokers: &[BrokerId], sets: &[Vec<BrokerId>]) -> Result<(), ApiError> {
+fn check_assignments(
+    image: &MetadataImage,
+    topic: &str,
+    sets: &[Vec<BrokerId>],
+) -> Result<(), ApiError> {
     let invalid = |m: String| ApiError::new(ResponseError::InvalidReplicaAssignment, m);
     let size = sets.first().map_or(0, Vec::len);
     for (partition, set) in sets.iter().enumerate() {
@@ -267,8 +273,13 @@ fn check_assignments(brokers: &[BrokerId], sets: &[Vec<BrokerId>]) -> Result<(),
             )));
         }
         for (i, id) in set.iter().enumerate() {
-            if !brokers.contains(id) {
+            if !image.brokers.contains_key(id) {
                 return Err(invalid(format!("broker {id} is not registered")));
+            }
+            if image.is_cordoned(*id) && !is_internal(topic) {
+                return Err(invalid(format!(
+                    "all log directories of broker {id} are cordoned"
+                )));
             }
             if set[..i].contains(id) {
                 return Err(invalid(format!(
@@ -399,13 +410,13 @@ pub(super) fn plan_partitions(
                     ),
                 ));
             }
-            check_assignments(&image.brokers.keys().copied().collect::<Vec<_>>(), sets)?;
+            check_assignments(&image, name, sets)?;
             sets.to_vec()
         }
         None => {
             let factor = topic.partitions.first().map_or(1, |p| p.target().len());
-            let alive = cluster.node.alive_brokers();
-            place(&image, &alive, new, factor, planned)
+            let conditions = conditions(cluster, name, &topic.configs);
+            place(&image, &conditions, new, factor, planned)
                 .map_err(|m| ApiError::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };

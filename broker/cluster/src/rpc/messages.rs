@@ -265,6 +265,9 @@ pub struct PeerReply {
     /// For [`ReplicaSizes`].
     #[prost(message, repeated, tag = "17")]
     pub sizes: Vec<GroupSize>,
+    /// For [`ReplicaSizes`]. The releases up to `metadata.version` 8 do not report it.
+    #[prost(message, optional, tag = "22")]
+    pub disk: Option<DiskRecord>,
     /// For [`ForwardRequest`] and [`NextPartRequest`], and without a body for
     /// [`AppendDeadLetters`].
     #[prost(message, optional, tag = "18")]
@@ -346,4 +349,22 @@ pub struct GroupSize {
     pub group: u64,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+    /// The recent writes to the replica. Absent until it has been observed for a while.
+    #[prost(uint64, optional, tag = "3")]
+    pub bytes_per_second: Option<u64>,
+}
+
+/// A broker's data disk, at the moment at which the sizes of its replicas were taken.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DiskRecord {
+    #[prost(fixed64, tag = "1")]
+    pub total_bytes: u64,
+    #[prost(fixed64, tag = "2")]
+    pub free_bytes: u64,
+    /// `disk.reserve.bytes`
+    #[prost(uint64, tag = "3")]
+    pub reserve_bytes: u64,
+    /// Equal for brokers that share a file system. Empty if it is unknown.
+    #[prost(string, tag = "4")]
+    pub file_system: String,
 }

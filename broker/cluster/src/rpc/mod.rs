@@ -20,7 +20,7 @@ mod stats_conversions;
 pub mod topics;
 
 pub use messages::{
-    AddPartitions, AppendDeadLetters, DescribeQuorum, ElectPreferred, FinalLocalStart,
+    AddPartitions, AppendDeadLetters, DescribeQuorum, DiskRecord, ElectPreferred, FinalLocalStart,
     ForwardRequest, ForwardResponse, GroupSize, LeftGroups, LowestCommits, LowestCommitsRequest,
     NextPartRequest, PeerCall, PeerReply, PeerRequest, ProbeReply, QuorumRecord, ReplicaRecord,
     ReplicaSizes, TopicIndex, WriteMarkers,

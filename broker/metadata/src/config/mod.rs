@@ -55,6 +55,10 @@ use value::Values as _;
 pub const MAINTENANCE: &str = broker_name("broker.maintenance");
 /// The per-broker setting that moves all replicas away from a broker.
 pub const DECOMMISSION: &str = broker_name("broker.decommission");
+/// The per-broker setting that keeps new replicas off a broker.
+pub const CORDONED: &str = broker_name("cordoned.log.dirs");
+/// The topic setting that pins leaders to racks.
+pub const LEADER_RACKS: &str = "leader.racks";
 
 /// The replication factor of new topics, whose default depends on the seed brokers.
 pub const DEFAULT_REPLICATION_FACTOR: &str = broker_name("default.replication.factor");
@@ -308,8 +312,12 @@ impl BrokerConfig {
         for (name, command) in [
             (MAINTENANCE, "tidelog broker maintenance N on"),
             (DECOMMISSION, "tidelog broker decommission N"),
+            (
+                CORDONED,
+                "tidelog broker alter N --config 'cordoned.log.dirs=*'",
+            ),
         ] {
-            if self.configured(name) == Some("true") {
+            if !matches!(self.configured(name), None | Some("" | "false")) {
                 let reason = format!("can only be set while the broker runs: {command}");
                 return Err(to_error((name, reason)));
             }

@@ -157,11 +157,13 @@ fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
     Some(in_ms.to_string())
 }
 
-/// The settings that responses list for a topic with the overrides `own`. Confluent's appear only
-/// where they are set, because Apache Kafka rejects them when a tool copies all settings there.
+/// The settings that responses list for a topic with the overrides `own`. Confluent's and
+/// `leader.racks` appear only where they are set, because Apache Kafka rejects them when a tool
+/// copies all settings there.
 pub fn listed(own: &BTreeMap<String, String>) -> impl Iterator<Item = &'static TopicSetting> {
+    let is_foreign = |name: &str| name.starts_with("confluent.") || name == super::LEADER_RACKS;
     let settings = TOPIC.iter();
-    settings.filter(|s| !s.name.starts_with("confluent.") || own.contains_key(s.name))
+    settings.filter(move |s| !is_foreign(s.name) || own.contains_key(s.name))
 }
 
 /// Validates a topic's overrides. For an unknown name, the error suggests the most similar valid

@@ -3,6 +3,7 @@
 use super::access::Access;
 use super::catalog::Catalog;
 use super::deleted::Deleted;
+use super::downtimes::Downtimes;
 use super::features::SupportedLevels;
 use super::recoveries::Recoveries;
 use super::releases::Releases;
@@ -11,7 +12,7 @@ use super::replacements::Replacements;
 use super::standby::Standby;
 use super::topics::Topics;
 use super::version::{FIRST_WITH_QUEUE_OUTCOMES, FIRST_WITH_SPREADING};
-use crate::config::{BrokerConfigs, DECOMMISSION, Endpoint, MAINTENANCE};
+use crate::config::{BrokerConfigs, CORDONED, DECOMMISSION, Endpoint, MAINTENANCE};
 use crate::sorted::SortedMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -177,6 +178,7 @@ pub struct MetadataImage {
     pub replacements: Replacements,
     pub recoveries: Recoveries,
     pub releases: Releases,
+    pub downtimes: Downtimes,
     /// The id of the pending request to spread replicas evenly over the brokers, if any.
     pub spread: Option<u64>,
     pub access: Access,
@@ -307,6 +309,14 @@ impl MetadataImage {
     /// The brokers that must not hold replicas, because `broker.decommission` is set.
     pub fn decommissioning(&self) -> BTreeSet<BrokerId> {
         self.brokers_with_flag(DECOMMISSION)
+    }
+
+    /// Whether a broker must not get new replicas, because `cordoned.log.dirs` is set. A broker has
+    /// only one data directory.
+    pub fn is_cordoned(&self, broker: BrokerId) -> bool {
+        let configs = self.broker_configs.get(&Some(broker));
+        let dirs = configs.and_then(|configs| configs.get(CORDONED));
+        dirs.is_some_and(|dirs| !dirs.is_empty())
     }
 
     fn brokers_with_flag(&self, name: &str) -> BTreeSet<BrokerId> {

@@ -21,6 +21,7 @@ mod top_k;
 pub use tidelog_broker_api::stats::Metric;
 use tidelog_values::clock::now_ms;
 
+use crate::housekeeping::balance::Balancer;
 use crate::shares::Shares;
 use histogram::Histogram;
 use parking_lot::Mutex;
@@ -83,8 +84,10 @@ pub struct Collector {
     pub cluster: Arc<Cluster>,
     pub groups: Arc<Coordinator<GroupShard>>,
     pub shares: Arc<Shares>,
+    pub balancer: Arc<Balancer>,
     pub counts: Arc<Counters>,
     pub budget: tidelog_budget::Budget,
+    pub tls: Vec<Arc<tidelog_broker_cluster::listeners::tls::Tls>>,
     pub history: Stats,
 }
 

@@ -117,9 +117,19 @@ pub async fn state(admin: &Admin, id: i32) -> Option<bool> {
 
 /// Whether a broker setting is `true`; `None` if the broker does not respond or lacks the setting.
 pub async fn is_on(admin: &Admin, id: i32, setting: &str) -> Option<bool> {
+    Some(value_of(admin, id, setting).await? == "true")
+}
+
+/// Whether a broker accepts no new replicas; `false` if it does not report the setting.
+pub async fn is_cordoned(admin: &Admin, id: i32) -> bool {
+    let dirs = value_of(admin, id, "cordoned.log.dirs").await;
+    dirs.is_some_and(|dirs| !dirs.is_empty())
+}
+
+async fn value_of(admin: &Admin, id: i32, setting: &str) -> Option<String> {
     let resource = ConfigResource::Broker(id);
     let request = tokio::time::timeout(REQUEST_TIMEOUT, admin.describe_configs(&resource));
     let entries = request.await.ok()?.ok()?;
     let entry = entries.into_iter().find(|entry| entry.name == setting)?;
-    Some(entry.value.as_deref() == Some("true"))
+    Some(entry.value.unwrap_or_default())
 }

@@ -4,6 +4,7 @@ mod decommission;
 mod maintenance;
 
 pub(crate) use decommission::is_decommissioning;
+pub(crate) use maintenance::is_cordoned;
 
 use crate::output::{Table, Target};
 use crate::settings::{self, Changes};

@@ -1,6 +1,7 @@
 //! `tidelog cluster`: the state of the cluster.
 
 pub(crate) mod backup;
+mod balance;
 mod check;
 pub mod diagnosis;
 mod feature;
@@ -40,6 +41,12 @@ enum Command {
     #[command(after_help = "Examples:\n  tidelog cluster check\n  \
                             tidelog cluster check --ignore tls,racks --output json")]
     Check(check::Check),
+    /// Show each broker's disk use and load, the moves in progress, and what prevents others
+    ///
+    /// The command changes nothing. See docs/guides/balancing.md.
+    #[command(after_help = "Examples:\n  tidelog cluster balance\n  \
+                            tidelog cluster balance --dry-run --output json")]
+    Balance(balance::Balance),
     /// Show the voters of the metadata quorum and their replication progress
     #[command(after_help = "Example:\n  tidelog cluster quorum")]
     Quorum,
@@ -80,6 +87,9 @@ impl Cluster {
             Command::Status(show) => output::run(show.run(target)),
             Command::Check(check) => {
                 target.administer(async |admin, json| check.run(admin, json).await)
+            }
+            Command::Balance(balance) => {
+                target.administer(async |admin, json| balance.run(admin, json).await)
             }
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)

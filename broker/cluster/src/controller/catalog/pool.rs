@@ -152,11 +152,14 @@ async fn grow(cluster: &Cluster, size: usize) -> std::result::Result<(), ApiErro
     let (image, fixed) = (cluster.metadata.load_full(), &cluster.config.fixed);
     let room = (fixed.max_topic_partitions as usize).saturating_sub(size);
     let count = (size / 4).clamp(GROWTH_MIN, GROWTH_MAX).min(room.max(1));
-    let (alive, planned) = (cluster.node.alive_brokers(), PlannedReplicas::default());
+    let mut configs = topic_settings(&QueueKind::Queue);
+    let conditions = crate::controller::placement::conditions(cluster, TEMPORARY_QUEUES, &configs);
+    let planned = PlannedReplicas::default();
     let factor = default_replication_factor(&cluster.config, &image);
-    let mut sets = place(&image, &alive, count, factor, &planned)
+    let mut sets = place(&image, &conditions, count, factor, &planned)
         .map_err(|reason| ApiError::new(ResponseError::InvalidReplicationFactor, reason))?;
-    if may_lead(cluster, &image) {
+    let is_fit = !image.is_cordoned(cluster.id) && !conditions.unwritable.contains(&cluster.id);
+    if is_fit && may_lead(cluster, &image) {
         sets.iter_mut()
             .for_each(|set| lead(&image, set, cluster.id));
     }
@@ -165,7 +168,6 @@ async fn grow(cluster: &Cluster, size: usize) -> std::result::Result<(), ApiErro
         let sets = Some(sets);
         return create_partitions(cluster, name, total, sets, false, LEADER_WAIT, &planned).await;
     }
-    let mut configs = topic_settings(&QueueKind::Queue);
     // Consumed messages are deleted at once, because no other consumer can read a temporary queue's
     // messages.
     configs.insert("retention.consumed.ms".to_owned(), "0".to_owned());

@@ -68,8 +68,8 @@ pub async fn handle(
         topics: topics.collect(),
         total_bytes: total as i64,
         usable_bytes: usable as i64,
-        // A broker that is being decommissioned gets no new partitions.
-        is_cordoned: image.decommissioning().contains(&cluster.id),
+        // A broker that is being decommissioned gets no new partitions either.
+        is_cordoned: image.is_cordoned(cluster.id) || image.decommissioning().contains(&cluster.id),
         ..DescribeLogDirsResult::default()
     };
     DescribeLogDirsResponse {

@@ -73,6 +73,7 @@ pub async fn try_handle(
     let tagged = &request.unknown_tagged_fields;
     let mut fields = super::catalog_queues::handle(context, tagged, true).await;
     fields.extend(super::catalog_backup::handle(context, tagged, true).await);
+    fields.extend(super::cluster_balance::handle(context, tagged).await);
     fields.extend(super::cluster_check::handle(context, tagged).await);
     fields.extend(super::links::handle(context, tagged, true).await);
     let response = DescribeConfigsResponse::default().with_results(results);

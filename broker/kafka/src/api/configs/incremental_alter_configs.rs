@@ -30,7 +30,7 @@ use tidelog_broker_metadata::config::topic::{
 use tidelog_broker_metadata::config::validate::{
     broker_setting, check, client_metrics_setting, group_setting, nearest, normalize, topic_setting,
 };
-use tidelog_broker_metadata::config::{DECOMMISSION, MAINTENANCE};
+use tidelog_broker_metadata::config::{CORDONED, DECOMMISSION, MAINTENANCE};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::links::settings_objection;
 use tidelog_replication::BrokerId;
@@ -165,7 +165,7 @@ pub async fn apply(
             after.insert(broker, changed(after.get(&broker), &changes));
             controller::tiering::check_defaults(&context.broker.cluster, &after)
                 .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))?;
-            let per_broker = [MAINTENANCE, DECOMMISSION];
+            let per_broker = [MAINTENANCE, DECOMMISSION, CORDONED];
             let per_broker = per_broker
                 .iter()
                 .find(|name| changes.get(**name).is_some_and(Option::is_some));
@@ -176,6 +176,10 @@ pub async fn apply(
                         "{name} can only be set for a single broker, not as the cluster default"
                     ),
                 ));
+            }
+            if let (Some(broker), Some(Some(dirs))) = (broker, changes.get(CORDONED)) {
+                controller::placement::check_cordon(&context.broker.cluster, broker, dirs)
+                    .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))?;
             }
             (None, broker)
         }
@@ -305,6 +309,7 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     }
     let checked = checked
         .and_then(|()| controller::cleanup_policy::check(&image, &set))
+        .and_then(|()| controller::placement::check_leader_racks(&image, &set))
         .and_then(|()| controller::schema_validation::check(cluster, &set))
         .and_then(|()| controller::tiering::check(cluster, name, &own, Some(&topic.configs)));
     checked.map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))

@@ -5,6 +5,7 @@ mod authorization;
 mod broker_loggers;
 mod catalog_backup;
 mod catalog_queues;
+mod cluster_balance;
 mod cluster_check;
 mod describe_configs;
 mod force_recover;

@@ -16,11 +16,24 @@ settings! {
     /// accepted for compatibility: thread pools are sized automatically
     background_threads: i64 = 10, COUNT, "background.threads";
 
-    /// spreads replicas and preferred leaders evenly over all brokers after a broker joins; set it
-    /// again to trigger balancing at any time
+    /// also repairs the racks of partitions and evens out the load of leaders at any time, which
+    /// overrides manual placements; see [balancing](../guides/balancing.md)
+    balance_continuous: bool = false, Kind::Bool, "balance.continuous";
+
+    /// a broker whose data disk is fuller gives replicas away, and no move takes a disk within five
+    /// points of this limit
+    balance_disk_max_percent: u32 = 80, Kind::Int(10, 100), "balance.disk.max.percent";
+
+    /// relieves full disks, pins leaders, and spreads replicas and preferred leaders evenly after a
+    /// broker joins; set it again to spread them at any time
     balance_enable: bool = true, Kind::Bool, "balance.enable";
 
-    /// replicas of a broker that is unreachable for this long are rebuilt on other brokers
+    /// interval between the balancer's checks of disks, racks and load; all its waiting periods are
+    /// multiples of it
+    balance_interval_ms: u64 = 30000, Kind::Int(10, 86_400_000), "balance.interval.ms";
+
+    /// replicas of a broker that is unreachable for this long are rebuilt on other brokers, and its
+    /// seat in the metadata quorum is reassigned; time without a quorum does not count
     broker_dead_timeout_ms: u64 = 900000, POSITIVE, "broker.dead.timeout.ms";
 
     /// moves all replicas off this broker; can only be set at runtime: `tidelog broker
@@ -42,6 +55,10 @@ settings! {
 
     /// accepted for compatibility; see compression.gzip.level
     compression_zstd_level: i64 = 3, ZSTD_LEVEL, "compression.zstd.level";
+
+    /// `*` or the broker's data directory: the broker keeps its replicas and gets no new ones
+    /// (KIP-1066); can only be set at runtime, for a single broker
+    cordoned_log_dirs: String = "", Kind::List, "cordoned.log.dirs";
 
     /// creates a share group's dead-letter topic if it does not exist
     errors_deadletterqueue_auto_create_topics_enable: bool = false, Kind::Bool,

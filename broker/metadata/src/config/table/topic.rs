@@ -79,6 +79,10 @@ settings! {
     index_interval_bytes: u32 = 4096, Kind::Int(0, i32::MAX as i64),
         "index.interval.bytes", "log.index.interval.bytes";
 
+    /// the racks in which the [leaders](../guides/balancing.md#pin-leaders-to-racks) should be, in
+    /// order of preference
+    leader_racks: String = "", Kind::List, "leader.racks";
+
     /// accepted for compatibility: a throttle applies to all partitions being reassigned, and to no
     /// others
     leader_replication_throttled_replicas: String = "", Kind::Replicas,

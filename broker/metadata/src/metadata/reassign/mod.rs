@@ -92,6 +92,12 @@ fn check(
             );
             return Err((Rejection::InvalidReplicaAssignment, unknown));
         }
+        if image.is_cordoned(*broker) && !meta.replicas.contains(broker) {
+            let cordoned = format!(
+                "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
+            );
+            return Err((Rejection::InvalidReplicaAssignment, cordoned));
+        }
     }
     let removing = target.iter().find(|broker| {
         let replica = image.dropped.get(&(**broker, meta.group));

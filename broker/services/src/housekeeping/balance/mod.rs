@@ -1,237 +1,253 @@
-//! The replica balancer. It moves replicas off brokers that are decommissioned or have been dead
-//! for long, and spreads them evenly after a broker joins. The metadata leader computes a [`plan`]
-//! and requests ordinary reassignments, which [`tidelog_broker_cluster::controller::members`] executes.
+//! The balancer. It moves replicas off brokers that are decommissioned or dead, relieves full disks,
+//! spreads replicas after a broker joins, and chooses preferred leaders.
 //!
-//! The reassignments are stored in the metadata, so a new leader continues where the previous one
-//! stopped.
+//! Every broker keeps the `history` that the waiting periods need, and the `rates` at which its
+//! replicas are written. The metadata leader takes a `survey` of all brokers, computes a `plan`, and
+//! requests ordinary reassignments, which [`tidelog_broker_cluster::controller::members`] executes.
+//! These are stored in the metadata, so a new leader continues where the previous one stopped.
+//! `report` explains all of this to operators.
 
+mod history;
 mod load;
 mod plan;
-mod sizes;
+mod rates;
+mod report;
+mod situation;
+mod survey;
 
-use plan::{ClusterLoad, Move};
-use std::collections::{BTreeSet, HashMap};
+use history::{History, Periods};
+use parking_lot::Mutex;
+use plan::{Goals, Move, Plan};
+use rates::WriteRates;
+use situation::Situation;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use survey::Survey;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes::{alter_reassignments, propose};
-use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::command::{
     Command, FinishSpread, ReassignmentChange, ids_of,
 };
+use tidelog_broker_metadata::metadata::placement::DiskLimit;
 use tidelog_replication::BrokerId;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-pub use sizes::local_sizes as sizes_here;
-
-/// Interval between checks.
+/// Interval between checks, unless `balance.interval.ms` is shorter.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent partition reassignments.
 const MAX_CONCURRENT_MOVES: usize = 32;
 /// Maximum number of reassignments in one metadata command.
 const MAX_CHANGES_PER_COMMAND: usize = 1000;
-/// Minimum interval between warnings about replicas that cannot be placed.
+/// Minimum interval between warnings about replicas that cannot be moved.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The part of the balancer that runs on every broker.
+pub struct Balancer {
+    cluster: Arc<Cluster>,
+    history: Mutex<History>,
+    rates: Mutex<WriteRates>,
+    /// [`survey::file_system_of`] the data directory.
+    file_system: String,
+    unrelieved_disks: AtomicU64,
+}
 
 /// The balancer's state since this broker became the metadata leader.
 #[derive(Default)]
-struct BalancerState {
-    /// Since when each unreachable broker has been unreachable.
-    unreachable: HashMap<BrokerId, Instant>,
-    /// The inputs of the last plan that had no moves. Planning is skipped until they change.
+struct LeaderState {
+    /// The inputs of the last plan that had no moves. Planning is skipped until they change, or until
+    /// the next interval.
     settled: Option<PlanInputs>,
+    /// Whether the last plan left moves for later, which then start as soon as others end.
+    has_more: bool,
+    /// The last warning, which is not repeated while it holds.
+    warning: String,
     warned: Option<Instant>,
 }
 
-/// The inputs of a plan, except for partition sizes.
+/// The inputs of a plan, except for the survey.
 #[derive(Debug, PartialEq, Eq)]
 struct PlanInputs {
     applied_index: u64,
-    alive: BTreeSet<BrokerId>,
-    leaving: BTreeSet<BrokerId>,
+    leader_changes: u64,
+    situation: Situation,
 }
 
-/// Plans and requests reassignments while this broker is the metadata leader, until `stop` is set.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let mut state = BalancerState::default();
+/// Observes the cluster, and balances it while this broker is the metadata leader, until `stop` is
+/// set.
+pub async fn run(balancer: Arc<Balancer>, mut stop: watch::Receiver<bool>) {
+    let (cluster, node) = (&balancer.cluster, &balancer.cluster.node);
+    let mut state = LeaderState::default();
+    let mut next_round = node.next_tick(balancer.periods().interval);
     loop {
+        let interval = balancer.periods().interval;
+        next_round = next_round.min(node.next_tick(interval));
         tokio::select! {
-            () = tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)) => {}
+            () = tokio::time::sleep_until(next_round.min(node.next_tick(CHECK_INTERVAL))) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
-        if cluster.node.metadata_leader() == Some(cluster.id) && cluster.node.metadata_is_current()
-        {
-            check(&cluster, &mut state).await;
+        let is_round = Instant::now() >= next_round;
+        if is_round {
+            next_round = node.next_tick(interval);
+            blocking(|| balancer.rates.lock().sample(node));
+        }
+        balancer.observe();
+        if node.metadata_leader() == Some(cluster.id) && node.metadata_is_current() {
+            balancer.check(&mut state, is_round).await;
         } else {
-            state = BalancerState::default();
+            state = LeaderState::default();
+            balancer.history.lock().forget_leaders();
+            balancer.unrelieved_disks.store(0, Ordering::Relaxed);
         }
     }
 }
 
-async fn check(cluster: &Cluster, state: &mut BalancerState) {
-    let image = cluster.metadata.load_full();
-    let alive: BTreeSet<BrokerId> = cluster.node.alive_brokers().into_iter().collect();
-    let settings = cluster.settings();
-    let dead_ms = settings.broker.broker_dead_timeout_ms;
-    let dead = state.dead(
-        &image,
-        &alive,
-        Duration::from_millis(dead_ms),
-        Instant::now(),
-    );
-    let leaving: BTreeSet<BrokerId> = image.decommissioning().union(&dead).copied().collect();
-    let stays = |id: &&BrokerId| !leaving.contains(*id);
-    let all_alive = image
-        .brokers
-        .keys()
-        .filter(stays)
-        .all(|id| alive.contains(id));
-    let enabled = settings.broker.balance_enable;
-    let spread = image.spread.filter(|_| enabled && all_alive);
-    if spread.is_none() && !has_replicas_on(&image, &leaving) {
-        return;
-    }
-    let now = PlanInputs {
-        applied_index: image.applied_index,
-        alive: alive.clone(),
-        leaving: leaving.clone(),
-    };
-    if state.settled.as_ref() == Some(&now) {
-        return;
-    }
-    let eligible = image
-        .brokers
-        .keys()
-        .filter(stays)
-        .filter(|id| alive.contains(id));
-    let cluster_load = ClusterLoad {
-        eligible: eligible.copied().collect(),
-        leaving,
-        bytes: sizes::of_all(cluster, &alive).await,
-        spread: spread.is_some(),
-        image: &image,
-    };
-    let plan = plan::plan(&cluster_load, MAX_CONCURRENT_MOVES);
-    if plan.unplaceable > 0 && state.may_warn() {
-        tracing::warn!(
-            "cannot move {} replicas off brokers {:?} because no other broker can take them: \
-             add a broker or lower the replication factor",
-            plan.unplaceable,
-            ids_of(&cluster_load.leaving.iter().copied().collect::<Vec<_>>())
-        );
-    }
-    // Starting or finishing a reassignment changes the metadata, which triggers a new plan.
-    state.settled =
-        Some(now).filter(|_| plan.moves.is_empty() && !(spread.is_some() && plan.is_balanced));
-    if !plan.moves.is_empty() {
-        request_moves(cluster, plan.moves).await;
-    } else if let Some(id) = spread.filter(|_| plan.is_balanced) {
-        let done = Command::FinishSpread(FinishSpread { id });
-        match propose(cluster, done).await {
-            Ok(_) => tracing::info!("replicas and leaders are balanced"),
-            Err(rejection) => tracing::debug!("cannot finish rebalancing: {}", rejection.message),
+impl Balancer {
+    pub fn new(cluster: Arc<Cluster>) -> Balancer {
+        Balancer {
+            file_system: survey::file_system_of(cluster.data_dir()),
+            cluster,
+            history: Mutex::default(),
+            rates: Mutex::default(),
+            unrelieved_disks: AtomicU64::new(0),
         }
     }
-}
 
-async fn request_moves(cluster: &Cluster, moves: Vec<Move>) {
-    let changes: Vec<ReassignmentChange> = moves
-        .into_iter()
-        .take(MAX_CHANGES_PER_COMMAND)
-        .map(|planned| ReassignmentChange {
-            topic_id: planned.topic_id.as_bytes().to_vec(),
-            partition: planned.partition,
-            target: ids_of(&planned.target),
-        })
-        .collect();
-    let count = changes.len();
-    match alter_reassignments(cluster, changes, false).await {
-        Ok(outcomes) => {
-            let rejection = outcomes.into_iter().filter_map(Result::err).next();
-            match rejection {
-                // The next check retries with newer metadata.
-                Some(rejection) => {
-                    tracing::debug!("a reassignment was rejected: {}", rejection.message)
-                }
-                None => tracing::info!(
-                    "reassigning replicas or preferred leaders of {count} partitions"
-                ),
+    /// The number of disks above the limit that no move relieves, at the last plan. It is 0 unless
+    /// this broker is the metadata leader.
+    pub fn unrelieved_count(&self) -> u64 {
+        self.unrelieved_disks.load(Ordering::Relaxed)
+    }
+
+    /// The brokers whose disks have been above the limit for a while, and that no move relieves.
+    pub async fn unrelieved_disks(&self) -> BTreeSet<BrokerId> {
+        if self.situation().full.is_empty() {
+            return BTreeSet::new();
+        }
+        let survey = self.survey().await;
+        self.plan(&self.situation(), survey).unrelieved
+    }
+
+    fn periods(&self) -> Periods {
+        let interval = Duration::from_millis(self.cluster.settings().broker.balance_interval_ms);
+        Periods { interval }
+    }
+
+    fn disk_limit(&self) -> DiskLimit {
+        DiskLimit(self.cluster.settings().broker.balance_disk_max_percent)
+    }
+
+    async fn check(&self, state: &mut LeaderState, is_round: bool) {
+        let situation = self.situation();
+        let image = self.cluster.metadata.load_full();
+        let is_urgent = situation.spread.is_some() || situation.needs_draining(&image);
+        let has_goals = is_round && situation.has_continuous_goals(&image);
+        if situation.full.is_empty() {
+            self.unrelieved_disks.store(0, Ordering::Relaxed);
+        }
+        if !(is_urgent || state.has_more || has_goals) {
+            return;
+        }
+        let inputs = PlanInputs {
+            applied_index: image.applied_index,
+            leader_changes: *self.cluster.node.watch_leaders().borrow(),
+            situation,
+        };
+        if !is_round && state.settled.as_ref() == Some(&inputs) {
+            return;
+        }
+        let survey = self.survey().await;
+        let is_complete = survey.silent.is_empty();
+        // The survey may have taken seconds.
+        let situation = self.situation();
+        let plan = self.plan(&situation, survey);
+        let unrelieved = plan.unrelieved.len() as u64;
+        self.unrelieved_disks.store(unrelieved, Ordering::Relaxed);
+        state.warn_of(&plan);
+        state.has_more = plan.has_more;
+        // A broker that cannot write gets its share when it has recovered.
+        let is_spread = plan.is_balanced && is_complete && situation.unwritable.is_empty();
+        let finished = situation.spread.filter(|_| is_spread);
+        // Starting or finishing a reassignment changes the metadata, which triggers a new plan.
+        let is_settled = plan.moves.is_empty() && finished.is_none() && is_complete;
+        state.settled = is_settled.then_some(inputs);
+        if !plan.moves.is_empty() {
+            request_moves(&self.cluster, plan.moves).await;
+        } else if let Some(id) = finished {
+            match propose(&self.cluster, Command::FinishSpread(FinishSpread { id })).await {
+                Ok(_) => tracing::info!("replicas and leaders are balanced"),
+                Err(error) => tracing::debug!("cannot finish rebalancing: {}", error.message),
             }
         }
-        Err(rejection) => tracing::debug!("cannot request reassignments: {}", rejection.message),
-    }
-}
-
-fn has_replicas_on(image: &MetadataImage, leaving: &BTreeSet<BrokerId>) -> bool {
-    if leaving.is_empty() {
-        return false;
-    }
-    let mut partitions = image.topics.values().flat_map(|t| &t.partitions);
-    partitions.any(|p| p.target().iter().any(|b| leaving.contains(b)))
-}
-
-impl BalancerState {
-    /// The registered brokers that have been unreachable for at least `limit`.
-    fn dead(
-        &mut self,
-        image: &MetadataImage,
-        alive: &BTreeSet<BrokerId>,
-        limit: Duration,
-        now: Instant,
-    ) -> BTreeSet<BrokerId> {
-        let registered = |id: &BrokerId| image.brokers.contains_key(id);
-        self.unreachable
-            .retain(|id, _| !alive.contains(id) && registered(id));
-        let unreachable = image.brokers.keys().filter(|id| !alive.contains(id));
-        let since = unreachable.map(|id| (*id, *self.unreachable.entry(*id).or_insert(now)));
-        let dead = since.filter(|(_, since)| now.duration_since(*since) >= limit);
-        dead.map(|(id, _)| id).collect()
     }
 
-    fn may_warn(&mut self) -> bool {
-        let now = Instant::now();
-        let due = self
-            .warned
-            .is_none_or(|last| now.duration_since(last) >= WARN_INTERVAL);
-        if due {
-            self.warned = Some(now);
-        }
-        due
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tidelog_broker_metadata::metadata::command::RegisterBroker;
-
-    #[test]
-    fn a_broker_is_dead_only_after_the_timeout() {
-        let mut image = MetadataImage::default();
-        for id in 1..=2 {
-            let registered = RegisterBroker {
-                id,
-                ..RegisterBroker::default()
+    /// The moves that may start at this moment.
+    fn plan(&self, situation: &Situation, survey: Survey) -> Plan {
+        let image = self.cluster.metadata.load_full();
+        let (periods, now) = (self.periods(), Instant::now());
+        blocking(|| {
+            let is_complete = survey.silent.is_empty();
+            let mut load = self.cluster_load(&image, situation, survey);
+            let may_balance = is_complete && situation.pause.is_none();
+            let is_continuous = may_balance && situation.is_continuous;
+            let levels = match is_continuous {
+                true => plan::leader_levels(&load),
+                false => Vec::new(),
             };
-            image.brokers.insert(BrokerId(id), registered.meta());
+            let mut history = self.history.lock();
+            load.goals = Goals {
+                spread: is_complete && situation.spread.is_some(),
+                relieve: may_balance,
+                racks: is_continuous && situation.is_steady,
+                pin: may_balance,
+                overloaded: history.observe_leaders(levels, periods, now),
+                resting: history.resting(),
+            };
+            drop(history);
+            plan::plan(&load, MAX_CONCURRENT_MOVES)
+        })
+    }
+}
+
+impl LeaderState {
+    fn warn_of(&mut self, plan: &Plan) {
+        let warning = report::obstacles_of(plan).join(" ");
+        if warning == self.warning || self.warned.is_some_and(|at| at.elapsed() < WARN_INTERVAL) {
+            return;
         }
-        let mut state = BalancerState::default();
-        let both = BTreeSet::from([BrokerId(1), BrokerId(2)]);
-        let planned = BTreeSet::from([BrokerId(1)]);
-        let none = BTreeSet::new();
-        let limit = Duration::from_secs(10);
-        let start = Instant::now();
-        let mut dead = |alive: &BTreeSet<BrokerId>, at: u64| {
-            state.dead(&image, alive, limit, start + Duration::from_secs(at))
-        };
-        assert_eq!(dead(&both, 0), none);
-        assert_eq!(dead(&planned, 1), none);
-        assert_eq!(dead(&planned, 10), none);
-        assert_eq!(dead(&planned, 11), BTreeSet::from([BrokerId(2)]));
-        // The broker was briefly reachable, which restarts the timeout.
-        assert_eq!(dead(&both, 12), none);
-        assert_eq!(dead(&planned, 13), none);
-        assert_eq!(dead(&planned, 22), none);
-        assert_eq!(dead(&planned, 23), BTreeSet::from([BrokerId(2)]));
+        if !warning.is_empty() {
+            tracing::warn!("cannot balance the cluster: {warning}");
+            self.warned = Some(Instant::now());
+        }
+        self.warning = warning;
+    }
+}
+
+async fn request_moves(cluster: &Cluster, mut moves: Vec<Move>) {
+    // Copies come first, so that a change of many leaders does not delay them.
+    moves.sort_by_key(|planned| planned.reason);
+    moves.truncate(MAX_CHANGES_PER_COMMAND);
+    let mut reasons: BTreeMap<&str, usize> = BTreeMap::new();
+    for planned in &moves {
+        *reasons.entry(planned.reason.name()).or_default() += 1;
+    }
+    let count = moves.len();
+    // Only a redirected reassignment of an operator changes the replication factor.
+    let changes_factor = moves.iter().any(|m| m.original.len() != m.target.len());
+    let changes = moves.into_iter().map(|planned| ReassignmentChange {
+        topic_id: planned.topic_id.as_bytes().to_vec(),
+        partition: planned.partition,
+        target: ids_of(&planned.target),
+    });
+    let outcomes = alter_reassignments(cluster, changes.collect(), changes_factor).await;
+    match outcomes.and_then(|all| all.into_iter().collect::<Result<(), _>>()) {
+        Ok(()) => tracing::info!(
+            "reassigning replicas or preferred leaders of {count} partitions, by reason: {reasons:?}"
+        ),
+        // The next check retries with newer metadata.
+        Err(error) => tracing::debug!("a reassignment was rejected: {}", error.message),
     }
 }

@@ -8,6 +8,7 @@ mod clocks;
 mod conflicts;
 pub mod recovery;
 mod redundancy;
+mod write_faults;
 
 use super::Collector;
 use super::cluster::query;
@@ -36,6 +37,7 @@ pub async fn run(
     let of_recovery = recovery::check(cluster, is_visible);
     let (of_brokers, of_recovery) = tokio::join!(ask_brokers(collector, &image), of_recovery);
     findings.extend(of_brokers.into_iter().chain(of_recovery));
+    findings.extend(unrelieved_disks(collector).await);
     findings.extend(old_feature_levels(cluster, &image));
     findings.sort_by(|a, b| a.check.cmp(&b.check));
     findings
@@ -91,6 +93,21 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
     });
     let clocks = clocks::check(&readings);
     merged.chain(clocks).chain(unchecked).collect()
+}
+
+async fn unrelieved_disks(collector: &Collector) -> Option<Finding> {
+    let brokers = collector.balancer.unrelieved_disks().await;
+    (!brokers.is_empty()).then(|| Finding {
+        check: "disk".to_owned(),
+        problem: "A data disk is above balance.disk.max.percent, and no move of a replica \
+                  relieves it."
+            .to_owned(),
+        remedy: "Enlarge the disk, add a broker, shorten the retention, or use tiered storage. \
+                 `tidelog cluster balance` shows whether balancing is paused."
+            .to_owned(),
+        brokers: brokers.iter().map(|id| id.0).collect(),
+        topics: Vec::new(),
+    })
 }
 
 /// The features whose level is below one that every broker supports.

@@ -2,7 +2,7 @@
 
 mod resize;
 
-use crate::broker::is_decommissioning;
+use crate::broker::{is_cordoned, is_decommissioning};
 use crate::output::{Table, ids};
 use crate::partitions::{self, PartitionSelector, parse_selector};
 use crate::progress::ProgressLine;
@@ -211,6 +211,7 @@ async fn resize(
             rack: broker.rack.clone(),
             replicas: 0,
             is_decommissioning: is_decommissioning(admin, broker.id).await,
+            is_cordoned: is_cordoned(admin, broker.id).await,
         };
         (broker.id, candidate)
     });

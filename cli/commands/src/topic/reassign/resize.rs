@@ -11,6 +11,7 @@ pub struct Candidate {
     /// The number of replicas that the broker has, or is planned to have.
     pub replicas: usize,
     pub is_decommissioning: bool,
+    pub is_cordoned: bool,
 }
 
 /// The live brokers, by id.
@@ -32,7 +33,7 @@ impl Placement {
             let Some(added) = self.best_addition(&replicas) else {
                 bail!(
                     "--replication-factor {factor} exceeds the number of live brokers that are not \
-                     being decommissioned; `tidelog broker list` shows the brokers"
+                     cordoned or being decommissioned; `tidelog cluster balance` shows the brokers"
                 );
             };
             self.0.entry(added).and_modify(|b| b.replicas += 1);
@@ -47,7 +48,7 @@ impl Placement {
     }
 
     fn best_addition(&self, replicas: &[i32]) -> Option<i32> {
-        let brokers = self.0.iter();
+        let brokers = self.0.iter().filter(|(_, b)| !b.is_cordoned);
         let free = brokers.filter(|(id, b)| !b.is_decommissioning && !replicas.contains(id));
         let best = free.min_by_key(|(_, b)| (self.count_in_rack(b, replicas), b.replicas));
         best.map(|(id, _)| *id)
@@ -89,6 +90,7 @@ mod tests {
             rack: Some(rack.to_string()),
             replicas: 0,
             is_decommissioning: false,
+            is_cordoned: false,
         };
         Placement((1..).zip(racks.chars().map(candidate)).collect())
     }

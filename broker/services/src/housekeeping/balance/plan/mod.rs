@@ -1,34 +1,106 @@
 //! Computes partition reassignments from a snapshot of the cluster, without I/O.
 //!
-//! The planner first drains the brokers that are leaving. Then, if rebalancing is requested, it
-//! spreads each partition's replicas across racks and balances the brokers by replica count, by
-//! bytes, and finally by preferred leaders, which moves no data. A new replica takes the old one's
-//! position in the preference order. Rebalancing never moves a replica to a rack that has more
-//! replicas of its partition.
+//! The planner first drains the brokers that are leaving (`drain`). If none of that can start, it
+//! pursues its [`Goals`]: it relieves full disks (`relief`), separates replicas that share a rack and
+//! evens out replicas and bytes (`spread`), and chooses preferred `leaders`, which moves no data.
+//!
+//! A new replica takes the old one's position in the preference order. Only draining may fill a disk
+//! beyond its goal (`disks`), or move a replica to a rack that has more replicas of its partition.
+//! No rule undoes an earlier one, so repeated planning ends.
+
+mod disks;
+mod drain;
+mod leaders;
+mod relief;
+mod spread;
 
 use super::load::Loads;
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use super::survey::Survey;
+use disks::{Disks, Space};
+use std::collections::{BTreeSet, HashSet};
+use tidelog_broker_metadata::metadata::placement::{DiskLimit, LeaderRacks};
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta, Topic};
 use tidelog_replication::{BrokerId, GroupId};
 use uuid::Uuid;
 
-/// Two brokers whose bytes differ by less than this are balanced.
-const BYTES_SLACK_MIN: u64 = 64 << 20;
-/// They are also balanced if they differ by less than the mean divided by this.
-const BYTES_SLACK_DIVISOR: u64 = 10;
+pub use leaders::leader_levels;
+
+/// The most concurrent copies that start without a change of the brokers or an operator's request.
+/// `replication.throttled.rate` is unlimited by default.
+const UNREQUESTED_COPIES_MAX: usize = 4;
 
 /// The input of a plan.
 #[derive(Debug)]
 pub struct ClusterLoad<'a> {
     pub image: &'a MetadataImage,
-    /// Brokers that can receive replicas.
-    pub eligible: BTreeSet<BrokerId>,
+    pub alive: BTreeSet<BrokerId>,
     /// Brokers to drain.
     pub leaving: BTreeSet<BrokerId>,
-    /// The size of each partition. A missing partition counts as empty.
-    pub bytes: HashMap<GroupId, u64>,
-    /// Whether to rebalance the brokers.
+    /// Live brokers that get neither replicas nor leaderships.
+    pub unwritable: BTreeSet<BrokerId>,
+    /// Brokers on which a new replica will not catch up.
+    pub failed: BTreeSet<BrokerId>,
+    /// Brokers whose disks need relief.
+    pub full: BTreeSet<BrokerId>,
+    pub leaderless: HashSet<GroupId>,
+    pub survey: Survey,
+    pub limit: DiskLimit,
+    pub goals: Goals,
+}
+
+impl ClusterLoad<'_> {
+    /// The loads of the live brokers that stay.
+    fn loads(&self) -> Loads<'_> {
+        let brokers = self.image.brokers.keys().copied();
+        let staying = brokers.filter(|b| self.alive.contains(b) && !self.leaving.contains(b));
+        Loads::new(self.image, &self.survey, staying)
+    }
+}
+
+/// What a plan pursues besides draining.
+#[derive(Debug, Clone, Default)]
+pub struct Goals {
+    /// Whether to repair racks, and to even out replicas, bytes and preferred leaders.
     pub spread: bool,
+    /// Whether to relieve the full disks.
+    pub relieve: bool,
+    /// Whether to repair racks.
+    pub racks: bool,
+    /// Whether to follow `leader.racks`.
+    pub pin: bool,
+    /// Brokers that exchange busy leaderships for quiet ones.
+    pub overloaded: BTreeSet<BrokerId>,
+    /// Partitions that have changed recently.
+    pub resting: HashSet<GroupId>,
+}
+
+/// Why a partition moves, in order of urgency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reason {
+    Drain,
+    /// The target of a reassignment has failed, and no other broker can replace it.
+    Cancel,
+    Disk,
+    Racks,
+    Spread,
+    Pin,
+    Load,
+    Manual,
+}
+
+impl Reason {
+    pub fn name(self) -> &'static str {
+        match self {
+            Reason::Drain => "drain",
+            Reason::Cancel => "cancel",
+            Reason::Disk => "disk",
+            Reason::Racks => "racks",
+            Reason::Spread => "spread",
+            Reason::Pin => "pin",
+            Reason::Load => "load",
+            Reason::Manual => "manual",
+        }
+    }
 }
 
 /// One partition's new replicas, in preference order.
@@ -36,7 +108,11 @@ pub struct ClusterLoad<'a> {
 pub struct Move {
     pub topic_id: Uuid,
     pub partition: i32,
+    /// The replicas before any reassignment in progress.
+    pub original: Vec<BrokerId>,
     pub target: Vec<BrokerId>,
+    pub bytes: u64,
+    pub reason: Reason,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,8 +120,43 @@ pub struct Plan {
     pub moves: Vec<Move>,
     /// The number of replicas that must leave their broker but that no other broker can take.
     pub unplaceable: usize,
-    /// Whether the cluster is balanced: no moves are planned or in progress.
+    /// The number of partitions that must move, or are moving, but lack a majority.
+    pub without_majority: usize,
+    /// The full brokers that stay above the limit.
+    pub unrelieved: BTreeSet<BrokerId>,
+    /// Whether more disks or racks need a move than may start.
+    pub has_more: bool,
+    /// Whether no copy is planned or in progress, and no partition has yet to be considered.
     pub is_balanced: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Idle,
+    /// A copy is planned or in progress. Only these count against the limit on moves.
+    Copying,
+    /// A reassignment waits for a broker that is down or cannot write.
+    Waiting,
+    /// The partition has a majority of live replicas, but no leader yet.
+    Electing,
+    WithoutMajority,
+}
+
+impl State {
+    fn of(cluster: &ClusterLoad<'_>, meta: &PartitionMeta) -> State {
+        let image = cluster.image;
+        let is_alive = |broker: &BrokerId| cluster.alive.contains(broker);
+        let votes = |b: &&BrokerId| is_alive(b) && !image.replacements.is_lost(**b, meta.group);
+        let can_copy = |broker: &BrokerId| is_alive(broker) && !cluster.unwritable.contains(broker);
+        let voters = image.present(meta.voter_sets()[0]);
+        match meta.reassignment {
+            _ if voters.iter().filter(votes).count() * 2 <= voters.len() => State::WithoutMajority,
+            _ if cluster.leaderless.contains(&meta.group) => State::Electing,
+            None => State::Idle,
+            Some(_) if meta.adding().iter().all(can_copy) => State::Copying,
+            Some(_) => State::Waiting,
+        }
+    }
 }
 
 /// A partition with its planned replicas.
@@ -53,132 +164,155 @@ struct PlannedPartition<'a> {
     topic: &'a Topic,
     index: usize,
     meta: &'a PartitionMeta,
+    leader_racks: LeaderRacks<'a>,
     target: Vec<BrokerId>,
     bytes: u64,
-    /// Whether a move is planned or already in progress.
-    is_moving: bool,
+    state: State,
+    is_resting: bool,
+    /// Set once the plan changes `target`.
+    reason: Option<Reason>,
 }
 
 impl PlannedPartition<'_> {
     fn has(&self, broker: BrokerId) -> bool {
         self.target.contains(&broker)
     }
+
+    /// The space that a new replica on `broker` needs.
+    fn bytes_needed_on(&self, broker: BrokerId) -> u64 {
+        match self.meta.replicas.contains(&broker) {
+            true => 0,
+            false => self.bytes,
+        }
+    }
+}
+
+/// One replica's move. `at` is the partition's position in [`Planner::partitions`].
+#[derive(Debug, Clone, Copy)]
+struct ReplicaMove {
+    at: usize,
+    from: BrokerId,
+    to: BrokerId,
 }
 
 struct Planner<'a> {
     cluster: &'a ClusterLoad<'a>,
     partitions: Vec<PlannedPartition<'a>>,
-    loads: Loads,
-    capacity: usize,
+    loads: Loads<'a>,
+    disks: Disks,
+    /// The brokers that may get replicas.
+    receivers: BTreeSet<BrokerId>,
+    /// The number of partitions in [`State::Copying`], and its limit.
+    copies: usize,
+    copies_max: usize,
+    plan: Plan,
 }
 
-/// Plans moves so that at most `capacity` are in progress, including existing ones.
+/// Plans moves so that at most `capacity` copies are in progress, including existing ones.
 pub fn plan(cluster: &ClusterLoad<'_>, capacity: usize) -> Plan {
     let mut planner = Planner::new(cluster, capacity);
-    let unplaceable = planner.drain_leaving();
-    let mut plan = Plan {
-        unplaceable,
-        ..Plan::default()
-    };
-    // Draining takes precedence over rebalancing.
-    if cluster.spread && planner.moves().is_empty() {
-        planner.spread_racks();
-        planner.spread_counts();
-        planner.spread_bytes();
-        if planner.partitions.iter().all(|p| !p.is_moving) {
-            planner.spread_leaders();
-        }
+    planner.drain();
+    if planner.partitions.iter().all(|p| p.reason.is_none()) {
+        planner.pursue(&cluster.goals);
     }
-    plan.moves = planner.moves();
-    plan.is_balanced = planner.partitions.iter().all(|p| !p.is_moving);
-    plan
+    planner.finish()
 }
 
 impl<'a> Planner<'a> {
     fn new(cluster: &'a ClusterLoad<'a>, capacity: usize) -> Planner<'a> {
         let mut partitions = Vec::new();
-        let mut loads = Loads::new(&cluster.eligible);
-        let mut in_progress = 0;
         for topic in cluster.image.topics.values() {
+            let leader_racks = LeaderRacks::of(&topic.configs);
             for (index, meta) in topic.partitions.iter().enumerate() {
-                let bytes = cluster.bytes.get(&meta.group).copied().unwrap_or(0);
-                loads.add(meta.target(), bytes);
-                let moves = meta.reassignment.is_some();
-                in_progress += usize::from(moves);
                 partitions.push(PlannedPartition {
                     topic,
                     index,
                     meta,
+                    leader_racks,
                     target: meta.target().to_vec(),
-                    bytes,
-                    is_moving: moves,
+                    bytes: cluster.survey.bytes_of(meta.group),
+                    state: State::of(cluster, meta),
+                    is_resting: cluster.goals.resting.contains(&meta.group),
+                    reason: None,
                 });
             }
         }
+        let loads = cluster.loads();
+        let receives =
+            |b: &BrokerId| !cluster.unwritable.contains(b) && !cluster.image.is_cordoned(*b);
+        let receivers = loads.brokers().filter(receives).collect();
         Planner {
             cluster,
+            copies: partitions
+                .iter()
+                .filter(|p| p.state == State::Copying)
+                .count(),
+            copies_max: capacity,
             partitions,
+            receivers,
             loads,
-            capacity: capacity.saturating_sub(in_progress),
+            disks: Disks::new(cluster.image, &cluster.survey, cluster.limit),
+            plan: Plan::default(),
         }
     }
 
-    fn moves(&self) -> Vec<Move> {
+    fn pursue(&mut self, goals: &Goals) {
+        if !goals.spread {
+            self.copies_max = self.copies_max.min(UNREQUESTED_COPIES_MAX);
+        }
+        if goals.relieve {
+            self.relieve_disks();
+        }
+        if goals.spread {
+            self.repair_racks(Reason::Spread);
+            self.spread_counts();
+            self.spread_bytes();
+        } else if goals.racks {
+            self.repair_racks(Reason::Racks);
+        }
+        if goals.pin {
+            self.pin_leaders();
+        }
+        if !goals.spread {
+            self.weigh_leaders();
+        } else if self.copies == 0 {
+            self.spread_leaders();
+        }
+    }
+
+    fn finish(self) -> Plan {
         let changed = self
             .partitions
             .iter()
             .filter(|p| p.target != p.meta.target());
-        changed
-            .map(|part| Move {
+        let moves = changed.filter_map(|part| {
+            Some(Move {
                 topic_id: part.topic.id,
                 partition: part.index as i32,
+                original: part.meta.voter_sets()[0].to_vec(),
                 target: part.target.clone(),
+                bytes: part.bytes,
+                reason: part.reason?,
             })
-            .collect()
-    }
-
-    /// Moves replicas off the leaving brokers, and redirects reassignments that target them.
-    /// Returns the number of replicas that cannot be placed.
-    fn drain_leaving(&mut self) -> usize {
-        let mut unplaceable = 0;
-        for at in 0..self.partitions.len() {
-            let part = &self.partitions[at];
-            let sources: Vec<BrokerId> = self
-                .cluster
-                .leaving
-                .iter()
-                .copied()
-                .filter(|b| part.has(*b))
-                .collect();
-            if sources.is_empty() {
-                continue;
-            }
-            if self.capacity == 0 && !part.is_moving {
-                continue;
-            }
-            for source in sources {
-                match self.replacement(&self.partitions[at], source) {
-                    Some(replacement) => self.replace(at, source, replacement),
-                    None => unplaceable += 1,
-                }
-            }
+        });
+        let is_electing = self.partitions.iter().any(|p| p.state == State::Electing);
+        Plan {
+            moves: moves.collect(),
+            unrelieved: self.unrelieved(),
+            is_balanced: self.copies == 0 && !is_electing,
+            ..self.plan
         }
-        unplaceable
     }
 
-    /// The least loaded broker that can take over the replica on `source`.
-    fn replacement(&self, part: &PlannedPartition<'_>, source: BrokerId) -> Option<BrokerId> {
-        let free = self.loads.brokers().filter(|b| self.may_take(part, *b));
-        free.min_by_key(|b| {
-            let crowded = self.rack_mates(part, source, *b);
-            let load = self.loads.of(*b);
-            (crowded, load.replicas, load.bytes, *b)
-        })
+    fn free_slots(&self) -> usize {
+        self.copies_max.saturating_sub(self.copies)
     }
 
     fn may_take(&self, part: &PlannedPartition<'_>, broker: BrokerId) -> bool {
         let dropped = self.cluster.image.dropped.get(&(broker, part.meta.group));
-        !part.has(broker) && !dropped.is_some_and(|replica| replica.removing)
+        self.receivers.contains(&broker)
+            && !part.has(broker)
+            && !dropped.is_some_and(|replica| replica.removing)
     }
 
     /// How many other replicas share the rack of `to`, if `to` replaces `from`.
@@ -187,230 +321,52 @@ impl<'a> Planner<'a> {
         image.count_in_rack_of(to, &part.target) - image.count_in_rack_of(to, &[from])
     }
 
-    /// Whether replacing `from` with `to` spreads the replicas across racks at least as well.
-    fn keeps_racks(&self, part: &PlannedPartition<'_>, from: BrokerId, to: BrokerId) -> bool {
-        self.rack_mates(part, from, to) <= self.rack_mates(part, from, from)
+    /// Whether replacing `from` with `to` leaves a replica in a rack that is as good for the leader.
+    fn keeps_pin(&self, part: &PlannedPartition<'_>, from: BrokerId, to: BrokerId) -> bool {
+        let rank = |broker: BrokerId| part.leader_racks.rank(self.cluster.image, broker);
+        let others = part.target.iter().copied().filter(|broker| *broker != from);
+        others.chain([to]).any(|broker| rank(broker) <= rank(from))
     }
 
-    /// Moves one replica of each partition that is not spread over the racks as well as it could be.
-    fn spread_racks(&mut self) {
-        for at in 0..self.partitions.len() {
-            if self.capacity > 0
-                && !self.partitions[at].is_moving
-                && let Some((from, to)) = self.rack_repair(&self.partitions[at])
-            {
-                self.replace(at, from, to);
-            }
-        }
-    }
-
-    /// The move from the fullest rack to the emptiest, if that is an improvement. It takes a
-    /// follower rather than the preferred leader, from a busy broker to an idle one.
-    fn rack_repair(&self, part: &PlannedPartition<'_>) -> Option<(BrokerId, BrokerId)> {
-        let mates = |from: BrokerId| self.rack_mates(part, from, from);
-        let from = part.target.iter().copied().max_by_key(|from| {
-            let follows = part.target.first() != Some(from);
-            (mates(*from), follows, self.loads.of(*from).replicas)
-        })?;
-        let to = self.replacement(part, from)?;
-        (self.rack_mates(part, from, to) < mates(from)).then_some((from, to))
-    }
-
-    fn replace(&mut self, at: usize, from: BrokerId, to: BrokerId) {
-        let part = &mut self.partitions[at];
-        self.loads.remove(&part.target, part.bytes);
-        for position in &mut part.target {
-            if *position == from {
-                *position = to;
-            }
-        }
-        self.loads.add(&part.target, part.bytes);
-        if !part.is_moving {
-            part.is_moving = true;
-            self.capacity = self.capacity.saturating_sub(1);
-        }
-    }
-
-    /// Moves replicas while one broker has at least two more than another.
-    fn spread_counts(&mut self) {
-        while self.capacity > 0 {
-            let Some((at, from, to)) = self.next_count_move() else {
-                return;
-            };
-            self.replace(at, from, to);
-        }
-    }
-
-    fn next_count_move(&self) -> Option<(usize, BrokerId, BrokerId)> {
-        let order = self.loads.sorted_by(|load| load.replicas as u64);
-        for (from, most) in order.iter().rev() {
-            for (to, least) in &order {
-                if most.replicas < least.replicas + 2 {
-                    break;
-                }
-                // Choose the partition that best evens out the bytes of the two brokers.
-                let ideal = most.bytes.saturating_sub(least.bytes) / 2;
-                let best = (0..self.partitions.len())
-                    .filter(|at| self.can_move(*at, *from, *to))
-                    .min_by_key(|at| self.partitions[*at].bytes.abs_diff(ideal));
-                if let Some(at) = best {
-                    return Some((at, *from, *to));
-                }
-            }
-        }
-        None
-    }
-
-    fn can_move(&self, at: usize, from: BrokerId, to: BrokerId) -> bool {
+    /// Whether a rule other than draining may make this move.
+    fn can_move(&self, ReplicaMove { at, from, to }: ReplicaMove, reason: Reason) -> bool {
         let part = &self.partitions[at];
-        !part.is_moving
+        // An older build does not report its disk, so only the reserve limits a spread from it.
+        let has_space = || match self.disks.space(from, to, part.bytes) {
+            Space::Ample => true,
+            Space::Tight => !self.disks.is_known(from),
+            Space::Lacking => false,
+        };
+        part.state == State::Idle
             && part.has(from)
             && self.may_take(part, to)
-            && self.keeps_racks(part, from, to)
+            && (reason == Reason::Spread || self.disks.is_known(from) && self.disks.is_known(to))
+            && has_space()
+            && self.rack_mates(part, from, to) <= self.rack_mates(part, from, from)
+            && self.keeps_pin(part, from, to)
     }
 
-    /// Swaps a large partition for a small one while that narrows the gap between two brokers.
-    fn spread_bytes(&mut self) {
-        while self.capacity >= 2 {
-            let Some(swap) = self.next_byte_swap() else {
-                return;
-            };
-            self.replace(swap.large, swap.from, swap.to);
-            self.replace(swap.small, swap.to, swap.from);
-        }
-    }
-
-    fn next_byte_swap(&self) -> Option<Swap> {
-        let order = self.loads.sorted_by(|load| load.bytes);
-        let mean =
-            order.iter().map(|(_, load)| load.bytes).sum::<u64>() / order.len().max(1) as u64;
-        let slack = (mean / BYTES_SLACK_DIVISOR).max(BYTES_SLACK_MIN);
-        for (from, most) in order.iter().rev() {
-            for (to, least) in &order {
-                let gap = most.bytes.saturating_sub(least.bytes);
-                if gap <= slack {
-                    break;
-                }
-                if let Some(swap) = self.swap(*from, *to, gap, slack) {
-                    return Some(swap);
-                }
-            }
-        }
-        None
-    }
-
-    /// The swap that moves closest to half of `gap`, and at least a quarter of `slack`.
-    fn swap(&self, from: BrokerId, to: BrokerId, gap: u64, slack: u64) -> Option<Swap> {
-        let sorted = |a: BrokerId, b: BrokerId| {
-            let mut found: Vec<usize> = (0..self.partitions.len())
-                .filter(|at| self.can_move(*at, a, b))
-                .collect();
-            found.sort_unstable_by_key(|at| self.partitions[*at].bytes);
-            found
-        };
-        let back = sorted(to, from);
-        let mut best: Option<(u64, Swap)> = None;
-        for large in sorted(from, to) {
-            let bytes = self.partitions[large].bytes;
-            let ideal = bytes.saturating_sub(gap / 2);
-            let near = back.partition_point(|at| self.partitions[*at].bytes < ideal);
-            for small in back.iter().skip(near.saturating_sub(1)).take(2).copied() {
-                let moved = bytes.saturating_sub(self.partitions[small].bytes);
-                let miss = moved.abs_diff(gap / 2);
-                // Moving more than the whole gap would only reverse the imbalance.
-                let helps = moved >= slack / 4 && gap.saturating_sub(moved) >= slack / 4;
-                if helps && best.as_ref().is_none_or(|(least, _)| miss < *least) {
-                    let swap = Swap {
-                        large,
-                        small,
-                        from,
-                        to,
-                    };
-                    best = Some((miss, swap));
-                }
-            }
-        }
-        best.map(|(_, swap)| swap)
-    }
-
-    /// Shifts preferred leadership while one broker has at least two more than another. If the two
-    /// share no partition, it is shifted through intermediate brokers.
-    fn spread_leaders(&mut self) {
-        let brokers: Vec<BrokerId> = self.loads.brokers().collect();
-        'next: loop {
-            let order = self.loads.sorted_by(|load| load.preferred_leaders as u64);
-            for (from, most) in order.iter().rev() {
-                for (to, least) in &order {
-                    if most.preferred_leaders < least.preferred_leaders + 2 {
-                        break;
-                    }
-                    if let Some(path) = self.path(*from, *to, &brokers) {
-                        for (at, new_leader) in path {
-                            self.prefer(at, new_leader);
-                        }
-                        continue 'next;
-                    }
-                }
-            }
-            return;
-        }
-    }
-
-    /// The shortest chain of preferred leader changes that takes one leadership from `from` and
-    /// gives one to `to`. Each entry is a partition and its new preferred leader.
-    fn path(
-        &self,
-        from: BrokerId,
-        to: BrokerId,
-        brokers: &[BrokerId],
-    ) -> Option<Vec<(usize, BrokerId)>> {
-        let mut led: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
-        for (at, part) in self.partitions.iter().enumerate() {
-            if let Some(first) = part.target.first() {
-                led.entry(*first).or_default().push(at);
-            }
-        }
-        let mut predecessors: BTreeMap<BrokerId, (BrokerId, usize)> = BTreeMap::new();
-        let mut queue = VecDeque::from([from]);
-        while let Some(broker) = queue.pop_front() {
-            for at in led.get(&broker).into_iter().flatten() {
-                for new_leader in &self.partitions[*at].target[1..] {
-                    if *new_leader != from
-                        && brokers.contains(new_leader)
-                        && !predecessors.contains_key(new_leader)
-                    {
-                        predecessors.insert(*new_leader, (broker, *at));
-                        queue.push_back(*new_leader);
-                    }
-                }
-            }
-        }
-        let mut path = Vec::new();
-        let mut end = to;
-        while end != from {
-            let (before, at) = predecessors.get(&end)?;
-            path.push((*at, end));
-            end = *before;
-        }
-        Some(path)
-    }
-
-    fn prefer(&mut self, at: usize, new_leader: BrokerId) {
+    fn replace(&mut self, ReplicaMove { at, from, to }: ReplicaMove, reason: Reason) {
         let part = &mut self.partitions[at];
-        self.loads.remove(&part.target, part.bytes);
-        if let Some(position) = part.target.iter().position(|b| *b == new_leader) {
-            part.target.swap(0, position);
+        let freed = self.cluster.survey.stored_on(from, part.meta.group);
+        self.disks.add_outgoing(from, freed);
+        self.disks.add_incoming(to, part.bytes_needed_on(to));
+        if std::mem::replace(&mut part.state, State::Copying) != State::Copying {
+            self.copies += 1;
         }
-        self.loads.add(&part.target, part.bytes);
+        let replaced = |broker: &BrokerId| if *broker == from { to } else { *broker };
+        let target = part.target.iter().map(replaced).collect();
+        self.set_target(at, target, reason);
     }
-}
 
-struct Swap {
-    large: usize,
-    small: usize,
-    from: BrokerId,
-    to: BrokerId,
+    fn set_target(&mut self, at: usize, target: Vec<BrokerId>, reason: Reason) {
+        let part = &mut self.partitions[at];
+        self.loads.remove(part.meta.group, &part.target);
+        self.loads.add(part.meta.group, &target);
+        part.target = target;
+        part.reason = Some(reason);
+    }
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -1,12 +1,17 @@
+mod continuous;
+mod failures;
+
 use super::*;
 use proptest::prelude::*;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidelog_broker_cluster::rpc::DiskRecord;
 use tidelog_broker_metadata::metadata::command::RegisterBroker;
 use tidelog_broker_metadata::metadata::image::{Dropped, Reassignment};
 
 const MIB: u64 = 1 << 20;
 
-fn ids(ids: &[i32]) -> Vec<BrokerId> {
+pub fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
@@ -16,7 +21,7 @@ fn set(ids: &[i32]) -> BTreeSet<BrokerId> {
 
 /// One broker per entry of `racks`, with ids from 1, and one topic whose partition `i` is Raft
 /// group `i`.
-fn image(racks: &[Option<&str>], replicas: &[Vec<BrokerId>]) -> MetadataImage {
+pub fn image(racks: &[Option<&str>], replicas: &[Vec<BrokerId>]) -> MetadataImage {
     let mut image = MetadataImage::default();
     for (id, rack) in (1..).zip(racks) {
         let broker = RegisterBroker {
@@ -42,16 +47,67 @@ fn image(racks: &[Option<&str>], replicas: &[Vec<BrokerId>]) -> MetadataImage {
     image
 }
 
+/// All brokers are alive, and none reports a disk.
 fn cluster_load<'a>(image: &'a MetadataImage, leaving: &[i32], spread: bool) -> ClusterLoad<'a> {
-    let leaving = set(leaving);
-    let stay = image.brokers.keys().filter(|b| !leaving.contains(b));
     ClusterLoad {
-        eligible: stay.copied().collect(),
-        leaving,
-        bytes: HashMap::new(),
-        spread,
         image,
+        alive: image.brokers.keys().copied().collect(),
+        leaving: set(leaving),
+        unwritable: BTreeSet::new(),
+        failed: BTreeSet::new(),
+        full: BTreeSet::new(),
+        leaderless: HashSet::new(),
+        survey: Survey::default(),
+        limit: DiskLimit(80),
+        goals: Goals {
+            spread,
+            ..Goals::default()
+        },
     }
+}
+
+/// Partitions of the sizes `mebibytes` on disks of the sizes `disks`, which have nothing else.
+fn survey(image: &MetadataImage, mebibytes: &[u64], disks: &[u64]) -> Survey {
+    let mut survey = Survey::default();
+    for (broker, total) in image.brokers.keys().zip(disks) {
+        let disk = DiskRecord {
+            total_bytes: total * MIB,
+            free_bytes: total * MIB,
+            reserve_bytes: 10 * MIB,
+            file_system: String::new(),
+        };
+        survey.disks.insert(*broker, disk);
+    }
+    for (partition, size) in partitions(image).iter().zip(mebibytes) {
+        survey.bytes.insert(partition.group, size * MIB);
+        for broker in partition.voter_sets()[0] {
+            survey.stored.insert((*broker, partition.group), size * MIB);
+            if let Some(disk) = survey.disks.get_mut(broker) {
+                disk.free_bytes = disk.free_bytes.saturating_sub(size * MIB);
+            }
+        }
+    }
+    survey
+}
+
+fn change_topic(image: &mut MetadataImage, change: impl FnOnce(&mut Topic)) {
+    let mut topic = (*image.topics["t"]).clone();
+    change(&mut topic);
+    image.topics.insert("t".to_owned(), Arc::new(topic));
+}
+
+/// Starts a reassignment.
+fn reassign(image: &mut MetadataImage, partition: usize, target: &[i32]) {
+    change_topic(image, |topic| {
+        let meta = &mut topic.partitions[partition];
+        let original = std::mem::replace(&mut meta.replicas, ids(target));
+        (meta.replicas).extend(original.iter().filter(|b| !target.contains(&b.0)));
+        meta.reassignment = Some(Reassignment {
+            id: 9,
+            target: ids(target),
+            original,
+        });
+    });
 }
 
 fn partitions(image: &MetadataImage) -> &[PartitionMeta] {
@@ -120,14 +176,7 @@ fn moves_in_progress_use_capacity_and_are_redirected_from_leaving_brokers() {
         &[None; 5],
         &[ids(&[1, 2, 3]), ids(&[1, 2, 3]), ids(&[1, 2, 3])],
     );
-    let mut topic = (*of.topics["t"]).clone();
-    topic.partitions[0].replicas = ids(&[4, 2, 3, 1]);
-    topic.partitions[0].reassignment = Some(Reassignment {
-        id: 9,
-        target: ids(&[4, 2, 3]),
-        original: ids(&[1, 2, 3]),
-    });
-    of.topics.insert("t".to_owned(), Arc::new(topic));
+    reassign(&mut of, 0, &[4, 2, 3]);
     let planned = plan(&cluster_load(&of, &[1], false), 2);
     assert_eq!(targets(&planned), [(1, vec![5, 2, 3])]);
     assert!(!planned.is_balanced);
@@ -179,19 +228,16 @@ fn large_partitions_are_swapped_with_small_ones() {
     // Balanced by count, but both large partitions are on broker 1.
     let of = image(&[None; 2], &[ids(&[1]), ids(&[1]), ids(&[2]), ids(&[2])]);
     let mut cluster = cluster_load(&of, &[], true);
-    for (group, bytes) in [
-        (0, 1000 * MIB),
-        (1, 600 * MIB),
-        (2, 10 * MIB),
-        (3, 20 * MIB),
-    ] {
-        cluster.bytes.insert(GroupId(group), bytes);
-    }
+    cluster.survey = survey(&of, &[1000, 600, 10, 20], &[9000; 2]);
     let planned = plan(&cluster, 2);
     // Half the gap is 785 MiB. This swap moves 590 MiB, and another would move 990 MiB.
     assert_eq!(targets(&planned), [(1, vec![2]), (2, vec![1])]);
-    let little: HashMap<_, _> = cluster.bytes.iter().map(|(g, b)| (*g, b / 100)).collect();
-    cluster.bytes = little;
+    cluster.survey = survey(&of, &[1000, 600, 10, 20], &[160_000, 3000]);
+    assert!(
+        plan(&cluster, 10).moves.is_empty(),
+        "both disks are 1 % full"
+    );
+    cluster.survey = survey(&of, &[10, 6, 0, 0], &[9000; 2]);
     assert!(plan(&cluster, 10).moves.is_empty(), "not worth a move");
 }
 
@@ -220,12 +266,11 @@ proptest! {
         let racks: Vec<_> = (0..brokers).map(|i| if with_racks { names[i % 3] } else { None }).collect();
         let mut of = image(&racks, &sets);
         let leaving: Vec<i32> = leaving.into_iter().filter(|b| *b <= brokers as i32).collect();
-        let sizes: HashMap<GroupId, u64> = (0..).zip(&bytes).map(|(g, b)| (GroupId(g), b * MIB)).collect();
         let rack_of = |b: &BrokerId| racks[b.0 as usize - 1];
         let mut rounds = 0;
         let unplaceable = loop {
             let mut cluster = cluster_load(&of, &leaving, true);
-            cluster.bytes = sizes.clone();
+            cluster.survey = survey(&of, &bytes, &[1 << 20; 8]);
             let planned = plan(&cluster, capacity);
             prop_assert!(planned.moves.len() <= capacity.max(sets.len()));
             if planned.moves.is_empty() {
