@@ -13,7 +13,7 @@ pub const METRICS: [(&str, &str, &str, &str, Read); 3] = [
         "tls_certificate_expiry_timestamp_seconds",
         "gauge",
         "",
-        "When the server certificate expires, in seconds since the Unix epoch",
+        "When the server certificate or its CA expires, in seconds since the Unix epoch",
         Tls::expires_at,
     ),
     (

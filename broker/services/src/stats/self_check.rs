@@ -4,6 +4,7 @@ use super::ring::STEP_MS;
 use super::{Collector, Metric};
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
@@ -40,6 +41,12 @@ pub fn run(collector: &Collector) -> BrokerCheck {
         &cluster.config,
         cluster.metadata.load().brokers.len(),
     ));
+    findings.extend(
+        collector
+            .tls
+            .iter()
+            .filter_map(|tls| expiring_certificate(tls)),
+    );
     findings.extend(outdated_seeds(cluster));
     findings.extend(slow_syncs(&journal));
     findings.extend(limiting_disks(&journal));
@@ -105,6 +112,13 @@ fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
         ));
     }
     findings
+}
+
+fn expiring_certificate(tls: &Tls) -> Option<BrokerFinding> {
+    let mut problem = tls.expiry_problem(now_ms() / 1000)? + ".";
+    problem[..1].make_ascii_uppercase();
+    let remedy = "Renew it and replace its file, which needs no restart; see docs/guides/tls.md.";
+    Some(finding("certificates", problem, remedy))
 }
 
 fn few_default_replicas(config: &BrokerConfig, brokers: usize) -> Option<BrokerFinding> {

@@ -8,10 +8,11 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 17] = [
+const CHECKS: [&str; 18] = [
     "replicas",
     "racks",
     "tls",
+    "certificates",
     "authentication",
     "peer-port",
     "syncs",

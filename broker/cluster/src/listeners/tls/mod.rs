@@ -45,6 +45,8 @@ pub struct Tls {
     peers: Option<watch::Sender<Arc<PeerKeys>>>,
     reloader: Mutex<Reloader>,
     expiry: Mutex<Expiry>,
+    /// When the CA that issued the certificate expires, if the truststore has it.
+    ca_expires_at: Mutex<Option<i64>>,
     /// The number of reloads that failed.
     pub failed_reloads: AtomicU64,
     /// The number of failed handshakes.
@@ -146,6 +148,7 @@ impl Tls {
     ) -> Tls {
         let tls = Tls {
             listener: port.to_owned(),
+            ca_expires_at: Mutex::new(stores.ca_expires_at),
             reloader: Mutex::new(Reloader::new(port, settings.clone(), files, stores)),
             settings,
             acceptor: ArcSwap::from_pointee(acceptor),
@@ -158,9 +161,25 @@ impl Tls {
         tls
     }
 
-    /// When the server certificate expires, in seconds since the Unix epoch.
+    /// When the server certificate or a CA that issued it expires, in seconds since the Unix epoch.
     pub fn expires_at(&self) -> i64 {
-        self.acceptor.load().expires_at
+        let own = self.acceptor.load().expires_at;
+        self.ca_expires_at.lock().map_or(own, |ca| ca.min(own))
+    }
+
+    /// Describes an expiry that has happened at `now`, or that is near.
+    pub fn expiry_problem(&self, now: i64) -> Option<String> {
+        let (expires_at, listener) = (self.expires_at(), &self.listener);
+        let subject = match expires_at < self.acceptor.load().expires_at {
+            true => "the CA that issued the certificate",
+            false => "the certificate",
+        };
+        let problem = match (expires_at - now).div_euclid(SECONDS_PER_DAY) {
+            ..0 => "has expired: clients will reject it".to_owned(),
+            days @ 0..WARN_DAYS => format!("expires in {days} days"),
+            _ => return None,
+        };
+        Some(format!("{subject} of listener {listener} {problem}"))
     }
 
     /// Performs the handshake. Logs a failure and returns `None`.
@@ -212,6 +231,7 @@ impl Tls {
             Ok(acceptor) => {
                 tracing::info!("listener {} reloaded its certificates", self.listener);
                 self.acceptor.store(Arc::new(acceptor));
+                *self.ca_expires_at.lock() = reloader.ca_expires_at();
             }
             Err(error) => {
                 self.failed_reloads.fetch_add(1, Ordering::Relaxed);
@@ -224,15 +244,12 @@ impl Tls {
     }
 
     fn warn_if_expiring(&self) {
-        let listener = &self.listener;
-        match self.expiry.lock().warning_due(self.expires_at(), now()) {
+        let now = now();
+        let days = self.expiry.lock().warning_due(self.expires_at(), now);
+        match days.zip(self.expiry_problem(now)) {
             None => {}
-            Some(days) if days < 0 => tracing::error!(
-                "the certificate of listener {listener} has expired: clients will reject it"
-            ),
-            Some(days) => {
-                tracing::warn!("the certificate of listener {listener} expires in {days} days");
-            }
+            Some((..0, problem)) => tracing::error!("{problem}"),
+            Some((_, problem)) => tracing::warn!("{problem}"),
         }
     }
 

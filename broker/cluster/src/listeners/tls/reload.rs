@@ -83,6 +83,10 @@ impl Reloader {
         Ok((is_changed || had_failed || !is_same).then_some(&self.in_use))
     }
 
+    pub fn ca_expires_at(&self) -> Option<i64> {
+        self.in_use.ca_expires_at
+    }
+
     /// Parses the files with the known passwords, or else with those in the configuration file.
     fn parse(&mut self, now: i64) -> Result<Stores, InvalidStore> {
         let files = &self.last_loaded.files;

@@ -6,7 +6,9 @@ use tidelog_broker_metadata::config::Secret;
 use tidelog_broker_metadata::config::tls::{
     ClientCertificates, StoreSettings, StoreSource, TlsSettings,
 };
-use tidelog_net::tls::{ClientAuth, Identity, Load, Passwords, Store, TlsOptions, TrustStore};
+use tidelog_net::tls::{
+    Certificate, ClientAuth, Identity, Load, Passwords, Store, TlsOptions, TrustStore,
+};
 
 /// The contents of the stores, or why they cannot be read.
 #[derive(Clone, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub struct Stores {
     client_auth: Option<ClientAuth>,
     /// When a certificate in the keystore next becomes valid or invalid, in seconds since 1970.
     pub changes_at: Option<i64>,
+    /// When the CA that issued the identity expires, if the truststore has that CA.
+    pub ca_expires_at: Option<i64>,
 }
 
 impl Files {
@@ -53,11 +57,17 @@ impl Stores {
         let key_password = settings.key_password.as_ref().map(Secret::reveal);
         let keystore = store(&settings.keystore, key_password, &files.keystore)?;
         let identity = Identity::at(&keystore, now);
-        let clients = settings.clients.as_ref().zip(files.truststore.as_ref());
-        let client_auth = clients.map(|(clients, file)| client_auth(clients, file));
+        let identity = identity.map_err(|reason| invalid_store(&settings.keystore, reason))?;
+        let (mut client_auth, mut ca_expires_at) = (None, None);
+        if let Some((clients, file)) = settings.clients.as_ref().zip(files.truststore.as_ref()) {
+            let truststore = store(&clients.truststore, None, file)?;
+            ca_expires_at = ca_expiry(&keystore, &truststore, now);
+            client_auth = Some(client_auth_of(clients, truststore)?);
+        }
         Ok(Stores {
-            identity: identity.map_err(|reason| invalid_store(&settings.keystore, reason))?,
-            client_auth: client_auth.transpose()?,
+            identity,
+            client_auth,
+            ca_expires_at,
             changes_at: keystore.next_validity_change(now),
         })
     }
@@ -85,12 +95,24 @@ pub fn invalid_cipher_suites(reason: String) -> InvalidStore {
     }
 }
 
-fn client_auth(
-    clients: &ClientCertificates,
-    file: &Result<Vec<u8>, String>,
-) -> Result<ClientAuth, InvalidStore> {
+/// When the CAs in the truststore stop vouching for the certificates of the keystore that are valid at
+/// `now`. Of several certificates of one CA, the one that expires last counts.
+fn ca_expiry(keystore: &Store, truststore: &Store, now: i64) -> Option<i64> {
+    fn read(store: &Store) -> impl Iterator<Item = Certificate<'_>> {
+        let all = store.certificates.iter();
+        all.filter_map(|der| Certificate::read(der))
+    }
+    let last_expiry = |name: &[u8]| {
+        let named = read(truststore).filter(|ca| ca.subject == name);
+        named.map(|ca| ca.expires_at).max()
+    };
+    let valid = read(keystore).filter(|own| own.is_valid_at(now));
+    valid.filter_map(|own| last_expiry(own.issuer)).min()
+}
+
+fn client_auth_of(clients: &ClientCertificates, store: Store) -> Result<ClientAuth, InvalidStore> {
     let truststore = &clients.truststore;
-    let authorities = ClientAuth::truststore(store(truststore, None, file)?);
+    let authorities = ClientAuth::truststore(store);
     let rules: PrincipalMapper = clients.rules.clone();
     Ok(ClientAuth {
         truststore: authorities.map_err(|reason| invalid_store(truststore, reason))?,

@@ -294,3 +294,36 @@ fn a_new_keystore_password_is_read_from_the_configuration_file() {
     configure("third");
     assert_eq!(reloaded(&tls, now()), (NEW_YEAR_2090, 1));
 }
+
+#[test]
+fn the_expiry_includes_the_issuing_ca_in_the_truststore() {
+    const NEW_YEAR_2070: i64 = 3_155_760_000;
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let ca_until = |name, year| {
+        let end = tidelog_test_certificates::rcgen::date_time_ymd(year, 1, 1);
+        TestCa::with(name, |params| params.not_after = end).expect("a CA")
+    };
+    let (ca, other) = (ca_until("CA", 2070), ca_until("other", 2060));
+    let certified = ca.certify_for("broker", 2020..2080).expect("a certificate");
+    fs::write(dir.join("tls.pem"), certified.keystore()).expect("written");
+    fs::write(dir.join("ca.pem"), other.pem() + &ca.pem()).expect("written");
+    let location = format!("ssl.truststore.location={}", dir.join("ca.pem").display());
+    let set = [
+        &location,
+        "ssl.truststore.type=PEM",
+        "ssl.client.auth=required",
+    ];
+    let tls = Tls::of(&config(dir, &set), "SSL").expect("usable");
+    assert_eq!(tls.expires_at(), NEW_YEAR_2070);
+    let problem = |days: i64| tls.expiry_problem(NEW_YEAR_2070 - days * SECONDS_PER_DAY);
+    assert_eq!(problem(14), None);
+    let expected = "the CA that issued the certificate of listener SSL expires in 13 days";
+    assert_eq!(problem(13).as_deref(), Some(expected));
+    assert!(problem(-1).is_some_and(|text| text.contains("has expired")));
+
+    // The CA is renewed, and its old certificate stays in the truststore.
+    fs::write(dir.join("ca.pem"), ca.pem() + &ca_until("CA", 2090).pem()).expect("written");
+    (0..2).for_each(|_| tls.reload(now()));
+    assert_eq!(problem(-1), None);
+}

@@ -47,6 +47,8 @@ pub enum VerifyError {
     Invalid(String),
     /// No key matches the token, or none has its key ID.
     UnknownKey,
+    /// The key with the token's key ID did not sign it. The issuer may have replaced that key.
+    WrongSignature,
 }
 
 /// The verification method of a signature algorithm.
@@ -132,9 +134,7 @@ impl KeySet {
             return Ok(());
         }
         match self.0.iter().any(|key| is_named(&key)) {
-            true => Err(VerifyError::Invalid(
-                "the token's signature is invalid".to_owned(),
-            )),
+            true => Err(VerifyError::WrongSignature),
             false => Err(VerifyError::UnknownKey),
         }
     }

@@ -26,7 +26,7 @@ const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct KeySource {
     state: watch::Receiver<KeyState>,
-    /// Signals that a client presented a token with an unknown key.
+    /// Signals that a client presented a token that no known key has signed.
     refresh_requested: Arc<Notify>,
     /// The refresh task, which is aborted on drop.
     _refresher: JoinSet<()>,
@@ -99,7 +99,7 @@ impl KeySource {
         })
     }
 
-    /// Verifies the signature of a token, refreshing the keys if its key is unknown.
+    /// Verifies the signature of a token, refreshing the keys if none of them has signed it.
     ///
     /// # Errors
     /// Returns the reason why the signature was not verified.
@@ -119,7 +119,9 @@ impl KeySource {
         match verify(keys) {
             Ok(()) => return Ok(()),
             Err(VerifyError::Invalid(reason)) => return Err(reason),
-            Err(VerifyError::UnknownKey) => self.refresh_requested.notify_one(),
+            Err(VerifyError::UnknownKey | VerifyError::WrongSignature) => {
+                self.refresh_requested.notify_one()
+            }
         }
         // A refresh that has already started may have missed the key, so wait for the next one.
         // After the timeout, the client is rejected.
@@ -131,6 +133,7 @@ impl KeySource {
         let KeyState { keys, failure, .. } = state.borrow().clone();
         verify(keys).map_err(|error| match error {
             VerifyError::Invalid(reason) => reason,
+            VerifyError::WrongSignature => "the token's signature is invalid".to_owned(),
             VerifyError::UnknownKey => {
                 let key = token.header.kid.as_deref().unwrap_or("(no key ID)");
                 let failure =

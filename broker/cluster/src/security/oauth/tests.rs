@@ -70,10 +70,10 @@ fn known_signatures_verify_and_tampered_ones_do_not() {
         assert_eq!(keys.verify(&read), Ok(()), "{algorithm}");
         let mut other = Token::read(token).expect("a token");
         other.signature[7] ^= 1;
-        assert!(matches!(keys.verify(&other), Err(VerifyError::Invalid(_))));
+        assert_eq!(keys.verify(&other), Err(VerifyError::WrongSignature));
         let mut other = Token::read(token).expect("a token");
         other.signed = &other.signed[1..];
-        assert!(matches!(keys.verify(&other), Err(VerifyError::Invalid(_))));
+        assert_eq!(keys.verify(&other), Err(VerifyError::WrongSignature));
     }
 }
 
@@ -96,7 +96,10 @@ fn unsigned_and_hmac_tokens_are_rejected() {
         ] {
             let verified = keys.verify(&Token::read(&token).expect("a token"));
             assert!(
-                matches!(verified, Err(VerifyError::Invalid(_))),
+                matches!(
+                    verified,
+                    Err(VerifyError::Invalid(_) | VerifyError::WrongSignature)
+                ),
                 "{algorithm}"
             );
         }
@@ -397,4 +400,17 @@ async fn a_provider_can_withdraw_its_last_key() {
         let rejected = verify(&source, &issuer.token("ann")).await;
         rejected.expect_err("a withdrawn key");
     }
+}
+
+#[tokio::test]
+async fn a_key_that_is_replaced_under_its_id_is_fetched_again() {
+    let (old, new) = (Issuer::new("1"), Issuer::new("1"));
+    let server = Server::start().await;
+    server.body_sender.send_replace(old.jwks());
+    let source = server.source(3_600_000);
+    assert_eq!(verify(&source, &old.token("ann")).await, Ok(()));
+    server.body_sender.send_replace(new.jwks());
+    assert_eq!(verify(&source, &new.token("ann")).await, Ok(()));
+    let rejected = verify(&source, &old.token("ann")).await;
+    assert_eq!(rejected, Err("the token's signature is invalid".to_owned()));
 }
