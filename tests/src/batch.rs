@@ -3,6 +3,14 @@
 use bytes::{BufMut, Bytes, BytesMut};
 // The broker uses another implementation of the checksum.
 use crc32c::crc32c;
+use std::sync::LazyLock;
+use std::time::UNIX_EPOCH;
+
+/// The timestamp of the tests' records. It is recent, so that the default retention keeps them.
+pub static TIMESTAMP_MS: LazyLock<i64> = LazyLock::new(|| {
+    let since_epoch = UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since_epoch.as_millis()).unwrap_or(0)
+});
 
 /// Bytes before the fields that the checksum covers.
 const ATTRIBUTES_POSITION: usize = 21;
@@ -52,8 +60,8 @@ impl Batch {
             crc: None,
             attributes: 0,
             last_offset_delta: count - 1,
-            base_timestamp: 1_700_000_000_000,
-            max_timestamp: 1_700_000_000_000,
+            base_timestamp: *TIMESTAMP_MS,
+            max_timestamp: *TIMESTAMP_MS,
             producer_id: -1,
             producer_epoch: -1,
             base_sequence: -1,

@@ -40,7 +40,7 @@ pub fn batch(values: impl IntoIterator<Item = Bytes>) -> Result<Bytes> {
             offset: i64::from(n),
             // The encoder starts a new batch wherever the sequence is out of step with the offset.
             sequence: NO_SEQUENCE + n,
-            timestamp: 1_700_000_000_000,
+            timestamp: *crate::batch::TIMESTAMP_MS,
             key: None,
             value: Some(value),
             headers: Default::default(),

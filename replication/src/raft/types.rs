@@ -239,10 +239,13 @@ pub fn entry_to_record(entry: &RaftEntry) -> EntryRecord {
         }
         Payload::Normal(Command::Marker { batch, .. }) => (KIND_MARKER, batch.clone()),
         Payload::Normal(Command::ExpireProducers(expiry)) => {
-            let mut body = BytesMut::with_capacity(24);
+            let mut body = BytesMut::with_capacity(25);
             body.put_i64_le(expiry.now_ms);
             body.put_i64_le(expiry.expiration_ms);
             body.put_u64_le(expiry.keep_max);
+            if expiry.corrects_future {
+                body.put_u8(1);
+            }
             (KIND_EXPIRE_PRODUCERS, body.freeze())
         }
         Payload::Normal(Command::LogStart(offset)) => (
@@ -299,12 +302,13 @@ pub fn entry_from_parts(
             bumped: kind == KIND_MARKER_BUMPED,
             batch: body,
         }),
-        KIND_EXPIRE_PRODUCERS if body.len() == 24 => {
+        KIND_EXPIRE_PRODUCERS if matches!(body.get(24..), Some([] | [1])) => {
             let mut body = body;
             Payload::Normal(Command::ExpireProducers(ProducerExpiry {
                 now_ms: body.get_i64_le(),
                 expiration_ms: body.get_i64_le(),
                 keep_max: body.get_u64_le(),
+                corrects_future: !body.is_empty(),
             }))
         }
         KIND_LOG_START => {

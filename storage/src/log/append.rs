@@ -176,7 +176,10 @@ impl PartitionLog {
         writer: &mut Writer,
         accepted: &[Accepted<'_>],
     ) -> Result<(), (usize, StorageError)> {
-        let interval = self.config.read().index_interval_bytes;
+        let (interval, segment_ms) = {
+            let config = self.config.read();
+            (config.index_interval_bytes, config.segment_ms)
+        };
         let caching = self.caching();
         let mut done = 0;
         while done < accepted.len() {
@@ -191,11 +194,14 @@ impl PartitionLog {
                 let next = &accepted[done..];
                 let next = &next[..writer.speculative.count_before(next).max(1)];
                 let free_bytes = segment.capacity() - segment.bytes();
-                let mut bytes = 0;
+                let (mut bytes, mut first_ms) = (0, segment.first_timestamp());
                 let run = next.iter().take_while(|a| {
                     let position = segment.bytes() + bytes;
                     bytes += a.header.size_in_bytes() as u64;
-                    bytes <= free_bytes && fits_offsets(&segment, position, &a.header)
+                    first_ms = first_ms.or(Some(a.header.max_timestamp).filter(|ms| *ms >= 0));
+                    bytes <= free_bytes
+                        && fits_offsets(&segment, position, &a.header)
+                        && super::roll::fits_span(first_ms, &a.header, segment_ms)
                 });
                 let run = &next[..run.count()];
                 let bytes = run.iter().map(|a| a.header.size_in_bytes() as u64).sum();

@@ -51,13 +51,15 @@ impl PartitionLog {
 
     /// The segments that have records, in order.
     pub fn local_segments(&self) -> Vec<LocalSegment> {
-        let segments = self.segments.read();
+        let (segments, now_ms) = (self.segments.read(), super::segment::now_ms());
         let describe = |(i, segment): (usize, &Arc<Segment>)| {
             let next = segments.get(i + 1);
+            let end = next.map_or(self.log_end_offset(), |next| next.base_offset);
+            let timestamp = segment.retention_timestamp().min(segment.written_ms());
             LocalSegment {
-                end: next.map_or(self.log_end_offset(), |next| next.base_offset),
+                end,
                 bytes: segment.bytes(),
-                timestamp: segment.retention_timestamp().min(segment.written_ms()),
+                timestamp: self.ages.lock().bound(timestamp, end, now_ms),
                 retention_timestamp: segment.retention_timestamp(),
                 written_ms: segment.written_ms(),
                 is_closed: next.is_some(),

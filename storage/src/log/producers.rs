@@ -107,6 +107,16 @@ pub struct ProducerExpiry {
     pub expiration_ms: i64,
     /// Maximum number of producers to keep. The longest idle are evicted first.
     pub keep_max: u64,
+    /// Whether an idle time that begins in the future begins again now. Needs `metadata.version` 9.
+    pub corrects_future: bool,
+}
+
+impl ProducerExpiry {
+    /// Whether the idle time that began at `since_ms` must begin (again) now.
+    fn restarts(&self, since_ms: Option<i64>) -> bool {
+        let latest_ms = self.now_ms.saturating_add(super::CLOCK_SKEW_MAX_MS);
+        since_ms.is_none_or(|ms| self.corrects_future && ms > latest_ms)
+    }
 }
 
 /// All producers of a partition.
@@ -276,16 +286,16 @@ impl Producers {
     /// one, a producer has been idle long enough, or there are too many.
     pub fn needs_expiry(&self, expiry: &ProducerExpiry) -> bool {
         self.states.len() as u64 > expiry.keep_max
-            || self.states.values().any(|s| match s.idle_since_ms {
-                None => true,
-                Some(_) => s.is_expired(expiry),
-            })
+            || (self.states.values())
+                .any(|s| expiry.restarts(s.idle_since_ms) || s.is_expired(expiry))
     }
 
     /// Applies an expiry that the leader proposed.
     pub fn expire(&mut self, expiry: &ProducerExpiry) {
         for state in self.states.values_mut() {
-            state.idle_since_ms.get_or_insert(expiry.now_ms);
+            if expiry.restarts(state.idle_since_ms) {
+                state.idle_since_ms = Some(expiry.now_ms);
+            }
         }
         let mut expired_below = self.expired_below;
         self.states.retain(|id, state| {

@@ -2,7 +2,7 @@
 
 use super::append::fits_offsets;
 use super::segment::Segment;
-use super::{LogConfig, PartitionLog};
+use super::{CLOCK_SKEW_MAX_MS, LogConfig, PartitionLog};
 use crate::batch::BatchHeader;
 use crate::ids::Offset;
 use std::path::Path;
@@ -17,10 +17,9 @@ impl PartitionLog {
         };
         let _writer = self.writer.lock();
         let config = self.config.read().clone();
-        let old = self.segments.read().last().is_some_and(|s| {
-            s.is_on_disk() && now_ms.saturating_sub(s.created_ms) > segment_age_max(&config, s)
-        });
-        if old {
+        let is_due = |s: &Arc<Segment>| s.is_on_disk() && is_old(&config, s, now_ms);
+        let is_due = self.segments.read().last().is_some_and(is_due);
+        if is_due {
             self.roll(0);
         }
     }
@@ -38,15 +37,20 @@ impl PartitionLog {
         }
     }
 
-    /// Returns the segment for the batch of `header`, rolling the active one if it is full.
+    /// Returns the segment for the batch of `header`, rolling the active one if it is full or its
+    /// first batch is too old.
     pub(super) fn segment_for(&self, header: &BatchHeader) -> Arc<Segment> {
         let size = header.size_in_bytes() as u64;
-        let segment_bytes = self.config.read().segment_bytes;
+        let (segment_bytes, segment_ms) = {
+            let config = self.config.read();
+            (config.segment_bytes, config.segment_ms)
+        };
         let active = self.segments.read().last().cloned();
         match active {
             Some(active)
                 if active.bytes() + size <= active.capacity().min(segment_bytes.max(size))
-                    && fits_offsets(&active, active.bytes(), header) =>
+                    && fits_offsets(&active, active.bytes(), header)
+                    && fits_span(active.first_timestamp(), header, segment_ms) =>
             {
                 active
             }
@@ -73,6 +77,24 @@ impl PartitionLog {
         self.dir_sync.mark_dirty();
         next
     }
+}
+
+/// Whether the batch of `header` may join a segment whose first timestamp is `first_ms`. As in Kafka,
+/// a segment spans at most `segment.ms`. A new replica thus does not put old and new records into one
+/// segment, which retention could delete only as a whole.
+pub(super) fn fits_span(first_ms: Option<i64>, header: &BatchHeader, segment_ms: i64) -> bool {
+    let span_ms = |first_ms| header.max_timestamp.saturating_sub(first_ms);
+    first_ms.is_none_or(|first_ms| span_ms(first_ms) <= segment_ms.max(0))
+}
+
+fn is_old(config: &LogConfig, segment: &Segment, now_ms: i64) -> bool {
+    let age_ms = now_ms.saturating_sub(segment.created_ms);
+    // The records of a new replica are older than its segment.
+    let lags = |first_ms: i64| now_ms.saturating_sub(first_ms) > config.max_compaction_lag_ms;
+    // A segment from the future has an unknown age.
+    age_ms < -CLOCK_SKEW_MAX_MS
+        || age_ms > segment_age_max(config, segment)
+        || (config.compact && segment.first_timestamp().is_some_and(lags))
 }
 
 /// Maximum size of a segment. Large segments roll up to a quarter earlier: batches in flight during

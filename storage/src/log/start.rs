@@ -119,7 +119,8 @@ impl PartitionLog {
         let mut excess = u64::try_from(retention_bytes).map_or(0, |max| total.saturating_sub(max));
         let mut start = None;
         for unit in units {
-            let too_old = retention_ms >= 0 && now_ms.saturating_sub(unit.timestamp) > retention_ms;
+            let timestamp = self.ages.lock().bound(unit.timestamp, unit.end, now_ms);
+            let too_old = retention_ms >= 0 && now_ms.saturating_sub(timestamp) > retention_ms;
             let over_size = excess >= unit.bytes && excess > 0;
             if unit.bytes == 0 || !(too_old || over_size) {
                 break;

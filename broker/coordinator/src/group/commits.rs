@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, OffsetDelete, and offset expiration.
+//! OffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::classic::{ClassicGroup, State};
 use super::offsets::Committed;
@@ -159,7 +159,7 @@ impl GroupShard {
         Ok(outcomes)
     }
 
-    fn delete_offset(
+    pub(super) fn delete_offset(
         &mut self,
         group: &str,
         topic: &str,
@@ -208,50 +208,5 @@ impl GroupShard {
                 }
             }
         }
-    }
-
-    /// Deletes expired offsets, and groups that have neither members nor offsets left.
-    pub(super) fn expire_offsets(&mut self, turn: &Turn, effects: &mut Effects<GroupResponse>) {
-        let ids: BTreeSet<String> = self.groups.keys().cloned().collect();
-        for id in ids {
-            let (expired, all) = self.expired_offsets(turn, &id);
-            for (topic, partition) in expired {
-                self.delete_offset(&id, &topic, partition, effects);
-            }
-            let is_removable = self
-                .groups
-                .get(&id)
-                .is_some_and(|group| group.is_replaceable());
-            if all && is_removable && !self.offsets.has_open_transactions(&id) {
-                self.drop_group(&id, effects);
-            }
-        }
-    }
-
-    /// The group's expired offsets, and whether all of its offsets have expired.
-    fn expired_offsets(&self, turn: &Turn, id: &str) -> (Vec<(String, i32)>, bool) {
-        let retention = self.config.offsets_retention_ms;
-        let mut expired = Vec::new();
-        let mut all = true;
-        for (topic, partition, offset) in self.offsets.of_group(id) {
-            let is_expired = match self
-                .groups
-                .get(id)
-                .and_then(|g| g.retention_start_ms(offset))
-            {
-                None => false,
-                Some(from_ms) => match offset.expire_ms {
-                    Some(expire_ms) => turn.now_ms >= expire_ms,
-                    None => turn.now_ms - from_ms >= retention,
-                },
-            };
-            let subscribed = self.groups.get(id).is_some_and(|g| g.is_subscribed(topic));
-            if is_expired && !subscribed && !self.offsets.is_pending(id, topic, partition) {
-                expired.push((topic.to_owned(), partition));
-            } else {
-                all = false;
-            }
-        }
-        (expired, all)
     }
 }

@@ -4,13 +4,14 @@
 //! [`GroupShard`] owns the groups, [`offsets`] and timers, and dispatches each request to its
 //! group. Each protocol has a module: [`classic`], [`consumer`] (KIP-848), [`streams`] (KIP-1071)
 //! and [`share`] (KIP-932); [`protocol`] is their common interface. `migrate` converts groups
-//! between the classic and consumer protocols, `commits` handles offset requests, and `records` has
-//! the stored formats. Durable state is always changed together with the record that describes the
-//! change, and [`Shard::replay`] makes the same change from that record.
+//! between the classic and consumer protocols, `commits` handles offset requests, `expiry` removes old
+//! offsets, and `records` has the stored formats. Durable state is always changed together with the
+//! record that describes the change, and [`Shard::replay`] makes the same change from that record.
 
 pub mod classic;
 mod commits;
 pub mod consumer;
+mod expiry;
 mod listing;
 mod migrate;
 mod modern;
@@ -119,6 +120,7 @@ pub struct GroupShard {
     config: GroupConfig,
     groups: HashMap<String, Group>,
     offsets: Offsets,
+    expiry: expiry::Expiry,
     producers: transactions::Producers,
     timers: Timers<Timer>,
     /// The previous metadata image, for detecting deleted topics.
@@ -131,6 +133,7 @@ impl GroupShard {
             config,
             groups: HashMap::new(),
             offsets: Offsets::default(),
+            expiry: expiry::Expiry::default(),
             producers: transactions::Producers::default(),
             timers: Timers::default(),
             image: Arc::default(),
@@ -245,19 +248,19 @@ impl GroupShard {
             },
             Timer::Expiry => {
                 self.expire_offsets(turn, effects);
-                self.schedule_expiry(turn);
+                let at = turn.clock_ms + self.config.retention_check_ms;
+                self.timers.schedule(Timer::Expiry, at);
             }
         }
     }
 
-    fn schedule_expiry(&mut self, turn: &Turn) {
-        let at = turn.clock_ms + self.config.retention_check_ms;
-        self.timers.schedule(Timer::Expiry, at);
-    }
-
     /// Sets the group's member timer to the earliest member deadline.
     fn reschedule_member_timer(&mut self, id: &str) {
-        let deadline = self.groups.get(id).and_then(|g| g.next_deadline());
+        let group = self.groups.get(id);
+        if group.is_some_and(|group| !group.is_empty()) {
+            self.expiry.forget(id);
+        }
+        let deadline = group.and_then(|g| g.next_deadline());
         let key = Timer::Members {
             group: id.to_owned(),
         };
@@ -272,6 +275,7 @@ impl GroupShard {
         let Some(group) = self.groups.remove(id) else {
             return;
         };
+        self.expiry.forget(id);
         for timer in group.timers(id) {
             self.timers.cancel(&timer);
         }
@@ -297,6 +301,7 @@ impl Shard for GroupShard {
                     return Ok(());
                 };
                 let value = records::read_committed(value)?;
+                self.expiry.replay(&group, record.timestamp_ms);
                 if !self.groups.contains_key(&group) {
                     let simple = ClassicGroup::new(&group, record.timestamp_ms);
                     self.groups.insert(group.clone(), Group::Classic(simple));
@@ -355,7 +360,7 @@ impl Shard for GroupShard {
             self.start_streams(turn, &id);
             self.start_share(turn, &id);
         }
-        self.schedule_expiry(turn);
+        self.start_expiry(turn);
     }
 
     fn handle(

@@ -224,3 +224,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_entry_that_was_released_in_the_future_is_due_at_once() {
+    let mut store = Store::new(Listeners::default());
+    store.claim(1, 0);
+    store.call(KeyedCall::Write(WriteCall {
+        owner: owner(1),
+        sequence: 1,
+        changes: Vec::new(),
+        release_until_ms: Some(5000),
+        deletes: false,
+    }));
+    for (now_ms, left_ms) in [(1000, 4000), (-3_600_000, 0)] {
+        store.turn.now_ms = now_ms;
+        store.reload();
+        assert_eq!(store.shard.next_deadline(), Some(left_ms));
+    }
+}

@@ -22,6 +22,7 @@ use kafka_protocol::error::ResponseError;
 use state::{EndAction, Identity, State, TopicPartition, Transaction};
 use std::collections::HashMap;
 use tidelog_broker_metadata::config::BrokerConfig;
+use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
 
 /// How long a producer's next transaction waits for the previous one to complete before the
 /// producer is asked to retry.
@@ -84,9 +85,12 @@ impl TransactionShard {
 
     /// Writes an id's state, and either sets its timer or passes its decision to the marker sender.
     fn persist(&mut self, turn: &Turn, id: &str, effects: &mut Effects<Response>) {
-        let Some(transaction) = self.transactions.get(id) else {
+        let Some(transaction) = self.transactions.get_mut(id) else {
             return;
         };
+        // The times may come from a clock that was ahead.
+        transaction.start_ms = transaction.start_ms.map(|ms| ms.min(turn.now_ms));
+        transaction.updated_ms = transaction.updated_ms.min(turn.now_ms);
         effects.write(records::record(id, transaction));
         self.follow_up(turn, id);
         self.dispatch_ended(effects);
@@ -96,8 +100,8 @@ impl TransactionShard {
         let Some(t) = self.transactions.get(id) else {
             return;
         };
-        let due_ms = match t.state {
-            State::Ongoing => t.start_ms.unwrap_or(t.updated_ms) + i64::from(t.timeout_ms),
+        let (since_ms, period_ms) = match t.state {
+            State::Ongoing => (t.start_ms.unwrap_or(t.updated_ms), t.timeout_ms.into()),
             State::PrepareCommit | State::PrepareAbort => {
                 self.timers.cancel(&id.to_owned());
                 self.ended.push(Ended {
@@ -110,9 +114,13 @@ impl TransactionShard {
                 });
                 return;
             }
-            _ => t.updated_ms.saturating_add(self.config.id_expiration_ms),
+            _ => (t.updated_ms, self.config.id_expiration_ms),
         };
-        let left_ms = due_ms.saturating_sub(turn.now_ms).max(0);
+        let left_ms = period_ms
+            - turn
+                .now_ms
+                .saturating_sub(since_ms)
+                .clamp(0, period_ms.max(0));
         let at = turn.clock_ms.saturating_add(left_ms);
         self.timers.schedule(id.to_owned(), at);
     }
@@ -341,10 +349,14 @@ impl Shard for TransactionShard {
 
     fn replay_marker(&mut self, _marker: &Marker) {}
 
-    fn loaded(&mut self, turn: &Turn, _effects: &mut Effects<Response>) {
+    fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Response>) {
         let ids: Vec<String> = self.transactions.keys().cloned().collect();
         for id in ids {
-            self.follow_up(turn, &id);
+            // A corrected time is stored, so that the next load does not start the period again.
+            match self.transactions[&id].updated_ms > turn.now_ms + CLOCK_SKEW_MAX_MS {
+                true => self.persist(turn, &id, effects),
+                false => self.follow_up(turn, &id),
+            }
         }
     }
 

@@ -119,6 +119,7 @@ impl Coordinator {
         let mut effects = Effects::default();
         shard.loaded(&self.turn, &mut effects);
         self.shard = shard;
+        self.apply_effects(&mut effects);
         self.call(Request::TakeEnded);
     }
 
@@ -577,4 +578,29 @@ fn transactions_are_listed_by_their_age() {
     c.write_markers();
     assert_eq!(listed(&mut c, Some(9)), 1);
     assert_eq!(listed(&mut c, Some(10)), 0);
+}
+
+#[test]
+fn deadlines_from_a_fast_clock_are_one_period_away_despite_failovers() {
+    const ERROR_MS: i64 = 3_600_000;
+    let mut c = Coordinator::new();
+    let pass = |c: &mut Coordinator, period_ms: i64| {
+        c.turn.now_ms -= ERROR_MS;
+        for _ in 0..4 {
+            c.fail_over();
+            c.advance_time(period_ms / 4 - 1);
+        }
+    };
+    c.turn.now_ms += 2 * ERROR_MS;
+    let id = c.init(None).expect("an identity");
+    c.add(id, 0).expect("added");
+    pass(&mut c, TIMEOUT_MS.into());
+    assert_eq!(c.state().state, State::Ongoing);
+    c.advance_time(4);
+    assert_eq!(c.state().state, State::PrepareAbort);
+    c.write_markers();
+    pass(&mut c, config().id_expiration_ms);
+    assert!(c.shard.transactions.contains_key("id"));
+    c.advance_time(4);
+    assert!(c.shard.transactions.is_empty());
 }

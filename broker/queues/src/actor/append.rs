@@ -2,7 +2,7 @@
 
 use super::{Actor, Event, Responder};
 use crate::engine::{AdmissionResult, AdmittedBatch, OutboxMessage};
-use crate::source::{Record, Source as _, cut};
+use crate::source::{Record, cut};
 use crate::{RepublishBatch, RepublishJob, RepublishReport, needs_admission};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
@@ -54,15 +54,8 @@ impl Actor {
     }
 
     fn propose_batch(&mut self, batch: Bytes) -> Proposal {
-        let (start, end) = self.engine.source.bounds();
-        if self.last_append_ms == 0 && start < end {
-            // The previous leader's clock may have been ahead of this one.
-            let last = self.engine.source.record(end - 1).ok().flatten();
-            self.last_append_ms = last.map_or(0, |record| record.timestamp_ms);
-        }
-        self.last_append_ms = self.last_append_ms.max(now_ms());
         let mut batch = BytesMut::from(batch);
-        set_log_append_time(&mut batch, self.last_append_ms);
+        set_log_append_time(&mut batch, now_ms());
         let header =
             BatchHeader::parse(&batch).expect("the broker has validated or built the batch");
         self.partition

@@ -31,7 +31,9 @@ use std::time::Duration;
 use tidelog_broker_cluster::partitions::find::LocalReplica;
 use tidelog_broker_cluster::rpc::{Push, QueueCall, QueueReply};
 use tidelog_broker_metadata::blocking::blocking;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;
+use tidelog_broker_metadata::metadata::version::{
+    FIRST_WITH_CORRECTED_TIMERS, FIRST_WITH_QUEUE_OUTCOMES,
+};
 use tidelog_budget::Charge;
 use tidelog_messaging::Discards;
 use tidelog_messaging::catalog::{Queue, Storage};
@@ -130,7 +132,8 @@ struct Actor {
     ending: ending::Ending,
     /// Whether the engine may have consumers whose broker session has ended.
     must_check_broker_sessions: bool,
-    last_append_ms: i64,
+    /// Both clocks at the last iteration.
+    clocks: (Instant, i64),
     idle_ticks: u32,
     end: Option<End>,
 }
@@ -196,8 +199,10 @@ fn unregister(
     }
 }
 
-fn has_version_8(queues: &QueueManager) -> bool {
-    queues.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
+fn follow_version(engine: &mut Engine, queues: &QueueManager) {
+    let version = queues.cluster.metadata.load().metadata_version();
+    engine.has_version_8 = version >= FIRST_WITH_QUEUE_OUTCOMES;
+    engine.has_version_9 = version >= FIRST_WITH_CORRECTED_TIMERS;
 }
 
 fn refuse(command: Command) {
@@ -221,7 +226,7 @@ impl Actor {
         let (version, now_ms) = (progress.version, now_ms());
         let source = LogSource::new(queues.cluster.clone(), partition.clone());
         let mut engine = Engine::new(queue.clone(), source, progress, now_ms);
-        engine.has_version_8 = has_version_8(&queues);
+        follow_version(&mut engine, &queues);
         engine.budget = Budget::within(queues.indexed.clone());
         let image = queues.cluster.metadata.load_full();
         let topic = image.topic_by_id(Uuid::from_bytes(queue.topic_id));
@@ -254,7 +259,7 @@ impl Actor {
             receivers: Receivers::default(),
             ending: ending::Ending::default(),
             must_check_broker_sessions: true,
-            last_append_ms: 0,
+            clocks: (Instant::now(), now_ms),
             idle_ticks: 0,
             end: None,
         }
@@ -302,6 +307,17 @@ impl Actor {
         }
     }
 
+    /// Returns the time, and tells the engine if the wall clock has jumped.
+    fn read_clock(&mut self) -> i64 {
+        let (now, now_ms) = (Instant::now(), now_ms());
+        let (before, before_ms) = std::mem::replace(&mut self.clocks, (now, now_ms));
+        let jump_ms = now_ms - before_ms - (now - before).as_millis() as i64;
+        if jump_ms.abs() > tidelog_storage::log::CLOCK_SKEW_MAX_MS {
+            self.engine.note_clock_jump(jump_ms);
+        }
+        now_ms
+    }
+
     /// Runs one iteration, which applies the commands in `received`. The commands stay there while
     /// the engine is recovering.
     fn iteration(&mut self, received: &mut Vec<Command>) {
@@ -309,10 +325,11 @@ impl Actor {
         if self.end.is_some() {
             return;
         }
-        if !self.engine.has_version_8 {
-            self.engine.has_version_8 = has_version_8(&self.queues);
+        if !self.engine.has_version_9 {
+            follow_version(&mut self.engine, &self.queues);
         }
-        self.engine.begin_iteration(now_ms());
+        let now_ms = self.read_clock();
+        self.engine.begin_iteration(now_ms);
         self.run_purges();
         let mut commands = std::mem::take(received).into_iter();
         // A seek may start another recovery.

@@ -66,6 +66,13 @@ pub struct AdmittedBatch {
     pub ids: HashMap<u128, usize>,
 }
 
+impl Admission {
+    /// Moves the times of the remembered deduplication ids.
+    pub(super) fn shift_history(&mut self, by_ms: i64) {
+        self.history.iter_mut().for_each(|(ms, _)| *ms += by_ms);
+    }
+}
+
 impl<S: Source> Engine<S> {
     /// Decides which records of a batch the queue accepts. Returns `None` if the batch must be sent
     /// again later.
@@ -189,7 +196,9 @@ impl<S: Source> Engine<S> {
 
     fn remember(&mut self, id: Option<u128>, appended_ms: i64, offset: i64) {
         if let Some(id) = id.filter(|id| self.admission.ids.insert(*id, offset).is_none()) {
-            self.admission.history.push_back((appended_ms, id));
+            self.admission
+                .history
+                .push_back((appended_ms.min(self.now_ms), id));
         }
     }
 

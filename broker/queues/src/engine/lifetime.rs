@@ -5,12 +5,14 @@ use super::Engine;
 use crate::source::Source;
 use tidelog_messaging::catalog::QueueKind;
 
-/// The time that clients get to return after a change of the leader, which may have followed an
-/// outage. An idle expiry that is shorter starts again instead.
+/// Below `metadata.version` 9, the time that clients get to return after a change of the leader,
+/// which may have followed an outage. An idle expiry that is shorter starts again instead.
 const RETURN_MS: u64 = 3_600_000;
 /// The precision of the replicated time of the last use, which may be late by the idle expiry
 /// divided by this number.
 const PRECISION: u64 = 16;
+/// The idle time is replicated at most this often.
+const STEP_MIN_MS: u64 = 5_000;
 
 impl<S: Source> Engine<S> {
     pub fn note_use(&mut self) {
@@ -27,8 +29,10 @@ impl<S: Source> Engine<S> {
         }
     }
 
-    /// Continues the idle time that the previous leader had counted.
+    /// Continues the idle time that the previous leader had counted. Time without a leader does not
+    /// count.
     pub(super) fn restore_last_use(&mut self) {
+        self.last_used_ms = self.now_ms - self.info.idle_ms;
         if let Some(idle_ms) = self.settings().idle_expiry_ms
             && self.info.unused_after_ms != 0
         {
@@ -39,6 +43,14 @@ impl<S: Source> Engine<S> {
     }
 
     pub(super) fn record_last_use(&mut self) {
+        if self.has_version_9 {
+            let period_ms = self.settings().idle_expiry_ms.unwrap_or(0);
+            let step_ms = (period_ms / PRECISION).max(STEP_MIN_MS) as i64;
+            let idle_ms = (self.idle_expiry_ms()).map_or(0, |_| self.now_ms - self.last_used_ms);
+            self.info.idle_ms = idle_ms.max(0) / step_ms * step_ms;
+            self.info.unused_after_ms = 0;
+            return;
+        }
         match self.settings().idle_expiry_ms.filter(|ms| *ms > RETURN_MS) {
             None => self.info.unused_after_ms = 0,
             Some(idle_ms) if self.last_used_ms > self.info.unused_after_ms => {

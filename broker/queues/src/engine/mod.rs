@@ -9,6 +9,7 @@ mod ack_history;
 mod admission;
 mod annotations;
 mod arrivals;
+mod clock;
 mod consumers;
 mod dead_letters;
 mod entries;
@@ -80,6 +81,10 @@ pub struct Engine<S> {
     /// Whether the state of `metadata.version` 8 is replicated. Otherwise that state is lost with
     /// this engine.
     pub has_version_8: bool,
+    /// Whether the idle time and the clock are replicated.
+    pub has_version_9: bool,
+    /// A jump of the clock that the deadlines have not followed yet.
+    clock_jump_ms: i64,
     /// Whether the timestamps of the records are the times of their appends.
     pub has_append_time: bool,
     /// The scan position. Each earlier message is finished, or is in the index or in the outbox.
@@ -169,6 +174,8 @@ impl<S: Source> Engine<S> {
             consumers: Consumers::restore(replicated_info, &progress.named),
             outbox: Outbox::default(),
             has_version_8: true,
+            has_version_9: true,
+            clock_jump_ms: 0,
             has_append_time: true,
             budget: Budget::default(),
             queue,
@@ -193,6 +200,7 @@ impl<S: Source> Engine<S> {
         };
         engine.restore_sessions(sessions.into_values());
         engine.restore_last_use();
+        engine.compare_clocks();
         engine
     }
 
@@ -221,6 +229,7 @@ impl<S: Source> Engine<S> {
         self.drop_below(start);
         self.recover();
         if !self.is_recovering() {
+            self.follow_clock_jump();
             if self.is_held() {
                 self.note_use();
             }
@@ -305,6 +314,7 @@ impl<S: Source> Engine<S> {
         let lists_consumers = self.has_version_8 && self.queue.definition.owner.is_none();
         (step.named).extend(self.consumers.replicate(&mut self.info, lists_consumers));
         self.record_last_use();
+        self.record_clock(&step);
         self.totals.add(step.totals);
         let mut info = self.info;
         if self.has_version_8 {

@@ -230,6 +230,14 @@ impl<S: Source> Engine<S> {
         });
     }
 
+    pub(super) fn shift_locks(&mut self, by_ms: i64) {
+        let locked = self.sessions.by_key.values().filter(|s| s.lock != 0);
+        for mut session in Vec::from_iter(locked.cloned()) {
+            session.deadline_ms = session.deadline_ms.saturating_add(by_ms);
+            self.store_session(session);
+        }
+    }
+
     pub(super) fn expire_sessions(&mut self) {
         while let Some(&(deadline_ms, lock)) = self.sessions.deadlines.first()
             && deadline_ms <= self.now_ms

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_CORRECTED_TIMERS;
 use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::log::ProducerExpiry;
@@ -37,8 +38,9 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
             now_ms: now_ms(),
             expiration_ms,
             keep_max,
+            corrects_future: image.metadata_version() >= FIRST_WITH_CORRECTED_TIMERS,
         };
-        ticked.retain(|_, at| expiry.now_ms - *at < tick_ms);
+        ticked.retain(|_, at| (0..tick_ms).contains(&(expiry.now_ms - *at)));
         let groups = image.topics.values().flat_map(|t| &t.partitions);
         for group in groups.map(|p| p.group) {
             let Some(partition) = cluster.node.partition(group) else {

@@ -24,6 +24,7 @@ const NEARLY_FULL_INTERVAL: Duration = Duration::from_secs(5);
 /// Runs until `stop` is set.
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let interval = Duration::from_millis(cluster.config.fixed.log_retention_check_interval_ms);
+    let mut pauses = super::pauses(interval).peekable();
     let mut checked = Instant::now();
     let mut warned = false;
     // Each task ends with its proposal, within `request.timeout.ms`.
@@ -42,11 +43,12 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         let pause = if nearly_full {
             interval.min(NEARLY_FULL_INTERVAL)
         } else {
-            interval
+            *pauses.peek().unwrap_or(&interval)
         };
         let check = checked.elapsed() >= pause;
         if check {
             checked = Instant::now();
+            pauses.next();
         }
         let partitions = {
             let image = cluster.metadata.load();
@@ -59,7 +61,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         }
         last_scan = Instant::now();
         let scanned_cluster = cluster.clone();
-        let work = move || scan(&scanned_cluster, check);
+        let work = move || scan(&scanned_cluster, last_scan, check);
         let expired = cluster.node.host().spawn_blocking(work).await;
         for (partition, start) in expired.unwrap_or_default() {
             // Without a majority, the next check retries.
@@ -77,9 +79,9 @@ pub(crate) fn is_nearly_full(cluster: &Cluster) -> bool {
     cluster.node.disk_free_bytes() < reserve.saturating_mul(2)
 }
 
-/// Rolls old segments. If `check` is set, returns the new log start offsets of the partitions that
-/// this broker leads.
-fn scan(cluster: &Cluster, check: bool) -> Vec<(Arc<Partition>, i64)> {
+/// Rolls old segments and counts the ages of records. If `check` is set, returns the new log start
+/// offsets of the partitions that this broker leads.
+fn scan(cluster: &Cluster, began: Instant, check: bool) -> Vec<(Arc<Partition>, i64)> {
     let image = cluster.metadata.load_full();
     let settings = cluster.settings();
     let now = now_ms();
@@ -93,18 +95,23 @@ fn scan(cluster: &Cluster, check: bool) -> Vec<(Arc<Partition>, i64)> {
             let Some(partition) = cluster.node.partition(group) else {
                 continue;
             };
-            partition.log().maybe_roll(now);
+            let log = partition.log();
+            log.maybe_roll(now);
+            if check {
+                let lead_max_ms = match config.log_append_time {
+                    true => 0,
+                    false => config.timestamp_after_max_ms,
+                };
+                log.notice_future_times((began.into_std(), now), lead_max_ms);
+            }
+            log.count_time(began.into_std());
             if !check || !config.delete || is_mirror {
                 continue;
             }
             if !matches!(partition.role(), Role::Leader { ready: true, .. }) {
                 continue;
             }
-            let start = partition.log().retention_candidate(
-                now,
-                config.retention_ms,
-                config.retention_bytes,
-            );
+            let start = log.retention_candidate(now, config.retention_ms, config.retention_bytes);
             expired.extend(start.map(|start| (partition, start)));
         }
     }

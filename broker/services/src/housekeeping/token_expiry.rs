@@ -1,12 +1,14 @@
 //! Removes expired delegation tokens. Only the metadata leader does this. An expired token cannot
-//! authenticate even before it is removed.
+//! authenticate even before it is removed. Tokens that were issued by a clock that was ahead get an
+//! earlier expiry.
 
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes::propose;
-use tidelog_broker_metadata::metadata::access::tokens::AlterTokens;
+use tidelog_broker_metadata::metadata::access::tokens::{AlterTokens, Renewal, TokenRecord};
 use tidelog_broker_metadata::metadata::command::Command;
+use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
 use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 
@@ -14,20 +16,23 @@ use tokio::sync::watch;
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let fixed = &cluster.config.fixed;
     let interval = Duration::from_millis(fixed.delegation_token_expiry_check_interval_ms);
-    loop {
+    for pause in super::pauses(interval) {
         tokio::select! {
-            () = tokio::time::sleep(interval) => {}
+            () = tokio::time::sleep(pause) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
         let now = now_ms();
         let image = cluster.metadata.load_full();
         let mut tokens = image.access.tokens.values();
         let is_due = tokens.any(|token| token.expires_at <= now);
-        if !is_due || cluster.node.metadata_leader() != Some(cluster.id) {
+        let correction = |token| correction(token, now, fixed.delegation_token_expiry_time_ms);
+        let renew = Vec::from_iter(image.access.tokens.values().filter_map(correction));
+        if (!is_due && renew.is_empty()) || cluster.node.metadata_leader() != Some(cluster.id) {
             continue;
         }
         let command = Command::AlterTokens(AlterTokens {
             remove_expired_by: Some(now),
+            renew,
             ..AlterTokens::default()
         });
         // The next check retries.
@@ -37,5 +42,35 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
                 rejection.message
             );
         }
+    }
+}
+
+/// Returns the expiry that a token from the future would have got now, if that is earlier.
+fn correction(token: &TokenRecord, now_ms: i64, expiry_time_ms: i64) -> Option<Renewal> {
+    let lifetime_ms = token.max_expires_at.saturating_sub(token.issued_at);
+    let expires_at = now_ms.saturating_add(expiry_time_ms.min(lifetime_ms));
+    let is_future = token.issued_at > now_ms + CLOCK_SKEW_MAX_MS;
+    (is_future && token.expires_at > expires_at).then(|| Renewal {
+        id: token.id.clone(),
+        expires_at,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_token_from_the_future_is_shortened_and_only_once() {
+        let mut token = TokenRecord {
+            issued_at: 1_000_000,
+            expires_at: 1_000_100,
+            max_expires_at: 1_000_700,
+            ..TokenRecord::default()
+        };
+        assert!(correction(&token, 999_000, 100).is_none());
+        token.expires_at = correction(&token, 0, 100).expect("a correction").expires_at;
+        assert_eq!(token.expires_at, 100);
+        assert!(correction(&token, 50, 100).is_none());
     }
 }

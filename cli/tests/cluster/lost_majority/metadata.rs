@@ -51,7 +51,7 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
             "{orders}"
         );
         ensure!(
-            orders["last_timestamp_ms"] == 1_700_000_000_000_i64,
+            orders["last_timestamp_ms"] == *tidelog_tests::batch::TIMESTAMP_MS,
             "{orders}"
         );
         ensure!(

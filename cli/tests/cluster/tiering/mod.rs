@@ -121,6 +121,8 @@ impl Tiered {
             ("remote.storage.enable", "true"),
             ("retention.ms", "-1"),
             ("local.retention.bytes", "0"),
+            // The timestamps are old, and segments must roll only by their size.
+            ("segment.ms", "9000000000000"),
         ];
         self.set(topic, &settings).await
     }

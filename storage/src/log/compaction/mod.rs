@@ -32,7 +32,7 @@ pub use throttle::Throttle;
 
 use super::config::LogConfig;
 use super::segment::Segment;
-use super::{AbortedTransaction, PartitionLog};
+use super::{AbortedTransaction, CLOCK_SKEW_MAX_MS, PartitionLog};
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
 use filter::{Filter, LastProducerBatch};
@@ -126,7 +126,7 @@ impl PartitionLog {
         let (clean, dirty) = (bytes(false), bytes(true));
         let dirty_ratio = dirty as f64 / ((clean + dirty) as f64).max(1.0);
         let by_ratio = dirty > 0 && dirty_ratio >= config.min_cleanable_dirty_ratio;
-        let by_horizon = state.horizon_ms.is_some_and(|horizon| horizon <= now_ms);
+        let by_horizon = self.has_passed_horizon(&config, &state, now_ms);
         Some(CompactionNeed {
             dirty_ratio,
             is_due: by_ratio || by_horizon || plan.exceeds_max_lag(&config, now_ms),
@@ -157,9 +157,7 @@ impl PartitionLog {
                 return Ok(report);
             };
             let nothing_new = plan.from >= plan.until;
-            let expired = state
-                .horizon_ms
-                .is_some_and(|horizon| horizon <= run.now_ms);
+            let expired = self.has_passed_horizon(&config, &state, run.now_ms);
             if nothing_new && !(expired && report.rounds == 0) || !(run.should_continue)() {
                 return Ok(report);
             }
@@ -170,6 +168,12 @@ impl PartitionLog {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Whether a tombstone or a marker is due for removal.
+    fn has_passed_horizon(&self, config: &LogConfig, state: &CompactionState, now_ms: i64) -> bool {
+        let counted = (self.ages.lock()).horizons_passed_below(config.delete_retention_ms);
+        counted.is_some() || state.horizon_ms.is_some_and(|horizon| horizon <= now_ms)
     }
 
     /// Runs one round. Returns whether it was the last round needed, or `None` if it was aborted.
@@ -189,7 +193,9 @@ impl PartitionLog {
         };
         let producers = self.last_producer_batches();
         let state = *self.compaction.lock();
+        let passed_below = (self.ages.lock()).horizons_passed_below(config.delete_retention_ms);
         let mut filter = Filter {
+            passed_below,
             map: &map,
             limit,
             now_ms: run.now_ms,
@@ -216,6 +222,9 @@ impl PartitionLog {
             state.clean_until = limit;
             state.horizon_ms = horizon_ms;
         })?;
+        if passed_below.is_some() || horizon_ms.is_none() {
+            self.ages.lock().forget_horizons();
+        }
         Ok(Some(limit >= plan.until))
     }
 
@@ -248,15 +257,16 @@ impl PartitionLog {
             return None;
         }
         let stable = self.last_stable_offset().min(closed_before);
-        let young = |segment: &Segment| {
+        let young = |segment: &Segment, end: Offset| {
+            let timestamp = || (self.ages.lock()).bound(segment.retention_timestamp(), end, now_ms);
             config.min_compaction_lag_ms > 0
-                && segment.retention_timestamp()
-                    > now_ms.saturating_sub(config.min_compaction_lag_ms)
+                && timestamp() > now_ms.saturating_sub(config.min_compaction_lag_ms)
         };
         let segments = self.segments.read();
         let closed: Vec<ClosedSegment> = segments
             .windows(2)
-            .take_while(|pair| pair[1].base_offset <= stable && !young(&pair[0]))
+            .take_while(|pair| pair[1].base_offset <= stable)
+            .take_while(|pair| !young(&pair[0], pair[1].base_offset))
             .take_while(|pair| self.may_be_replaced(&pair[0]))
             .map(|pair| (pair[0].clone(), pair[1].base_offset))
             .collect();
@@ -376,12 +386,14 @@ impl Plan {
         }
         let dirty = self.segments.iter().filter(|(_, end)| *end > self.from);
         dirty
-            .filter_map(|(segment, _)| segment.header_at(0).ok())
+            .filter_map(|(segment, _)| Some((segment, segment.header_at(0).ok()?.0)))
             // The age of a batch without a timestamp is unknown.
-            .filter(|(header, _)| header.max_timestamp >= 0)
-            .any(|(header, _)| {
-                let age_ms = now_ms.saturating_sub(header.max_timestamp);
-                age_ms > config.max_compaction_lag_ms
+            .filter(|(_, header)| header.max_timestamp >= 0)
+            .any(|(segment, header)| {
+                // A record from the future may have any age, and early compaction does no harm.
+                let is_future = header.max_timestamp > now_ms.saturating_add(CLOCK_SKEW_MAX_MS);
+                let age_ms = now_ms.saturating_sub(header.max_timestamp.min(segment.created_ms));
+                is_future || age_ms > config.max_compaction_lag_ms
             })
     }
 }

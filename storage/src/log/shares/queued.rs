@@ -87,6 +87,13 @@ pub struct QueueInfo {
     pub restored_ms: i64,
     #[prost(int64, tag = "10")]
     pub restored_below: i64,
+    /// How long the queue's leaders have seen it unused. It replaces `unused_after_ms` from
+    /// `metadata.version` 9.
+    #[prost(int64, tag = "11")]
+    pub idle_ms: i64,
+    /// A recent reading of the clock by which the deadlines were set, from `metadata.version` 9.
+    #[prost(int64, tag = "12")]
+    pub clock_ms: i64,
 }
 
 impl QueueInfo {

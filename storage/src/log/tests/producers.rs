@@ -128,6 +128,7 @@ fn a_new_producer_must_start_at_sequence_zero_when_required() {
         now_ms,
         expiration_ms: 100,
         keep_max: 9,
+        corrects_future: true,
     };
     let dir = scratch();
     let log = open(dir.path(), None);

@@ -246,7 +246,7 @@ fn segments_roll_at_the_configured_age() {
     let now = super::super::segment::now_ms();
     let ends_after = |config: LogConfig| {
         log.update_config(config);
-        append(&log, &Sample::default(), 1);
+        append(&log, &Sample::of(1, 10, now), 1);
         let count = log.segments().len();
         (0..200).find(|seconds| {
             log.maybe_roll(now + seconds * 1_000);

@@ -226,6 +226,7 @@ fn producers_expire_only_by_replicated_commands() {
         now_ms,
         expiration_ms: 100,
         keep_max,
+        corrects_future: true,
     };
     let ids = |log: &PartitionLog| -> Vec<i64> {
         log.producers().iter().map(|p| p.producer_id).collect()

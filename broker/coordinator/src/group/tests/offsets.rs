@@ -159,3 +159,51 @@ fn oversized_metadata_is_rejected_per_partition() {
     assert_eq!(commit(40_000, "\u{fc}".repeat(16_383)), Ok(()));
     assert_eq!(commit(40_000, "\u{fc}".repeat(16_384)), large);
 }
+
+#[test]
+fn offsets_expire_although_failovers_are_more_frequent_than_checks() {
+    let mut world = retaining();
+    simple_commit(&mut world, 5);
+    world.now_ms += 7 * DAY_MS;
+    world.fail_over();
+    world.advance(world.config.retention_check_ms / 10);
+    assert_eq!(fetch(&mut world), None);
+}
+
+#[test]
+fn offsets_from_a_fast_clock_expire_after_one_period_despite_failovers() {
+    for has_member in [false, true] {
+        let mut world = retaining();
+        world.now_ms += 365 * DAY_MS;
+        world.fail_over();
+        if has_member {
+            let generation = form(&mut world, &["a"]);
+            world.call(Request::Commit(commit_request("a", generation, 5)));
+            world.advance(60_000);
+            world.commit_all();
+            assert_eq!(world.state(), State::Empty);
+        } else {
+            simple_commit(&mut world, 5);
+        }
+        world.now_ms -= 365 * DAY_MS;
+        let days = (1..30).find(|_| {
+            world.fail_over();
+            world.advance(DAY_MS);
+            fetch(&mut world).is_none()
+        });
+        assert_eq!(days, Some(8));
+    }
+}
+
+#[test]
+fn a_clock_that_is_briefly_behind_expires_no_offset() {
+    let mut world = retaining();
+    world.now_ms += 365 * DAY_MS;
+    simple_commit(&mut world, 5);
+    for error_ms in [-365 * DAY_MS, 365 * DAY_MS] {
+        world.now_ms += error_ms;
+        world.fail_over();
+        world.advance(DAY_MS / 24);
+        assert_eq!(fetch(&mut world), Some(5));
+    }
+}

@@ -13,6 +13,7 @@ use tidelog_broker_cluster::rpc::keyed::{
     ClaimCall, Field, KeyedCall, KeyedReply, Origin, Owner, ReadCall, UpdateCall, WriteCall,
 };
 use tidelog_messaging::catalog::BrokerSessionId;
+use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
 use tokio::sync::mpsc;
 
 /// The interval at which a due entry is reported.
@@ -103,6 +104,8 @@ struct Content {
 #[derive(Default)]
 struct Entry {
     head: Head,
+    /// When the head was written.
+    written_ms: i64,
     fields: BTreeMap<String, Content>,
     bytes: usize,
 }
@@ -235,7 +238,7 @@ impl KeyedShard {
         write(output, &address, Some(head.encode_to_vec()));
         set_timer(&mut self.timers, turn, address, head.next_report_ms(turn));
         let entry = self.entries.entry(key.to_owned()).or_default();
-        entry.head = head;
+        (entry.head, entry.written_ms) = (head, turn.now_ms);
         entry
     }
 
@@ -463,12 +466,11 @@ impl KeyedShard {
 
     fn schedule_reports(&mut self, turn: &Turn) {
         for (key, entry) in &self.entries {
-            set_timer(
-                &mut self.timers,
-                turn,
-                address(key, None),
-                entry.head.next_report_ms(turn),
-            );
+            // A time from a clock that was ahead is reported at once, so that its owner can correct it.
+            let is_future = entry.written_ms > turn.now_ms + CLOCK_SKEW_MAX_MS;
+            let at_ms = entry.head.next_report_ms(turn);
+            let at_ms = at_ms.map(|ms| if is_future { turn.now_ms } else { ms });
+            set_timer(&mut self.timers, turn, address(key, None), at_ms);
         }
     }
 }
@@ -483,8 +485,9 @@ impl Shard for KeyedShard {
         match (field, record.value) {
             (None, None) => drop(self.entries.remove(&key)),
             (None, Some(value)) => {
-                self.entries.entry(key).or_default().head =
-                    Head::decode(value).map_err(malformed)?;
+                let head = Head::decode(value).map_err(malformed)?;
+                let entry = self.entries.entry(key).or_default();
+                (entry.head, entry.written_ms) = (head, record.timestamp_ms);
             }
             (Some(name), None) => drop(
                 self.entries

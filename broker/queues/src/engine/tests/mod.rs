@@ -1,6 +1,7 @@
 //! Tests the engine against a model that keeps one state for each message.
 
 mod ack_history;
+mod clocks;
 mod conservation;
 mod consumers;
 mod dead_letters;
@@ -108,9 +109,9 @@ impl Leader {
 
     fn fail_over(&mut self) {
         let (queue, log) = (self.engine.queue.clone(), self.engine.source.clone());
-        let has_append_time = self.engine.has_append_time;
+        let flags = (self.engine.has_append_time, self.engine.has_version_9);
         self.engine = Engine::new(queue, log, self.progress.clone(), self.now_ms);
-        self.engine.has_append_time = has_append_time;
+        (self.engine.has_append_time, self.engine.has_version_9) = flags;
         self.engine.restore_ids_from(0);
     }
 

@@ -1,8 +1,8 @@
 //! `cleanup.policy=consumed`: deletes the records that all share groups finished at least
 //! `retention.consumed.ms` ago, and that no consumer group with a committed offset still needs.
 //!
-//! The leader samples how far the groups have finished, so timestamps play no part. A new leader
-//! starts the time again. The leader advances the log start offset, and each replica's cleaner
+//! Each replica samples how far the groups have finished, so timestamps play no part, and a new
+//! leader continues the count. The leader advances the log start offset, and each replica's cleaner
 //! removes the finished records beyond it ([`gaps`]). Only Pub/Sub's retention counts from the append.
 //! A broker whose disk is nearly full does not wait for `retention.consumed.ms`.
 
@@ -10,7 +10,7 @@ mod gaps;
 
 use super::cleaner::Removals;
 use futures_util::future::join_all;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
@@ -33,40 +33,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval while the disk is nearly full.
 const URGENT_INTERVAL: Duration = Duration::from_secs(2);
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most samples of one partition within its retention time.
-const SAMPLES_MAX: u32 = 16;
 
-/// When the finished offset of a partition was first seen at which value, oldest first.
-#[derive(Debug, Default)]
-struct Samples(VecDeque<(Instant, i64)>);
-
-impl Samples {
-    /// Adds a sample, and returns the offset below which all records have been finished for `kept`.
-    fn advance(&mut self, now: Instant, finished: i64, kept: Duration) -> Option<i64> {
-        // A group may have been rewound, or have started at an old record.
-        for (_, offset) in &mut self.0 {
-            *offset = finished.min(*offset);
-        }
-        let is_due = |(time, offset): &(Instant, i64)| {
-            *offset < finished && now - *time >= kept / SAMPLES_MAX
-        };
-        if self.0.back().is_none_or(is_due) {
-            self.0.push_back((now, finished));
-        }
-        let is_old = |(time, _): &&(Instant, i64)| now - *time >= kept;
-        while self.0.get(1).filter(is_old).is_some() {
-            self.0.pop_front();
-        }
-        self.0.front().filter(is_old).map(|(_, offset)| *offset)
-    }
-}
-
-/// The samples of the partitions.
-#[derive(Default)]
-struct History {
-    starts: HashMap<GroupId, Samples>,
-    gaps: HashMap<GroupId, gaps::Sample>,
-}
+/// The samples of the partitions' gaps.
+type History = HashMap<GroupId, gaps::Sample>;
 
 /// A partition that this broker leads, and how far its share groups allow trimming it.
 struct Candidate {
@@ -137,6 +106,8 @@ fn scan(cluster: &Cluster, mut before: History, now: Instant) -> (History, Findi
             let log = partition.log();
             let has_started = own_group.is_none_or(|name| log.share_version(name).is_some());
             let Some(finished) = log.finished_offset().filter(|_| has_started) else {
+                // Without a group nothing is finished, which ends the count.
+                log.finished_for(now.into_std(), 0, Duration::MAX);
                 continue;
             };
             let is_pool = topic.name == TEMPORARY_QUEUES;
@@ -145,18 +116,16 @@ fn scan(cluster: &Cluster, mut before: History, now: Instant) -> (History, Findi
             let kept = Duration::from_millis(kept_ms.max(window_ms.unwrap_or(0)));
             if !config.tiering.is_enabled && log.may_remove_finished() {
                 let kept = kept.max(Duration::from_millis(from_append_ms));
-                let previous = before.gaps.remove(&group);
+                let previous = before.remove(&group);
                 let (sample, found) = gaps::check(log, previous, (now, kept), is_urgent);
-                history.gaps.insert(group, sample);
+                history.insert(group, sample);
                 findings.gaps.extend(found.map(|found| (group, found)));
             }
+            let start = log.finished_for(now.into_std(), finished, kept);
             let is_led = matches!(partition.role(), Role::Leader { ready: true, .. });
             if !is_led || finished <= log.log_start_offset() {
                 continue;
             }
-            let mut samples = before.starts.remove(&group).unwrap_or_default();
-            let start = samples.advance(now, finished, kept);
-            history.starts.insert(group, samples);
             let start = start.and_then(|start| older_than(log, start, from_append_ms));
             if let Some(start) = start.filter(|start| *start > log.log_start_offset()) {
                 findings.candidates.push(Candidate {
@@ -307,30 +276,4 @@ pub async fn local_commits(
 fn lower(lowest: &mut BTreeMap<u64, i64>, group: u64, offset: i64) {
     let known = lowest.entry(group).or_insert(offset);
     *known = offset.min(*known);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    proptest! {
-        #[test]
-        fn records_stay_for_the_retention_and_go_soon_after(
-            kept in 0..200_usize,
-            steps in prop::collection::vec(prop_oneof![20 => 0..3_i64, 1 => -30..0_i64], 1..400),
-        ) {
-            let (zero, mut samples, mut seen) = (Instant::now(), Samples::default(), Vec::new());
-            let seconds = |count: usize| Duration::from_secs(count as u64);
-            for (now, step) in steps.into_iter().enumerate() {
-                let finished = seen.last().unwrap_or(&0) + step;
-                seen.push(finished);
-                let start = samples.advance(zero + seconds(now), finished, seconds(kept));
-                let lowest_within = |time| seen[now.checked_sub(time)?..].iter().min().copied();
-                prop_assert!(start <= lowest_within(kept));
-                prop_assert!(start >= lowest_within(kept + kept / SAMPLES_MAX as usize + 1));
-                prop_assert!(samples.0.len() <= SAMPLES_MAX as usize + 2);
-            }
-        }
-    }
 }

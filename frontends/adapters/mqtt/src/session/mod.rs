@@ -1,6 +1,7 @@
 //! MQTT sessions and their stored state. A session has one owner at a time, which is either a
 //! connection or a broker that acts for a connection that has ended.
 
+mod absence;
 pub mod discards;
 pub mod groups;
 mod owned;

@@ -63,7 +63,7 @@ impl Session {
             )
         };
         let mut state = State::decode(fields).map_err(malformed)?;
-        state.lifetime.disconnected_ms.get_or_insert_with(now_ms);
+        state.lifetime.end_step(now_ms());
         Ok(Session {
             server: server.clone(),
             client_id: client_id.to_owned(),
@@ -284,8 +284,8 @@ impl Session {
         server.complete(&target, is_retained, end).await
     }
 
-    /// Releases the session to the keyed store, which reports it when its will or its expiry is
-    /// due. A session that is not persistent is deleted instead.
+    /// Releases the session to the keyed store, which reports it when its will, its expiry or
+    /// the end of a step is due. A session that is not persistent is deleted instead.
     pub async fn release(&mut self) {
         self.state
             .lifetime
@@ -295,9 +295,11 @@ impl Session {
         loop {
             let ownership = match self.settle().await {
                 Ok(()) if !self.is_persistent() => OwnershipChange::Delete,
-                Ok(()) => OwnershipChange::ReleaseUntil(
-                    self.state.will_due_ms().unwrap_or(self.state.expires_ms()),
-                ),
+                Ok(()) => {
+                    let due_ms = self.state.will_due_ms().unwrap_or(self.state.expires_ms());
+                    self.touch(Part::Lifetime);
+                    OwnershipChange::ReleaseUntil(self.state.lifetime.begin_step(now_ms(), due_ms))
+                }
                 Err(_) => OwnershipChange::ReleaseUntil(now_ms() + RETRY_DELAY.as_millis() as i64),
             };
             match self.write(ownership).await {

@@ -30,6 +30,9 @@ pub struct Lifetime {
     /// `metadata.version` 8.
     #[prost(string, tag = "3")]
     pub user: String,
+    /// Set while the session is released. Older builds drop it, and count all time.
+    #[prost(message, optional, tag = "4")]
+    pub step: Option<super::absence::Step>,
 }
 
 /// A planned append, which is committed before the first attempt. It lets any later owner of the
@@ -265,7 +268,7 @@ mod tests {
             let mut subscriptions = Subscriptions::default();
             subscriptions.insert(&filter, Subscription::default());
             let state = State {
-                lifetime: Lifetime { expiry_seconds, disconnected_ms: Some(5), user: "ann".to_owned() },
+                lifetime: Lifetime { expiry_seconds, disconnected_ms: Some(5), user: "ann".to_owned(), step: None },
                 will: Some(Box::new(Will { delay_seconds, ..Will::default() })),
                 progress: Progress { last_id: id.into(), ..Progress::default() },
                 subscriptions,

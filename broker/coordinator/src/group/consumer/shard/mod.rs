@@ -370,6 +370,7 @@ impl GroupShard {
             let group = Group::Consumer(ConsumerGroup::default());
             self.groups.insert(id.clone(), group);
         }
+        self.expiry.replay(&id, record.timestamp_ms);
         if let Some(group) = self.consumer(&id) {
             group.apply(&change);
         }

@@ -120,6 +120,7 @@ impl GroupShard {
             let group = Group::Streams(StreamsGroup::default());
             self.groups.insert(id.clone(), group);
         }
+        self.expiry.replay(&id, record.timestamp_ms);
         if let Some(group) = self.streams(&id) {
             group.apply(&change);
         }

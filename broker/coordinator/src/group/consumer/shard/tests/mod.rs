@@ -479,3 +479,49 @@ fn producers_commit_with_a_members_epoch_or_without_a_member() {
     let stale = Some(ResponseError::StaleMemberEpoch);
     assert_eq!(world.commit_transactional_as(6, "a", 4, 0), stale);
 }
+
+#[test]
+fn offsets_are_kept_for_the_retention_after_the_group_becomes_empty() {
+    let settings = [
+        ("offsets.retention.minutes", "1"),
+        ("offsets.retention.check.interval.ms", "1000"),
+    ];
+    let wait = |world: &mut World, seconds| {
+        for _ in 0..seconds {
+            world.turn.now_ms += 1_000;
+            world.advance_clock(1_000);
+        }
+    };
+    for fails_over in [false, true] {
+        let mut world = World::new(&settings);
+        world.shard.loaded(&world.turn, &mut Effects::default());
+        world.consumer_heartbeat("a", 0);
+        assert_eq!(world.commit("a", 1, 9), None);
+        wait(&mut world, 40);
+        world.consumer_heartbeat("a", -1);
+        wait(&mut world, 50);
+        let epoch = world.consumer_heartbeat("b", 0).member_epoch;
+        assert!(epoch > 1 && world.shard.offsets.len() == 1);
+        world.consumer_heartbeat("b", -1);
+        let emptied_ms = world.turn.now_ms;
+        wait(&mut world, 30);
+        if fails_over {
+            world.shard = GroupShard::new(GroupConfig::of(&config(&settings)));
+            for record in &world.written {
+                let record = Record {
+                    offset: 0,
+                    timestamp_ms: emptied_ms,
+                    key: &record.key,
+                    value: record.value.as_deref(),
+                    transaction: None,
+                };
+                world.shard.replay(&record).unwrap();
+            }
+            world.shard.loaded(&world.turn, &mut Effects::default());
+        }
+        wait(&mut world, 29);
+        assert_eq!(world.shard.offsets.len(), 1);
+        wait(&mut world, 2);
+        assert!(world.shard.offsets.is_empty() && world.shard.groups.is_empty());
+    }
+}
