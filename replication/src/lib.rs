@@ -57,6 +57,7 @@ pub use node::quorum::{Quorum, QuorumReplica};
 pub use node::{Node, NodeMetrics, RebuildProgress};
 pub use partition::{Appended, Partition, PartitionSpec, Proposal, Role, ShareProposal};
 pub use raft::types::entry_kind_name;
+pub use registry::disks::{DiskUse, WriteFault};
 pub use remote_reader::RemoteReader;
 pub use slices::detach_if_small;
 pub use tidelog_storage::ids::GroupId;

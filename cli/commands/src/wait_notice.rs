@@ -57,7 +57,11 @@ impl Reporter {
     /// Why the metadata quorum has no leader, if that is the case and a broker reports it.
     async fn diagnose(&self) -> Option<String> {
         let cluster = lock(&self.cluster).clone()?;
-        let diagnosis = async { diagnosis::quorum_error(&Admin::new(cluster).await.ok()?).await };
+        let diagnosis = async {
+            diagnosis::quorum(&Admin::new(cluster).await.ok()?)
+                .await
+                .err()
+        };
         timeout(diagnosis::REQUEST_TIMEOUT, diagnosis).await.ok()?
     }
 }

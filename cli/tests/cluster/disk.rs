@@ -4,11 +4,11 @@
 use std::sync::Mutex;
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use tidelog_jepsen::{History, Kind};
 use tidelog_tests::broker::http_get;
 use tidelog_tests::load::{Load, key_of};
-use tidelog_tests::produce::{PRODUCE_VERSION, batch, request};
+use tidelog_tests::produce::{PRODUCE_VERSION, batch, produce, request};
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, read, topics, wait};
@@ -85,15 +85,14 @@ impl SmallDiskCluster {
         Ok(response.error_code)
     }
 
-    /// Waits until a broker rejects writes to a partition that it leads.
-    async fn wait_for_storage_error(
-        &self,
-        broker: BrokerId,
-        topic: &str,
-        partition: i32,
-    ) -> Result<()> {
+    /// Waits until a partition's leader rejects writes. Leadership moves while the disks fill up.
+    async fn wait_for_storage_error(&self, topic: &str, partition: i32) -> Result<()> {
         wait::until("a storage error", RECOVERY_TIMEOUT, async || {
-            let code = self.produce_to(broker, topic, partition).await?;
+            let leaders = topics::leaders(&self.cluster, 1, topic).await?;
+            let Some(leader) = leaders.get(&partition) else {
+                return Ok(None);
+            };
+            let code = self.produce_to(*leader, topic, partition).await?;
             Ok((code == KAFKA_STORAGE_ERROR).then_some(()))
         })
         .await
@@ -133,42 +132,49 @@ async fn a_full_follower_disk_does_not_block_writes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_leader_disk_stops_only_its_partitions() -> Result<()> {
+async fn a_leader_with_a_full_disk_keeps_only_what_no_other_replica_can_lead() -> Result<()> {
     let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
     };
-    let topic = "full-leader";
-    topics::create(&small.cluster, topic, PARTITIONS, 3).await?;
-    let led = topics::leaders(&small.cluster, 1, topic).await?;
-    let (&partition, &leader) = led.first_key_value().context("a leader")?;
-    let (&other, _) = led
-        .iter()
-        .find(|(_, id)| **id != leader)
-        .context("leaders are spread")?;
-    let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
+    let (cluster, topic, alone) = (&small.cluster, "full-leader", "alone");
+    topics::create(cluster, topic, PARTITIONS, 3).await?;
+    topics::create(cluster, alone, 1, 1).await?;
+    let full = topics::leader_of(cluster, alone, 0).await?;
+    let kafka = cluster.broker(full).kafka;
+    bulk::write(kafka, alone, 0, 1, 0, &mut History::default()).await?;
+    let leads = async |is_leading: bool| {
+        wait::until("leadership to move", RECOVERY_TIMEOUT, async || {
+            let leaders = topics::leaders(cluster, full, topic).await?;
+            let is_complete = leaders.len() == PARTITIONS as usize;
+            let leads_any = leaders.values().any(|leader| *leader == full);
+            Ok((is_complete && leads_any == is_leading).then_some(()))
+        })
+        .await
+    };
+    leads(true).await?;
+    let load = Load::start(&cluster.bootstrap(), topic, PARTITIONS).await?;
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-    small.disk(leader).fill()?;
-    small
-        .wait_for_storage_error(leader, topic, partition)
-        .await?;
-    // The full broker's partition can still be read, and another partition can still be written.
-    let kafka = small.cluster.broker(leader).kafka;
-    ensure!(
-        !read::read_replica(kafka, topic, partition, 10)
-            .await?
-            .is_empty()
-    );
-    for _ in 0..5 {
-        let since = Instant::now();
-        wait::until(
-            "a write to another partition",
-            RECOVERY_TIMEOUT,
-            async || Ok(load.first_ack_after(other, since)),
-        )
-        .await?;
-    }
-    small.disk(leader).free()?;
-    writes_resume(&load, [partition]).await?;
+    small.disk(full).fill()?;
+    leads(false).await?;
+    writes_resume(&load, 0..PARTITIONS).await?;
+
+    // The partition without another replica can be read but not written, and the status says so.
+    let mut wire = Wire::connect(kafka).await?;
+    let rejected = produce(&mut wire, alone, 0, batch(["1".into()])?).await?;
+    ensure!(rejected.error_code == KAFKA_STORAGE_ERROR, "{rejected:?}");
+    ensure!(read::read_replica(kafka, alone, 0, 1).await?.len() == 1);
+    wait::until("the status to fail", RECOVERY_TIMEOUT, async || {
+        let errors = cluster.failing_command(&["cluster", "status"]);
+        let expected = "disks are full or hang: 1: alone-0";
+        Ok(errors.ok().filter(|errors| errors.contains(expected)))
+    })
+    .await?;
+    let (_, metrics) = http_get(cluster.broker(full).http, "/metrics").await?;
+    ensure!(metrics.contains("tidelog_unwritable_partitions 1\n"));
+
+    small.disk(full).free()?;
+    leads(true).await?;
+    cluster.command(&["cluster", "status", "--wait", "60"])?;
     small.check_history(topic, PARTITIONS, load).await
 }
 
@@ -195,14 +201,11 @@ async fn with_all_disks_full_reads_continue_and_writes_resume() -> Result<()> {
     let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
     for round in 0..2 {
         load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-        let led = topics::leaders(&small.cluster, 1, topic).await?;
         for disk in &small.disks {
             disk.fill()?;
         }
-        for (partition, leader) in led {
-            small
-                .wait_for_storage_error(leader, topic, partition)
-                .await?;
+        for partition in 0..PARTITIONS {
+            small.wait_for_storage_error(topic, partition).await?;
         }
         for records in read::read_by_client(&small.cluster.bootstrap(), topic, PARTITIONS).await? {
             ensure!(!records.is_empty(), "nothing read from full disks");
@@ -280,17 +283,7 @@ async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     for disk in &small.disks {
         disk.fill()?;
     }
-    // Leadership may still be moving back to the restarted broker, so look up the leaders on each
-    // attempt.
-    wait::until("a storage error", RECOVERY_TIMEOUT, async || {
-        for (partition, leader) in topics::leaders(&small.cluster, 1, topic).await? {
-            if small.produce_to(leader, topic, partition).await? == KAFKA_STORAGE_ERROR {
-                return Ok(Some(()));
-            }
-        }
-        Ok(None)
-    })
-    .await?;
+    small.wait_for_storage_error(topic, 0).await?;
     for broker in &mut small.cluster.brokers {
         broker.stop().await?;
     }
@@ -320,8 +313,7 @@ async fn deleting_a_topic_frees_space_on_a_full_disk() -> Result<()> {
     for disk in &small.disks {
         disk.fill()?;
     }
-    let leader = topics::leader_of(&small.cluster, kept, 0).await?;
-    small.wait_for_storage_error(leader, kept, 0).await?;
+    small.wait_for_storage_error(kept, 0).await?;
     topics::delete(&small.cluster, 1, deleted).await?;
     writes_resume(&load, [0]).await?;
     small.check_history(kept, 1, load).await

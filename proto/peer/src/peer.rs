@@ -322,6 +322,14 @@ pub struct Heartbeat {
     /// The sender is about to stop: leadership must not be transferred to it.
     #[prost(bool, tag = "2")]
     pub stopping: bool,
+    /// Why the sender cannot write: 0 if it can, 1 for a full disk, and 2 for syncs that hang.
+    #[prost(uint32, tag = "3")]
+    pub write_fault: u32,
+    /// The size of the sender's data volume, or 0 if it is unknown.
+    #[prost(uint64, tag = "4")]
+    pub disk_total_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub disk_free_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Vote {

@@ -323,7 +323,8 @@ impl GroupIo<'_> {
         let is_alive = |broker| self.group.context.transport.is_alive(broker);
         // Without a majority the entry would only stay uncommitted in the log.
         let can_write = raft.has_recent_quorum(now, LEASE) || raft.members().majority(is_alive);
-        let written = can_write.then(|| raft.propose(now, payloads, self));
+        let written =
+            (can_write && !self.group.log.is_full()).then(|| raft.propose(now, payloads, self));
         match written {
             Some(Ok(first)) => self.group.proposers.register(first, proposers),
             Some(Err(_)) | None => {

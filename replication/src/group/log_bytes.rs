@@ -1,6 +1,6 @@
 //! Counts the bytes of Raft log entries in memory.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 /// Bytes of entries that all groups of a broker may keep for followers that lag slightly.
@@ -12,6 +12,8 @@ pub struct LogBytes {
     total_bytes: AtomicU64,
     /// Notified when the total exceeds [`TARGET_BYTES`].
     pub over_target: Notify,
+    /// Partitions accept no entries, because too many wait for syncs that hang.
+    pub is_full: AtomicBool,
 }
 
 impl LogBytes {

@@ -143,6 +143,11 @@ impl GroupLog {
         self.entries.lock().bytes
     }
 
+    /// Whether the broker has no memory for further entries, because its syncs hang.
+    pub fn is_full(&self) -> bool {
+        self.total_bytes.is_full.load(Ordering::Relaxed)
+    }
+
     /// Records the index of the last applied entry.
     pub fn set_applied(&self, index: u64) {
         let mut entries = self.entries.lock();

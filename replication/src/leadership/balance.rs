@@ -1,9 +1,11 @@
-//! Leader balancing: moves leadership back to preferred replicas and off brokers in maintenance.
+//! Leader balancing: moves leadership back to preferred replicas, and off brokers that are in
+//! maintenance or cannot write.
 
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
-use crate::registry::NodeShared;
+use crate::registry::{Fitness, NodeShared};
 use crate::tasks;
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +24,10 @@ const COMMIT_REQUEST_DELAY: Duration = Duration::from_secs(5);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until `stop`. Transfers leadership to preferred replicas that have caught up (if
-/// `rebalance` is set) and off this broker while it is in maintenance, retries stalled transfers,
-/// and refreshes the commit index of lagging followers.
+/// `rebalance` is set) and off this broker while it is in maintenance or cannot write, retries
+/// stalled transfers, and refreshes the commit index of lagging followers.
 ///
-/// Leadership moves back only after the set of live brokers has been stable for `rebalance`:
+/// Leadership moves back only after the set of live, writable brokers has been stable for `rebalance`:
 /// consumer groups move with their coordinators, and should not move again before they have
 /// settled.
 pub async fn balance(
@@ -41,20 +43,21 @@ pub async fn balance(
     let mut maintenance = shared.maintenance.subscribe();
     let me = shared.transport.identity.broker;
     loop {
-        let maintenance_changed = tokio::select! {
+        let fitness_changed = tokio::select! {
             () = sleep_until(shared.transport.next_tick(BALANCE_INTERVAL)) => false,
             Ok(()) = maintenance.changed() => true,
+            () = shared.disks.fault_changed.notified() => true,
             _ = stop.wait_for(|s| *s) => return,
         };
         let now = Instant::now();
-        let is_draining = maintenance.borrow_and_update().contains(&me);
-        // Keep checking during maintenance: a transfer may have to wait for a follower to catch up.
-        let mut changed = is_draining || maintenance_changed;
+        let is_draining = shared.fitness(me) < Fitness::Fit;
+        // Keep checking while draining: a transfer may have to wait for a follower to catch up.
+        let mut changed = is_draining || fitness_changed;
         let alive = shared
             .transport
             .peers()
             .into_iter()
-            .filter(|peer| peer.is_alive());
+            .filter(|peer| peer.is_alive() && shared.fitness(peer.id) > Fitness::CannotWrite);
         let alive: HashSet<BrokerId> = alive.map(|peer| peer.id).collect();
         if alive != live_brokers {
             live_brokers = alive;
@@ -88,11 +91,11 @@ pub async fn balance(
             let transferee = match transfer {
                 Some((_, since)) if now.duration_since(since) < TRANSFER_TIMEOUT => None,
                 Some(_) => best_transferee(&shared, &group),
-                None if is_draining => maintenance_transferee(&shared, &group),
+                None if is_draining => fitter_transferee(&shared, &group),
                 None => group.replicas().first().copied().filter(|preferred| {
                     stable
                         && *preferred != me
-                        && !shared.is_in_maintenance(*preferred)
+                        && shared.fitness(*preferred) == Fitness::Fit
                         && shared.transport.is_available(*preferred)
                         && group.is_ready_leader()
                         && group.is_voter(*preferred)
@@ -128,26 +131,35 @@ pub fn start_transfer(
     group.transfer_leader(transferee);
 }
 
-/// The transferee for a broker in maintenance: the first other replica that can take over
-/// immediately.
-fn maintenance_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerId> {
+/// The first of the fittest replicas that can take over immediately, if it is fitter than this one.
+fn fitter_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerId> {
     let me = shared.transport.identity.broker;
+    // A vote counts only once it is synced. A transfer that no election can follow would leave the
+    // group without a leader.
+    let can_vote = |r: BrokerId| {
+        shared.disks.of(r).can_sync()
+            && match r == me {
+                true => !shared.journal.is_out_of_space(),
+                false => shared.transport.is_alive(r),
+            }
+    };
+    if !group.is_ready_leader() || !group.inspect(|raft| raft.members().majority(can_vote)) {
+        return None;
+    }
     let members = group.members();
     let is_eligible = |r: &BrokerId| {
         *r != me
             && members.is_voter(*r)
-            && !shared.is_in_maintenance(*r)
+            && shared.fitness(*r) > shared.fitness(me)
             && shared.transport.is_available(*r)
             && is_caught_up(group, *r)
     };
-    if !group.is_ready_leader() {
-        return None;
-    }
-    group.replicas().iter().copied().find(is_eligible)
+    let replicas = group.replicas();
+    let eligible = replicas.iter().copied().filter(is_eligible);
+    eligible.min_by_key(|r| Reverse(shared.fitness(*r)))
 }
 
-/// The live voter with the longest log. A broker in maintenance is chosen only if there is no
-/// other.
+/// Of the fittest live voters, the one with the longest log.
 pub fn best_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerId> {
     let matched = group.matched().unwrap_or_default();
     let members = group.members();
@@ -157,10 +169,7 @@ pub fn best_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerI
         .copied()
         .filter(|r| *r != shared.transport.identity.broker && shared.transport.is_available(*r))
         .filter(|r| members.is_voter(*r))
-        .max_by_key(|r| {
-            let is_preferred = !shared.is_in_maintenance(*r);
-            (is_preferred, matched.get(r).copied().unwrap_or(0))
-        })
+        .max_by_key(|r| (shared.fitness(*r), matched.get(r).copied().unwrap_or(0)))
 }
 
 /// A follower learns the commit index from the leader's next message, or from a delayed

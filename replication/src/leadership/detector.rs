@@ -14,6 +14,8 @@ use tokio::time::sleep_until;
 /// After this long without a write, the peers learn of the next one at once. Under load, they learn of
 /// the journal's end with each message.
 const IDLE_JOURNAL_MS: u64 = 1_000;
+/// The builds that support this `metadata.version` know the write faults of their peers.
+const FIRST_VERSION_WITH_WRITE_FAULTS: u32 = 9;
 
 /// Sends heartbeats and marks unresponsive peers as suspected, until `stop`.
 pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
@@ -53,12 +55,18 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
     }
 }
 
-/// Sends every peer a heartbeat, which also says whether this broker is shutting down.
+/// Sends every peer a heartbeat, which also says whether this broker is shutting down, and describes
+/// its disk.
 pub async fn send_heartbeats(shared: &NodeShared) {
+    let disk = shared.disks.of(shared.transport.identity.broker);
     for peer in shared.transport.peers() {
+        // An older build would keep returning leadership, but not to a broker that is stopping.
+        let ignores_fault = disk.fault.is_some()
+            && peer.supported_metadata_version() < Some(FIRST_VERSION_WITH_WRITE_FAULTS);
         peer.send_heartbeat(wire::Heartbeat {
             sent_at_us: shared.transport.now_ms() * 1000,
-            stopping: shared.is_stopping(),
+            stopping: shared.is_stopping() || ignores_fault,
+            ..disk.to_wire()
         });
         // Let this peer's writer task run first. With two runnable tasks the runtime would wake
         // another thread, which costs an idle broker more than the heartbeats do.

@@ -5,8 +5,9 @@ use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::raft::Raft;
-use crate::registry::NodeShared;
+use crate::registry::{Fitness, NodeShared};
 use crate::tasks;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -235,18 +236,18 @@ fn rank(shared: &NodeShared, group: &RaftGroup) -> u32 {
 fn rank_among(shared: &NodeShared, replicas: &[BrokerId]) -> u32 {
     let alive = |id| shared.transport.is_alive(id);
     let me = shared.transport.identity.broker;
-    rank_of(replicas, me, alive, |id| shared.is_in_maintenance(id))
+    rank_of(replicas, me, alive, |id| shared.fitness(id))
 }
 
-/// The position of `me` among the live `replicas`, with those in maintenance last.
+/// The position of `me` among the live `replicas`, with the fittest first.
 fn rank_of(
     replicas: &[BrokerId],
     me: BrokerId,
     is_alive: impl Fn(BrokerId) -> bool,
-    in_maintenance: impl Fn(BrokerId) -> bool,
+    fitness: impl Fn(BrokerId) -> Fitness,
 ) -> u32 {
     let mut live: Vec<BrokerId> = replicas.iter().copied().filter(|r| is_alive(*r)).collect();
-    live.sort_by_key(|r| in_maintenance(*r));
+    live.sort_by_key(|r| Reverse(fitness(*r)));
     let slot = live.iter().position(|r| *r == me);
     slot.unwrap_or(replicas.len()) as u32
 }
@@ -269,7 +270,10 @@ mod tests {
                 &replicas,
                 *me,
                 |id| alive.contains(&id.0),
-                |id| in_maintenance.contains(&id.0),
+                |id| match in_maintenance.contains(&id.0) {
+                    true => Fitness::InMaintenance,
+                    false => Fitness::Fit,
+                },
             )
         };
         replicas.iter().map(of).collect()

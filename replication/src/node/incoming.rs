@@ -11,6 +11,7 @@ use crate::group::messages::{
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::raft::types::*;
 use crate::registry::NodeShared;
+use crate::registry::disks::DiskReport;
 use crate::tasks;
 use crate::transport::{Application, Handler, ReplyTo};
 use std::sync::{Arc, Weak};
@@ -41,6 +42,7 @@ impl Handler for Incoming {
             Body::Heartbeat(heartbeat) => {
                 if let Some(peer) = shared.transport.peer(from) {
                     peer.set_stopping(heartbeat.stopping);
+                    shared.disks.set(from, DiskReport::from_wire(&heartbeat));
                 }
             }
             Body::Leaders(update) => {
@@ -181,6 +183,11 @@ fn dispatch_to_group(
         ));
     }
     match body {
+        Body::Append(append)
+            if !append.entries.is_empty() && group.id != METADATA_GROUP && group.log.is_full() =>
+        {
+            to.reject("the disk of this broker does not complete its syncs");
+        }
         Body::Append(append) => match append_from_wire(append) {
             Ok(append) => group.submit(Input::Append(append, to)),
             Err(error) => to.reject(&error.to_string()),

@@ -4,6 +4,7 @@ use crate::boxed;
 use crate::ids::BrokerId;
 use crate::leadership::balance;
 use crate::node::Node;
+use crate::registry::Fitness;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;
@@ -15,7 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub enum LeaderTransferError {
     #[error("this broker does not lead the group")]
     NotLeader,
-    /// The target's broker is dead or shutting down, or the target did not catch up in time.
+    /// The target's broker is dead, is shutting down or cannot write, or the target did not catch up
+    /// in time.
     #[error("the replica is not alive, or has not caught up")]
     NotAvailable,
 }
@@ -46,7 +48,9 @@ impl Node {
             if to == self.broker() {
                 return Ok(());
             }
-            if !group.replicas().contains(&to) || !shared.transport.is_available(to) {
+            let is_usable =
+                shared.transport.is_available(to) && shared.fitness(to) > Fitness::CannotWrite;
+            if !group.replicas().contains(&to) || !is_usable {
                 return Err(LeaderTransferError::NotAvailable);
             }
             if group.is_ready_leader() && group.is_voter(to) && balance::is_caught_up(&group, to) {

@@ -204,12 +204,16 @@ impl Node {
         // A joining broker learns the leader from peers before it is a member. A broker that
         // already belongs to a cluster must not rely on that, because its peer addresses may point
         // at another cluster.
-        let announced = || {
-            let leader = self.shared().leaders.get(METADATA_GROUP)?.leader;
-            let is_joining = self.shared().transport.has_no_cluster();
-            is_joining.then_some(leader)
+        let announced = || Some(self.shared().leaders.get(METADATA_GROUP)?.leader);
+        let leader = match self.metadata_group().leader().0 {
+            // A replica that cannot store its vote learns of no new leader.
+            known if self.write_fault(self.broker()).is_some() => {
+                let other = announced().filter(|leader| *leader != self.broker());
+                other.or(known)
+            }
+            None if self.shared().transport.has_no_cluster() => announced(),
+            known => known,
         };
-        let leader = self.metadata_group().leader().0.or_else(announced);
         leader.filter(|l| self.shared().transport.is_alive(*l))
     }
 

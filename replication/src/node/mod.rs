@@ -2,6 +2,7 @@
 //!
 //! `start` opens the journal and starts and stops the background tasks, whose shared state is in
 //! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
+//! `write_faults` notices that the broker cannot write.
 //! `directory` checks the data directory at the start. A new one helps to form a cluster
 //! (`formation`) or is admitted to one (`admission`). `journal_progress` tracks a journal volume.
 //! `conflicts` acts on copies of data directories, and `recovery` closes replicas for a forced
@@ -29,6 +30,7 @@ mod recovery;
 mod replicas;
 pub mod rpc;
 mod start;
+mod write_faults;
 
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
@@ -63,7 +65,7 @@ pub struct Node {
     stop: watch::Sender<bool>,
     /// Whether metadata committed during this process's lifetime has been applied locally.
     pub(crate) metadata_seen: AtomicBool,
-    disk: DiskSpace,
+    disk: Arc<DiskSpace>,
 }
 
 impl Node {
@@ -243,7 +245,7 @@ impl Node {
     /// Whether the data disk and the journal's volume have enough free space. If not, producers get
     /// a retriable storage error.
     pub fn disk_has_free_space(&self) -> bool {
-        self.disk.has_free_space() && !self.is_journal_volume_full()
+        self.disk.has_free_space()
     }
 
     /// The journal's volume, unless the journal is in the data directory.
@@ -253,8 +255,7 @@ impl Node {
 
     /// Whether the journal is waiting for free space on a volume of its own.
     pub fn is_journal_volume_full(&self) -> bool {
-        let is_waiting = self.shared.journal.is_out_of_space();
-        is_waiting && self.journal_volume().is_some_and(JournalVolume::is_full)
+        self.disk.is_journal_volume_full()
     }
 
     /// Free bytes on the data disk, cached briefly.

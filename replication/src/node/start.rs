@@ -10,6 +10,7 @@ use super::incoming::Incoming;
 use super::journal_progress;
 use super::metadata_group::open_metadata;
 use super::quorum;
+use super::write_faults;
 use crate::boxed;
 use crate::catch_up::PeerCatchUp;
 use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
@@ -155,6 +156,8 @@ impl Node {
         if shared.rebuild.is_active() {
             rebuild::start(&shared, &metadata, &stopped);
         }
+        let disk = Arc::new(DiskSpace::new(&config, &journal));
+        tasks::spawn(write_faults::Monitor::new(&shared, &disk).run(stopped.clone()));
         tasks::spawn(detector::heartbeats(shared.clone(), stopped.clone()));
         tasks::spawn(elections::elections(shared.clone(), stopped.clone()));
         tasks::spawn(balance::balance(
@@ -184,7 +187,6 @@ impl Node {
             config.clone(),
             stopped,
         ));
-        let disk = DiskSpace::new(&config);
         Ok(Arc::new(Node {
             config,
             shared,

@@ -1,7 +1,8 @@
 //! Releases the memory and files of idle replicas. When file descriptors are scarce, recently used
-//! replicas close their files too.
+//! replicas close their files too, and so do replicas that roll segments quickly.
 
 use super::NodeShared;
+use crate::group::RaftGroup;
 use crate::group::checkpoint::abort_after_failed_sync;
 use crate::open_files;
 use std::sync::Arc;
@@ -45,13 +46,37 @@ pub async fn release_idle_replicas(
         last_scan = Instant::now();
         for group in shared.groups() {
             group.release_if_idle(after);
+            if has_many_unsynced_segments(&group) {
+                let work = move || close_old_files(&group);
+                let _ = shared.transport.host.spawn_blocking(work).await;
+            }
             tokio::task::consume_budget().await;
         }
     }
 }
 
-/// Closes the files of replicas that are not being written to. Blocks on disk I/O.
+fn has_many_unsynced_segments(group: &RaftGroup) -> bool {
+    let log = group.machine.log();
+    log.is_some_and(|log| log.has_many_unsynced_segments())
+}
+
+/// Closes the files of a replica's closed segments. Blocks on disk I/O.
+fn close_old_files(group: &RaftGroup) {
+    match group
+        .machine
+        .log()
+        .map(|log| log.sync_and_close_old_files())
+    {
+        None | Some(Ok(_) | Err(StorageError::DiskFull { .. })) => {}
+        Some(Err(error)) => abort_after_failed_sync(&error),
+    }
+}
+
+/// Closes the files that are not being written to. Blocks on disk I/O.
 fn close_files(shared: &NodeShared) {
+    for group in shared.filter_groups(has_many_unsynced_segments) {
+        close_old_files(&group);
+    }
     let idle = shared.filter_groups(|group| group.is_unused_for(IDLE_WHEN_SCARCE));
     let mut closed = 0;
     let staged = with_batched_writeback(&idle, |group| group.machine.log());

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const TARGET_GROUP_BYTES: u64 = 64 * 1024;
 /// Maximum broker-wide budget. A purge costs as much as a few batches, however little it frees, so
 /// thousands of groups sharing too small a budget would do nothing but purge.
-const TARGET_BYTES_MAX: u64 = 96 * 1024 * 1024;
+pub const TARGET_BYTES_MAX: u64 = 96 * 1024 * 1024;
 /// A group keeps up to this many bytes for a live but lagging follower. Beyond that, the follower
 /// catches up from the partition log.
 const LAGGING_FOLLOWER_BYTES: usize = 16 * 1024 * 1024;

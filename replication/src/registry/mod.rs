@@ -3,9 +3,10 @@
 //!
 //! `checkpoints` makes applied state durable, `log_purge` purges applied Raft log entries, and
 //! `idle` releases the memory and files of idle replicas. `load` measures journal utilization, and
-//! `rebuild_marker` records that a rebuild is in progress.
+//! `rebuild_marker` records that a rebuild is in progress. `disks` has the state of every broker's disk.
 
 pub(crate) mod checkpoints;
+pub(crate) mod disks;
 pub mod idle;
 pub(crate) mod load;
 pub mod log_purge;
@@ -21,6 +22,7 @@ use crate::ids::BrokerId;
 use crate::partition::Partition;
 use crate::transport::RpcHandler;
 use crate::transport::Transport;
+use disks::Disks;
 use load::JournalLoad;
 use parking_lot::{Mutex, RwLock};
 use rebuild_marker::Rebuild;
@@ -33,6 +35,15 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 type LogAndMachine = (Arc<GroupLog>, Arc<GroupMachine>);
+
+/// How suitable a broker is as a leader, in ascending order. A broker leads a group only if no more
+/// suitable one can.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fitness {
+    CannotWrite,
+    InMaintenance,
+    Fit,
+}
 
 /// State shared by a node's tasks and its message handler.
 pub struct NodeShared {
@@ -59,6 +70,7 @@ pub struct NodeShared {
     pub transfers: Mutex<HashMap<GroupId, (i32, Instant)>>,
     /// Brokers that the metadata marks as in maintenance.
     pub maintenance: watch::Sender<BTreeSet<BrokerId>>,
+    pub disks: Disks,
     pub rebuild: Rebuild,
     /// The RPC handler, set once the broker is constructed.
     pub rpc_handler: OnceLock<Arc<dyn RpcHandler>>,
@@ -90,6 +102,7 @@ impl NodeShared {
             stopping: AtomicBool::new(false),
             transfers: Mutex::default(),
             maintenance: watch::Sender::default(),
+            disks: Disks::default(),
             rebuild,
             rpc_handler: OnceLock::new(),
         })
@@ -139,9 +152,15 @@ impl NodeShared {
         self.election_check_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// Whether the broker is in maintenance, and so leads only partitions that no other broker can.
-    pub fn is_in_maintenance(&self, broker: BrokerId) -> bool {
-        self.maintenance.borrow().contains(&broker)
+    /// How suitable `broker` is as a leader.
+    pub fn fitness(&self, broker: BrokerId) -> Fitness {
+        if self.disks.of(broker).fault.is_some() {
+            Fitness::CannotWrite
+        } else if self.maintenance.borrow().contains(&broker) {
+            Fitness::InMaintenance
+        } else {
+            Fitness::Fit
+        }
     }
 
     pub fn is_stopping(&self) -> bool {

@@ -47,6 +47,15 @@ impl JournalMetrics {
     }
 }
 
+/// How long the oldest syncs that have not returned yet have been running.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SyncDelays {
+    /// Of the syncs that acknowledgements wait for.
+    pub commit: Duration,
+    /// Of the syncs of checkpoints.
+    pub checkpoint: Duration,
+}
+
 #[derive(Default)]
 pub struct Counters {
     syncs: AtomicU64,

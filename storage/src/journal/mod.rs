@@ -28,7 +28,7 @@ mod stepped;
 mod volumes;
 mod writer;
 
-pub use metrics::JournalMetrics;
+pub use metrics::{JournalMetrics, SyncDelays};
 pub use recovery::{JournalCorruption, Progress, Recovered, RecoveredGroup, read_journal_bytes};
 pub use stepped::JournalStepper;
 
@@ -541,10 +541,29 @@ impl Journal {
         self.shared.queue.lock().bytes
     }
 
+    /// Bytes that are not durable yet, including those in segments.
+    pub fn waiting_bytes(&self) -> u64 {
+        self.queued_bytes() + self.shared.segment_syncs.bytes()
+    }
+
+    /// The syncs in progress on the journal's volume and the data volume. A journal without threads
+    /// reports none, because the simulation must not depend on the real clock.
+    pub fn sync_delays(&self) -> SyncDelays {
+        if self.stepper.is_some() {
+            return SyncDelays::default();
+        }
+        let (volumes, now) = (&self.shared.volumes, std::time::Instant::now());
+        let of_journal = volumes.journal.commits.longest(now);
+        SyncDelays {
+            commit: of_journal.max(volumes.data.commits.longest(now)),
+            checkpoint: volumes.data.checkpoints.longest(now),
+        }
+    }
+
     /// The current counters.
     pub fn metrics(&self) -> JournalMetrics {
         let mut metrics = self.shared.counters.read();
-        metrics.queued_bytes = self.queued_bytes() + self.shared.segment_syncs.bytes();
+        metrics.queued_bytes = self.waiting_bytes();
         metrics.files = self.shared.files.count();
         let volumes = &self.shared.volumes;
         metrics.data_volume = volumes.data.metrics();

@@ -104,6 +104,8 @@ impl Writer {
 
     /// Like `write_all`, for one batch of the backlog.
     fn write_next(&mut self) -> bool {
+        let volume = self.shared.volumes.journal;
+        let _pending = volume.commits.begin();
         let batch = self.backlog.take(self.shared.config.max_batch_bytes);
         let bytes = batch.iter().map(|s| s.bytes).sum();
         let fits = bytes == 0 || self.roll_if_needed(bytes);

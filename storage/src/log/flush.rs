@@ -138,6 +138,7 @@ impl FlushTicket {
                 segment.close_file();
             }
         }
+        let _pending = self.volume.checkpoints.begin();
         if let Some((epochs, dirty)) = &self.epochs {
             if self.is_small && !LeaderEpochs::is_written(&self.dir) {
                 dirty.store(true, Ordering::Release);

@@ -18,10 +18,7 @@ pub fn check(segments: &[Arc<Segment>], end: Offset) -> Result<(), StorageError>
     let next = segments.iter().skip(1).map(|s| s.base_offset).chain([end]);
     for (segment, next) in segments.iter().zip(next) {
         check_segment(segment, next)?;
-        // There are no readers yet. The first call clears the usage flag and the second unmaps.
-        segment.windows.release_idle();
-        segment.windows.release_idle();
-        segment.close_file();
+        segment.release();
     }
     Ok(())
 }

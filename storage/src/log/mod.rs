@@ -4,6 +4,7 @@
 //! and is never truncated at the end. [`PartitionLog`] is the entry point.
 //!
 //! - Files: `segment` and `index` hold the data, `seek` finds batches and `window` maps them.
+//!   `segment_file` limits the open files, and `release` closes those of one log.
 //! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
 //!   `flush` makes one log durable and `batch_flush` many.
 //! - Reads: `read` reads up to one of the `watermarks`, and `recent` serves the end of the log from
@@ -13,10 +14,12 @@
 //! - Replication: `catch_up` copies the log from another replica and `repair` replaces corrupt
 //!   data.
 //! - Cluster linking: `mirror` restricts the batches that the log accepts.
-//! - Cleanup: `start` deletes old records and `compaction` removes superseded ones.
+//! - Cleanup: `start` deletes old records and `compaction` removes superseded ones. `ages` measures
+//!   their age where timestamps cannot.
 //! - Tiered storage: `remote` lists the uploaded ranges and defines their format, and `local_start`
 //!   drops the local copies.
 
+mod ages;
 mod append;
 mod batch_flush;
 mod catch_up;
@@ -40,11 +43,13 @@ mod read;
 mod read_activity;
 mod recent;
 mod recent_cache;
+mod release;
 mod remote;
 mod repair;
 mod roll;
 mod seek;
 mod segment;
+mod segment_file;
 mod shares;
 mod slice;
 mod speculative;
@@ -58,6 +63,7 @@ mod window;
 mod write;
 mod write_back;
 
+pub use ages::CLOCK_SKEW_MAX_MS;
 pub use append::{AppendBatch, AppendOutcome};
 pub use batch_flush::with_batched_writeback;
 pub use cold_read::Residency;
@@ -96,6 +102,7 @@ use crate::deferred_delete;
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset, ProducerId};
 use crate::volume::Volume;
+use ages::Ages;
 use checkpoint::LogState;
 use compaction::CompactionState;
 use dir_guard::DirGuard;
@@ -167,6 +174,8 @@ pub struct PartitionLog {
     dropped_below: AtomicI64,
     /// One past the last Raft entry that the journal no longer references.
     settled: AtomicU64,
+    /// No other lock is taken while it is held.
+    ages: Mutex<Ages>,
     /// Compaction progress.
     compaction: Mutex<CompactionState>,
     /// Held for the duration of a compaction.
@@ -274,6 +283,7 @@ impl PartitionLog {
             recent: RecentBatches::default(),
             dropped_below: AtomicI64::new(0),
             settled: AtomicU64::new(0),
+            ages: Mutex::new(Ages::read(dir)),
             compaction: Mutex::new(compaction),
             compacting: Mutex::new(()),
             swap_lock: Mutex::new(()),
@@ -390,43 +400,6 @@ impl PartitionLog {
         writer.shares.groups().map(str::to_owned).collect()
     }
 
-    /// Closes the files of all synced segments. They are reopened on demand.
-    pub fn close_files(&self) {
-        self.segments.read().iter().for_each(|s| s.close_file());
-    }
-
-    /// Syncs pending data and closes all files. Returns false if no file was open.
-    ///
-    /// # Errors
-    /// The call may be retried after [`StorageError::DiskFull`]. After any other error the file
-    /// must not be relied on.
-    pub fn sync_and_close_files(&self) -> Result<bool, StorageError> {
-        let open: Vec<_> = {
-            let segments = self.segments.read();
-            segments
-                .iter()
-                .filter(|s| s.has_open_file())
-                .cloned()
-                .collect()
-        };
-        for segment in &open {
-            let caching = self.caching_for_full_sync();
-            self.volume.count_sync(|| segment.sync(caching))?;
-            segment.close_file();
-        }
-        Ok(!open.is_empty())
-    }
-
-    /// Unmaps windows that were not used recently, so that an idle partition costs no address space
-    /// and no resident pages. Also ages the record of consumer reads.
-    pub fn release_idle(&self) {
-        self.read_activity.tick();
-        self.recent.release_idle();
-        for segment in self.segments.read().iter() {
-            segment.windows.release_idle();
-        }
-    }
-
     /// Ends all use of the log and keeps its files, so that they can be opened again from the last
     /// checkpoint.
     pub fn close(&self) {
@@ -489,6 +462,7 @@ fn list_segments(dir: &Path) -> Result<Vec<Offset>, StorageError> {
 fn clear(dir: &Path) -> Result<(), StorageError> {
     compaction::remove_temp_files(dir)?;
     CompactionState::clear(dir)?;
+    Ages::clear(dir)?;
     remove_segments(dir, |_| true)?;
     RangeFile::clear(dir)?;
     files::clear_marks(dir)

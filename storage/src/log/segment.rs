@@ -5,10 +5,11 @@
 //! the end of the file. [`super::seek`] finds the batches.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
+use super::segment_file::SegmentFile;
 use super::split_sync;
 use super::synced::SyncState;
 use super::txn_index::TxnIndex;
-use super::window::{View, Windows};
+use super::window::View;
 use super::write::{Caching, evict_pages, page_start, sync_range, write_all};
 use super::write_back::{DirtyRange, WriteBack};
 use crate::batch::BatchHeader;
@@ -35,13 +36,6 @@ pub fn file_name(base_offset: Offset, suffix: &str) -> String {
     format!("{base_offset:020}.{suffix}")
 }
 
-#[derive(Default)]
-struct OpenFile {
-    handle: Option<Arc<SharedFile>>,
-    /// The path no longer refers to this file, so the handle must stay open.
-    pinned: bool,
-}
-
 /// Data written speculatively beyond the published end, which may never be published
 /// ([`super::speculative`]).
 #[derive(Default)]
@@ -60,28 +54,26 @@ pub struct Segment {
     /// Size of a mapping. The file never grows beyond it.
     capacity: u64,
     published: AtomicU64,
-    file: Mutex<OpenFile>,
+    file: Arc<SegmentFile>,
     /// The segment's end offset if compaction may have left gaps between its batches, or else −1.
     sparse_end: AtomicI64,
     /// The bytes of finished batches that the last rewrite had to keep.
     pub residue_bytes: AtomicU64,
-    pub windows: Windows,
     pub index: RwLock<SegmentIndex>,
     /// Aborted transactions whose markers are in this segment.
     pub txn_index: RwLock<TxnIndex>,
     max_timestamp: AtomicI64,
-    /// Whether bytes or index entries were written since the last sync.
-    dirty: AtomicBool,
     /// Whether the files are removed or about to be. An earlier checkpoint may still hold the
     /// segment.
     removed: AtomicBool,
-    /// Held during a sync.
-    syncing: Mutex<()>,
     synced: Mutex<SyncState>,
     tail_state: SpeculativeTail,
     write_back: WriteBack,
-    /// Creation time or, after a restart, the time of the last write.
+    /// Creation time. After a restart, it is estimated for the active segment, and is the time of the
+    /// last write for a closed one.
     pub created_ms: i64,
+    /// The largest timestamp of the first batch that has one, or −1. Valid for the active segment.
+    first_timestamp: AtomicI64,
     /// Time of the last write.
     written_ms: AtomicI64,
 }
@@ -95,20 +87,18 @@ impl Segment {
             path: dir.join(file_name(base_offset, "log")),
             capacity,
             published: AtomicU64::new(0),
-            file: Mutex::default(),
+            file: Arc::default(),
             sparse_end: AtomicI64::new(-1),
             residue_bytes: AtomicU64::new(0),
-            windows: Windows::default(),
             index: RwLock::new(SegmentIndex::empty(dir, base_offset)),
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             max_timestamp: AtomicI64::new(-1),
-            dirty: AtomicBool::new(false),
             removed: AtomicBool::new(false),
-            syncing: Mutex::new(()),
             synced: Mutex::default(),
             tail_state: SpeculativeTail::default(),
             write_back: WriteBack::default(),
             created_ms,
+            first_timestamp: AtomicI64::new(-1),
             written_ms: AtomicI64::new(created_ms),
         }
     }
@@ -133,7 +123,12 @@ impl Segment {
             .map_err(|e| StorageError::io(&path, e))?;
         let metadata = file.metadata().map_err(|e| StorageError::io(&path, e))?;
         let length = metadata.len();
-        let created_ms = metadata.modified().map_or_else(|_| now_ms(), ms_of);
+        let written_ms = metadata.modified().map_or_else(|_| now_ms(), ms_of);
+        let is_written = !closed && bytes > 0;
+        let first_timestamp = is_written.then(|| read_first_timestamp(&file)).flatten();
+        // Not every file system has the creation time, and a copy of the file has a new one.
+        let born_ms = metadata.created().ok().filter(|_| is_written).map(ms_of);
+        let created_ms = born_ms.into_iter().chain(first_timestamp).min();
         if length < bytes {
             return Err(StorageError::corrupt(
                 &path,
@@ -152,22 +147,20 @@ impl Segment {
             path,
             capacity: capacity.max(bytes),
             published: AtomicU64::new(bytes),
-            file: Mutex::default(),
+            file: Arc::new(SegmentFile::existing(closed)),
             sparse_end: AtomicI64::new(sparse_end.unwrap_or(-1)),
             residue_bytes: AtomicU64::new(0),
-            windows: Windows::default(),
             max_timestamp: AtomicI64::new(index.last_timestamp()),
             index: RwLock::new(index),
             // Loaded once the segment's last offset is known.
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
-            dirty: AtomicBool::new(false),
             removed: AtomicBool::new(false),
-            syncing: Mutex::new(()),
             synced: Mutex::default(),
             tail_state: SpeculativeTail::default(),
             write_back: WriteBack::default(),
-            created_ms,
-            written_ms: AtomicI64::new(created_ms),
+            created_ms: created_ms.unwrap_or(written_ms),
+            first_timestamp: AtomicI64::new(first_timestamp.unwrap_or(-1)),
+            written_ms: AtomicI64::new(written_ms),
         };
         // Opening a log checks the tail of each segment. Page faults would read one segment at a
         // time, and of each the device's whole read-ahead window.
@@ -217,18 +210,22 @@ impl Segment {
         }
     }
 
+    pub fn first_timestamp(&self) -> Option<i64> {
+        Some(self.first_timestamp.load(Ordering::Relaxed)).filter(|ms| *ms >= 0)
+    }
+
     pub fn written_ms(&self) -> i64 {
         self.written_ms.load(Ordering::Acquire)
     }
 
     /// Whether any written data is not known to be durable. Also true while another thread syncs.
     pub fn needs_sync(&self) -> bool {
-        self.dirty.load(Ordering::Acquire) || self.syncing.try_lock().is_none()
+        self.file.needs_sync()
     }
 
     /// Marks the segment as needing a sync.
     pub fn mark_written(&self) {
-        self.dirty.store(true, Ordering::Release);
+        self.file.dirty.store(true, Ordering::Release);
     }
 
     /// Whether the file exists.
@@ -237,18 +234,15 @@ impl Segment {
     }
 
     pub fn file(&self) -> Result<Arc<SharedFile>, StorageError> {
-        self.open_file(&mut self.file.lock())
+        let file = self.file.get(false, || self.open_file());
+        file.map_err(|e| StorageError::io(&self.path, e))
     }
 
-    fn open_file(&self, file: &mut OpenFile) -> Result<Arc<SharedFile>, StorageError> {
-        if let Some(handle) = &file.handle {
-            return Ok(handle.clone());
-        }
+    fn open_file(&self) -> io::Result<File> {
         if !self.is_on_disk() {
             // Remove stale indexes of a segment that had this base offset before a crash. The new
             // ones may be written much later.
-            remove_files(&self.path, &["index", "timeindex"])
-                .map_err(|e| StorageError::io(&self.path, e))?;
+            remove_files(&self.path, &["index", "timeindex"])?;
         }
         // Only an empty segment has no file yet.
         let opened = OpenOptions::new()
@@ -256,13 +250,10 @@ impl Segment {
             .write(true)
             .create(!self.is_on_disk())
             .truncate(false)
-            .open(&self.path)
-            .map_err(|e| StorageError::io(&self.path, e))?;
+            .open(&self.path)?;
         // The kernel would read megabytes ahead of a cold reader, past the pacing of `cold_read`.
         // This is only a hint.
         let _ = rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::Random);
-        let opened = Arc::new(SharedFile::from(opened));
-        file.handle = Some(opened.clone());
         Ok(opened)
     }
 
@@ -270,10 +261,8 @@ impl Segment {
     /// segment do not reopen its path.
     pub fn pin(&self) -> Result<(), StorageError> {
         self.txn_index.write().pin()?;
-        let mut file = self.file.lock();
-        self.open_file(&mut file)?;
-        file.pinned = true;
-        Ok(())
+        let file = self.file.get(true, || self.open_file());
+        file.map(drop).map_err(|e| StorageError::io(&self.path, e))
     }
 
     /// Whether offsets may be missing between two batches.
@@ -389,6 +378,7 @@ impl Segment {
         self.created_ms = written_ms;
         self.written_ms = AtomicI64::new(written_ms);
         self.set_sparse(end);
+        self.file.mark_closed();
     }
 
     /// Indexes the batch of `header` at `position`. An empty batch contributes no timestamp.
@@ -398,6 +388,9 @@ impl Segment {
         } else {
             header.max_timestamp
         };
+        if self.first_timestamp().is_none() {
+            self.first_timestamp.store(timestamp, Ordering::Relaxed);
+        }
         let max = self.max_timestamp().max(timestamp);
         let newer = timestamp > self.max_timestamp();
         self.max_timestamp.store(max, Ordering::Release);
@@ -427,7 +420,7 @@ impl Segment {
                     // The timestamps beyond the corrupt batch are unknown, and the segment must not
                     // appear older than it is.
                     self.max_timestamp
-                        .fetch_max(self.created_ms, Ordering::AcqRel);
+                        .fetch_max(self.written_ms(), Ordering::AcqRel);
                     break;
                 }
                 Err(error) => return Err(error),
@@ -438,23 +431,31 @@ impl Segment {
 
     /// A view that covers `[from, to)`. Readers may access it up to `bytes()`.
     pub fn view(&self, from: u64, to: u64) -> Result<View, StorageError> {
-        if let Some(view) = self.windows.cached(from, to) {
+        if let Some(view) = self.file.windows.cached(from, to) {
             return Ok(view);
         }
-        let mapped = self.windows.map(self.file()?, from, to, self.capacity);
+        let mapped = self.file.windows.map(self.file()?, from, to, self.capacity);
         mapped.map_err(|e| StorageError::io(&self.path, e))
     }
 
     pub fn has_open_file(&self) -> bool {
-        self.file.lock().handle.is_some()
+        self.file.if_open().is_some()
     }
 
     /// Closes the file if it is synced. It is reopened on demand.
     pub fn close_file(&self) {
-        let mut file = self.file.lock();
-        if !file.pinned && !self.needs_sync() {
-            file.handle = None;
-        }
+        self.file.close();
+    }
+
+    /// Unmaps the window, and closes the file if it is synced.
+    pub fn release(&self) {
+        self.file.windows.unmap();
+        self.file.close();
+    }
+
+    /// See [`SegmentFile::release_idle`].
+    pub fn release_idle(&self) {
+        self.file.release_idle();
     }
 
     /// Makes the speculative write to `part` of the segment's `file` durable. `is_written_out` is the
@@ -497,13 +498,13 @@ impl Segment {
         bytes: u64,
     ) -> Option<(Arc<SharedFile>, DirtyRange)> {
         let dirty = self.write_back.written(volume, bytes, self.bytes())?;
-        Some((self.file.lock().handle.clone()?, dirty))
+        Some((self.file.if_open()?, dirty))
     }
 
     /// The data that a sync would write, and whose writeback has not been requested.
     pub fn unsent(&self) -> Option<(Arc<SharedFile>, DirtyRange)> {
         // A closed file is already synced.
-        let file = self.file.lock().handle.clone()?;
+        let file = self.file.if_open()?;
         let missing = self.synced.lock().unsynced_range(self.bytes());
         Some((file, self.write_back.unsent(missing)))
     }
@@ -511,9 +512,9 @@ impl Segment {
     /// Makes everything published before the call durable, including the indexes. Does not block
     /// concurrent reads or writes.
     pub fn sync(&self, caching: Caching) -> Result<(), StorageError> {
-        let _syncing = self.syncing.lock();
+        let _syncing = self.file.syncing.lock();
         let is_removed = || self.removed.load(Ordering::SeqCst);
-        if !self.dirty.swap(false, Ordering::AcqRel) || is_removed() {
+        if !self.file.dirty.swap(false, Ordering::AcqRel) || is_removed() {
             return Ok(());
         }
         SegmentIndex::sync_if_due(&self.index, || self.sync_batches(caching))
@@ -548,6 +549,7 @@ impl Segment {
         let mut index = self.index.write();
         index.seal();
         self.mark_written();
+        self.file.mark_closed();
         if let Err(error) = index.persist() {
             tracing::debug!(
                 "cannot write the index of a closed segment; the next sync will retry: {error}"
@@ -587,6 +589,13 @@ fn preserving_mtime<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> i
     let changed = change()?;
     file.set_modified(modified)?;
     Ok(changed)
+}
+
+fn read_first_timestamp(file: &File) -> Option<i64> {
+    let mut bytes = [0; crate::batch::HEADER_BYTES];
+    std::os::unix::fs::FileExt::read_exact_at(file, &mut bytes, 0).ok()?;
+    let header = BatchHeader::parse(&bytes).ok()?;
+    Some(header.max_timestamp).filter(|ms| *ms >= 0 && header.record_count > 0)
 }
 
 pub fn now_ms() -> i64 {

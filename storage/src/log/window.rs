@@ -138,9 +138,18 @@ impl Windows {
         Ok(view)
     }
 
-    /// Unmaps the window if it was not used since the last call.
-    pub fn release_idle(&self) {
-        if !self.used.swap(false, Ordering::Relaxed) && self.last.read().is_some() {
+    /// Unmaps the window if it was not used since the last call. Returns false if it was used.
+    pub fn release_idle(&self) -> bool {
+        let is_idle = !self.used.swap(false, Ordering::Relaxed);
+        if is_idle {
+            self.unmap();
+        }
+        is_idle
+    }
+
+    /// Drops the cached window. Readers keep the views that they have.
+    pub fn unmap(&self) {
+        if self.last.read().is_some() {
             *self.last.write() = None;
         }
     }

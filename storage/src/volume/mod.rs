@@ -2,10 +2,11 @@
 //!
 //! `speed` measures a volume from the broker's own transfers. Work that no producer waits for runs
 //! in steps of a size that follows from that speed, and `pacer` admits the steps. `overload`
-//! remembers whether the volume has limited the broker.
+//! remembers whether the volume has limited the broker, and `pending` tracks the syncs in progress.
 
 mod overload;
 mod pacer;
+mod pending;
 mod speed;
 
 pub(crate) use pacer::Priority;
@@ -15,6 +16,7 @@ use crate::error::StorageError;
 use overload::Overload;
 use pacer::Pacer;
 use parking_lot::Mutex;
+use pending::PendingSyncs;
 use speed::SpeedEstimate;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -68,6 +70,10 @@ pub(crate) struct Volume {
     write_back_since: Mutex<Option<Instant>>,
     appended_bytes: AtomicU64,
     written_bytes: AtomicU64,
+    /// The syncs that acknowledgements wait for.
+    pub commits: PendingSyncs,
+    /// The syncs of checkpoints, which may write much more.
+    pub checkpoints: PendingSyncs,
 }
 
 impl Default for Volume {
@@ -79,6 +85,8 @@ impl Default for Volume {
             write_back_since: Mutex::default(),
             appended_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
+            commits: PendingSyncs::default(),
+            checkpoints: PendingSyncs::default(),
         }
     }
 }
@@ -168,6 +176,7 @@ impl Volume {
     /// bytes, and the delays that it causes must not be taken for a lack of bandwidth.
     pub fn count_sync<T>(&self, sync: impl FnOnce() -> T) -> T {
         let began = Instant::now();
+        let _pending = self.checkpoints.begin();
         let result = sync();
         self.state.lock().speed.record_sync(began.elapsed());
         result

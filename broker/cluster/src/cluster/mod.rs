@@ -5,7 +5,7 @@ mod hold;
 mod rebuild;
 pub(crate) mod recovery;
 
-pub use hold::Hold;
+pub use crate::remote::hold::Hold;
 pub use recovery::RecoveryProgress;
 pub use tidelog_broker_metadata::settings::{LiveSettings, Settings};
 
@@ -13,6 +13,7 @@ use crate::data_dir::DataDir;
 use crate::remote::RemoteStorage;
 use arc_swap::ArcSwap;
 use catch_up::StartupCatchUp;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
@@ -21,6 +22,7 @@ use tidelog_broker_api::link::LinkService;
 use tidelog_broker_api::{RestApi, SchemaRegistry};
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::downtimes::Downtimes;
 use tidelog_messaging::catalog::BrokerSessionId;
 use tidelog_replication::{BrokerId, Node};
 use tidelog_storage::log::RecentCache;
@@ -48,6 +50,8 @@ pub struct Cluster {
     pub applied_everywhere: AtomicU64,
     /// The index of the metadata with which this broker has last checked the metadata group's voters.
     pub voters_index: AtomicU64,
+    /// On the controller, the downtimes of brokers, of which the metadata has an earlier state.
+    pub downtimes: parking_lot::Mutex<Option<Downtimes>>,
     /// The broker session that this process has started, if any. The cluster may have ended it.
     pub broker_session: tokio::sync::Mutex<Option<BrokerSessionId>>,
     pub registered: watch::Sender<bool>,
@@ -82,6 +86,18 @@ impl Cluster {
     /// The link service of this process, once it has started.
     pub fn link_service(&self) -> Option<Arc<dyn LinkService>> {
         self.link_service.get()?.upgrade()
+    }
+
+    /// The brokers that have been unreachable for `broker.dead.timeout.ms`.
+    pub fn dead_brokers(&self) -> BTreeSet<BrokerId> {
+        let (image, alive) = (self.metadata.load(), self.node.alive_brokers());
+        let timeout_ms = self.settings().broker.broker_dead_timeout_ms;
+        let own = self.downtimes.lock();
+        let downtimes = own.as_ref().unwrap_or(&image.downtimes).iter();
+        let dead = downtimes.filter(|(_, ms)| **ms >= timeout_ms);
+        let dead = dead.map(|(id, _)| *id);
+        dead.filter(|id| !alive.contains(id) && image.brokers.contains_key(id))
+            .collect()
     }
 
     pub fn data_dir(&self) -> &Path {

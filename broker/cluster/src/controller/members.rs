@@ -1,20 +1,17 @@
-//! Drives the reassignments of the partitions that this broker leads, and keeps the metadata
-//! group's voters on available brokers.
+//! Drives the reassignments of the partitions that this broker leads, and tells the node which brokers
+//! belong to the cluster.
 
 use super::changes::propose;
 use crate::cluster::Cluster;
 use crate::cluster::recovery::has_address_of_original;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::{Command, FinishReassignment};
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use tidelog_broker_metadata::metadata::topics::Topics;
 use tidelog_replication::tasks;
-use tidelog_replication::{
-    BrokerId, GroupId, METADATA_GROUP, Members, Node, PeerAddress, TargetMembers,
-};
+use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP, Node, PeerAddress, TargetMembers};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -26,8 +23,6 @@ const FULL_SCAN_SHARE: u32 = 200;
 const FULL_SCAN_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The most Raft groups that change their membership concurrently.
 const MAX_CONCURRENT_STEPS: usize = 50;
-/// The most voters in the metadata group. The other brokers are learners.
-const METADATA_VOTERS_MAX: usize = 5;
 
 /// A partition that this broker leads and whose voters differ from its target.
 struct PendingReassignment {
@@ -134,12 +129,8 @@ pub async fn run(
         // With thousands of partitions, limit scanning to a tenth of the time.
         let scan_time = began.elapsed();
         let next_scan = began + SCAN_INTERVAL.max(scan_time * 10);
-        let settled = metadata_voters(&cluster, &image).await;
-        cluster
-            .voters_index
-            .store(image.applied_index, Ordering::Release);
         let again = async {
-            if steps.is_empty() && settled {
+            if steps.is_empty() {
                 if !scanner.needs_full_scan {
                     std::future::pending::<()>().await;
                 }
@@ -234,84 +225,6 @@ async fn step(cluster: &Cluster, pending: &PendingReassignment) {
     }
 }
 
-/// Takes one step towards the target voters of the metadata group. Returns true if this broker has
-/// nothing to do.
-async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
-    if cluster.node.metadata_leader() != Some(cluster.id) {
-        return true;
-    }
-    let Some(members) = cluster.node.members(METADATA_GROUP) else {
-        return true;
-    };
-    let alive = cluster.node.alive_brokers();
-    let target = target_members(image, &members, &alive);
-    if removes_voter_next(&members, &target) && !has_live_majority(cluster, image, &target).await {
-        return false;
-    }
-    cluster.node.move_replicas(METADATA_GROUP, &target).await
-}
-
-/// Whether the next step towards `target` may begin the removal of a voter.
-fn removes_voter_next(members: &Members, target: &TargetMembers) -> bool {
-    let is_member = |b: &BrokerId| members.is_voter(*b) || members.learners.contains(b);
-    let removes = |voters: &BTreeSet<BrokerId>| voters.iter().any(|b| !target.voters.contains(b));
-    matches!(&members.configs[..], [voters] if removes(voters))
-        && target.voters.iter().chain(&target.learners).all(is_member)
-}
-
-/// Whether a majority of the target voters has `image`, which has caused the change. A broker that
-/// hangs counts as alive until it is suspected, and a joint configuration that needs it could be
-/// neither committed nor withdrawn.
-async fn has_live_majority(
-    cluster: &Cluster,
-    image: &MetadataImage,
-    target: &TargetMembers,
-) -> bool {
-    let Some(quorum) = cluster.node.quorum().await else {
-        return false;
-    };
-    let replicas = quorum.voters.iter().chain(&quorum.observers);
-    let current = replicas.filter(|replica| {
-        target.voters.contains(&replica.broker) && replica.log_end > Some(image.applied_index)
-    });
-    current.count() * 2 > target.voters.len()
-}
-
-/// Computes the target members of the metadata group. Voters stay unless they are unregistered,
-/// absent or being decommissioned, and live brokers fill free seats. All other registered brokers
-/// that are not absent are learners. Decommissioned brokers remain voters only if there are no others.
-pub(super) fn target_members(
-    image: &MetadataImage,
-    members: &Members,
-    alive: &[BrokerId],
-) -> TargetMembers {
-    let current: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
-    // A voter that has not registered yet is a seed broker of a cluster that is being formed.
-    let leaving = image.decommissioning();
-    let is_gone = |b: &BrokerId| image.retired.contains(b) || image.replacements.is_absent(*b);
-    let is_leaving = |b: &BrokerId| is_gone(b) || leaving.contains(b);
-    let stay = current.iter().copied().filter(|b| !is_leaving(b));
-    let mut voters: Vec<BrokerId> = stay.take(METADATA_VOTERS_MAX).collect();
-    for broker in image.brokers.keys().copied() {
-        if voters.len() < METADATA_VOTERS_MAX
-            && !voters.contains(&broker)
-            && alive.contains(&broker)
-            && !is_leaving(&broker)
-        {
-            voters.push(broker);
-        }
-    }
-    if voters.is_empty() {
-        let last = current.iter().copied();
-        voters.extend(last.filter(|b| !is_gone(b)));
-    }
-    let learners = image.brokers.keys().copied().filter(|b| !is_gone(b));
-    TargetMembers {
-        learners: learners.filter(|b| !voters.contains(b)).collect(),
-        voters,
-    }
-}
-
 /// Makes the node accept the data directories that the other brokers are registered with, and no
 /// earlier ones.
 pub fn accept_registered_peers(node: &Node, image: &MetadataImage) {
@@ -381,14 +294,6 @@ mod tests {
         image
     }
 
-    fn members(voters: &[i32]) -> Members {
-        Members {
-            configs: vec![ids(voters).into_iter().collect()],
-            learners: BTreeSet::new(),
-            committed: true,
-        }
-    }
-
     #[test]
     fn a_broker_without_metadata_keeps_its_seed_brokers() {
         let seeds = ids(&[1, 2, 3]);
@@ -409,30 +314,5 @@ mod tests {
             .insert(Some(BrokerId(1)), switch.into());
         let replicas = replicas_of(&image, &[], std::iter::empty());
         assert_eq!(replicas, ids(&[2, 3, 1]));
-    }
-
-    #[test]
-    fn metadata_voters_follow_the_brokers() {
-        let alive = ids(&[1, 2, 3, 4, 5, 6]);
-        let target = |image: &MetadataImage, voters: &[i32]| {
-            let target = target_members(image, &members(voters), &alive);
-            (
-                target.voters,
-                target.learners.into_iter().collect::<Vec<_>>(),
-            )
-        };
-        // The cluster is being formed, and only the first broker has registered.
-        let forming = image(&[1], &[]);
-        assert_eq!(target(&forming, &[1, 2, 3]), (ids(&[1, 2, 3]), vec![]));
-        let joined = image(&[1, 2, 3, 4, 5, 6, 7], &[]);
-        assert_eq!(
-            target(&joined, &[1, 2, 3]),
-            (ids(&[1, 2, 3, 4, 5]), ids(&[6, 7]))
-        );
-        // A dead broker does not become a voter.
-        let two = image(&[1, 2, 7], &[]);
-        assert_eq!(target(&two, &[1, 2]), (ids(&[1, 2]), ids(&[7])));
-        let gone = image(&[2, 3, 4, 5, 6], &[1]);
-        assert_eq!(target(&gone, &[1, 2, 3]), (ids(&[2, 3, 4, 5, 6]), vec![]));
     }
 }

@@ -5,7 +5,7 @@
 //! controller removes the voter, and a crash leaves a registered broker and a request to repeat.
 
 use super::changes::{CATCH_UP_TIMEOUT, accepted, propose};
-use super::members::target_members;
+use super::seats::target_members;
 use crate::cluster::Cluster;
 use crate::rpc::{self, PeerCall};
 use async_recursion::async_recursion as boxed;
@@ -148,7 +148,8 @@ fn check(
 ) -> Result<(), ApiError> {
     let mut leaving = image.clone();
     state_machine::apply(&mut leaving, Envelope::of(decommission(id, true)));
-    let voters = BTreeSet::from_iter(target_members(&leaving, members, alive).voters);
+    let target = target_members(&leaving, members, alive, &BTreeSet::new());
+    let voters = BTreeSet::from_iter(target.voters);
     accepted(state_machine::apply(
         &mut leaving,
         Envelope::of(unregister(id, false)),

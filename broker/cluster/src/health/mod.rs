@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering;
 use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_proto_recovery::MetadataOutcome;
-use tidelog_replication::{BrokerId, METADATA_GROUP, NewDirectory};
+use tidelog_replication::{BrokerId, METADATA_GROUP, NewDirectory, WriteFault};
 
 /// The most partitions listed by name in one line.
 const MAX_LISTED: usize = 5;
@@ -95,6 +95,7 @@ impl Health {
         let partitions = Partitions::of(cluster, &image);
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         notes.extend(journal_volume_note(cluster));
+        notes.extend(hanging_syncs_note(cluster));
         notes.extend(
             cluster
                 .is_held()
@@ -342,6 +343,15 @@ fn full_disk_note(cluster: &Cluster) -> Option<String> {
             node.disk_free_bytes(),
             cluster.config.fixed.disk_reserve_bytes
         )
+    })
+}
+
+/// The note for a disk that does not complete its syncs.
+fn hanging_syncs_note(cluster: &Cluster) -> Option<String> {
+    (cluster.node.write_fault(cluster.id) == Some(WriteFault::SyncsHang)).then(|| {
+        "syncs of this broker hang, so it leads only partitions that no other broker can; check its \
+         volumes"
+            .to_owned()
     })
 }
 

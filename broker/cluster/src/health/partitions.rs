@@ -4,7 +4,9 @@
 use super::{Detail, format_names};
 use crate::cluster::Cluster;
 use crate::rpc::TopicIndex;
-use tidelog_broker_metadata::metadata::MetadataImage;
+use std::collections::BTreeMap;
+use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
+use tidelog_replication::{BrokerId, WriteFault};
 
 /// The most under-replicated partitions that are listed by name.
 const MAX_LISTED_UNDER_REPLICATED: usize = 20;
@@ -14,8 +16,10 @@ const MAX_LISTED_UNDER_REPLICATED: usize = 20;
 pub struct Partitions {
     /// Directory names of the partitions without a leader.
     leaderless: Vec<String>,
-    /// Partitions led by this broker that reject writes.
+    /// Partitions led by this broker that reject writes because too few replicas are in sync.
     unwritable: Vec<String>,
+    /// Partitions led by this broker that reject writes because of its disk, or those of its followers.
+    without_disk: Vec<String>,
     /// The number of under-replicated partitions that this broker leads.
     pub under_replicated: u32,
     pub first_under_replicated: Vec<TopicIndex>,
@@ -27,6 +31,7 @@ impl Partitions {
     pub fn of(cluster: &Cluster, image: &MetadataImage) -> Partitions {
         let (node, settings) = (&cluster.node, cluster.settings());
         let mut found = Partitions::default();
+        let faults = node.unwritable_brokers();
         for topic in image.topics.values() {
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let Some(info) = node.leader_of(partition.group) else {
@@ -36,6 +41,11 @@ impl Partitions {
                 };
                 if info.leader != cluster.id {
                     continue;
+                }
+                let lacks_disk = lacks_disk(cluster, partition, &faults);
+                if lacks_disk {
+                    let name = MetadataImage::partition_dir_name(&topic.name, index);
+                    found.without_disk.push(name);
                 }
                 let replica_count = partition.min_replica_count();
                 if replica_count == 1 {
@@ -58,13 +68,18 @@ impl Partitions {
                     });
                 }
                 let minimum = settings.topic(topic).min_insync_replicas.min(replica_count);
-                if in_sync < minimum.max(cluster.majority_of(partition)) {
+                if !lacks_disk && in_sync < minimum.max(cluster.majority_of(partition)) {
                     let name = MetadataImage::partition_dir_name(&topic.name, index);
                     found.unwritable.push(name);
                 }
             }
         }
         found
+    }
+
+    /// The number of partitions that this broker leads and that reject writes.
+    pub fn rejecting_writes(&self) -> usize {
+        self.unwritable.len() + self.without_disk.len()
     }
 
     /// Returns one line for each kind of problem.
@@ -81,6 +96,31 @@ impl Partitions {
                  in sync: {unwritable}"
             ));
         }
+        if !self.without_disk.is_empty() {
+            let unwritable = format_names(&self.without_disk, detail);
+            notes.push(format!(
+                "partitions led by this broker that reject writes because disks are full or hang: \
+                 {unwritable}"
+            ));
+        }
         notes
     }
+}
+
+/// Whether the `faults` of disks keep a partition that this broker leads from being written.
+fn lacks_disk(
+    cluster: &Cluster,
+    partition: &PartitionMeta,
+    faults: &BTreeMap<BrokerId, WriteFault>,
+) -> bool {
+    if faults.get(&cluster.id) == Some(&WriteFault::DiskFull) {
+        return true;
+    }
+    let hangs = |id: &BrokerId| faults.get(id) == Some(&WriteFault::SyncsHang);
+    if !partition.replicas.iter().any(hangs) {
+        return false;
+    }
+    let replica = cluster.node.partition(partition.group);
+    let in_sync = replica.map_or_else(Vec::new, |replica| replica.in_sync_replicas());
+    in_sync.iter().filter(|id| !hangs(id)).count() < cluster.majority_of(partition)
 }

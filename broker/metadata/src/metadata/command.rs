@@ -8,6 +8,7 @@ use super::access::tokens::AlterTokens;
 use super::access::users::AlterUsers;
 use super::catalog::CatalogRecord;
 use super::catalog::commands::{CatalogChange, CatalogReply};
+use super::downtimes::{self, RecordDowntimes};
 use super::features::supported_levels;
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::recoveries::commands::AdvanceRecovery;
@@ -34,7 +35,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52, 60"
     )]
     pub command: Option<Command>,
 }
@@ -110,6 +111,8 @@ pub enum Command {
     FinishMatch(FinishMatch),
     #[prost(message, tag = "52")]
     LoseReplicas(LoseReplicas),
+    #[prost(message, tag = "60")]
+    RecordDowntimes(RecordDowntimes),
 }
 
 /// Registers a new data directory under an id that has been used, and marks the broker as
@@ -578,6 +581,8 @@ pub struct Snapshot {
     pub standby: Option<StandbyRecord>,
     #[prost(message, optional, tag = "50")]
     pub releases: Option<ReleasesRecord>,
+    #[prost(btree_map = "int32, uint64", tag = "60")]
+    pub downtimes_ms: BTreeMap<i32, u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -828,6 +833,7 @@ impl Snapshot {
             recoveries: image.recoveries.record(),
             standby: image.standby.record(),
             releases: image.releases.record(),
+            downtimes_ms: downtimes::encode(&image.downtimes),
             unpurged: image
                 .unpurged
                 .iter()
@@ -860,6 +866,7 @@ impl Snapshot {
             recoveries: Recoveries::from_record(self.recoveries.as_ref()),
             standby: Standby::from_record(self.standby.as_ref()),
             releases: Releases::from_record(self.releases.as_ref()),
+            downtimes: downtimes::decode(&self.downtimes_ms),
             applied_index: self.applied_index,
             cluster_id: self.cluster_id.clone(),
             brokers: self

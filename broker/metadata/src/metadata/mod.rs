@@ -6,6 +6,7 @@
 //! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
 //! - [`replacements`] admits a new data directory under the id of a lost one.
 //! - [`releases`] ends the hold of a restored cluster.
+//! - [`downtimes`] counts how long brokers have been unreachable.
 //! - [`deleted`] records the Raft groups and directories of deleted partitions.
 //! - [`client_metrics`] stores subscriptions to client metrics.
 //! - [`access`] stores users, ACLs, quotas and delegation tokens.
@@ -21,6 +22,7 @@ pub mod client_metrics;
 pub mod command;
 pub mod definitions;
 pub mod deleted;
+pub mod downtimes;
 pub mod features;
 pub mod image;
 pub mod links;

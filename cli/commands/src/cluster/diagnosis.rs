@@ -4,8 +4,8 @@ use futures_util::{StreamExt as _, stream};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{
-    Admin, ClusterFinding, ClusterInfo, ConfigEntry, ConfigResource, Error, PartitionInfo,
-    Reassignment, TopicInfo, TopicPartition,
+    Admin, ClusterFinding, ClusterInfo, ConfigEntry, ConfigResource, Error, MetadataQuorum,
+    PartitionInfo, Reassignment, TopicInfo, TopicPartition,
 };
 use tokio::time::timeout;
 
@@ -13,8 +13,13 @@ use tokio::time::timeout;
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent requests for topic settings.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// The first broker may have just failed.
+const BROKERS_ASKED_MAX: usize = 2;
 /// A setting that every Tidelog broker has and no Apache Kafka broker has.
 const ONLY_IN_TIDELOG: &str = "peer.listener";
+/// The checks that report the brokers which cannot write.
+pub const DISK_FULL: &str = "disk-full";
+pub const DISK_HANGS: &str = "disk-hangs";
 const LEADER_DOES_NOT_RESPOND: &str = "the metadata leader does not respond";
 
 /// Problems other than partitions without a leader.
@@ -22,10 +27,23 @@ const LEADER_DOES_NOT_RESPOND: &str = "the metadata leader does not respond";
 pub struct Diagnosis {
     /// Why the metadata quorum has no leader, if it has none.
     pub quorum_error: Option<String>,
-    /// Partitions that have a leader but too few in-sync replicas to accept writes.
-    pub unwritable: Vec<String>,
-    /// Rebuilds in progress, and replicas that were lost for good.
+    /// The voters of the metadata quorum and its observers. Empty if they are unknown.
+    pub voters: Vec<i32>,
+    pub observers: Vec<i32>,
+    pub unwritable: Unwritable,
+    /// Rebuilds in progress, replicas that were lost for good, and brokers that cannot write.
     pub recovery: Vec<ClusterFinding>,
+}
+
+/// The partitions that have a leader but do not accept writes, each as `TOPIC-PARTITION`.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Unwritable {
+    /// Too few replicas are in sync.
+    pub lack_replicas: Vec<String>,
+    /// The leader's disk is full, or the syncs of a majority hang.
+    pub lack_disks: Vec<String>,
+    /// Replicas are out of sync, and the number that writes need could not be read.
+    pub unknown: Vec<String>,
 }
 
 impl Diagnosis {
@@ -52,14 +70,14 @@ fn reported_findings(response: Result<Vec<ClusterFinding>, Error>) -> Option<Vec
     }
 }
 
-/// Why the metadata quorum has no leader. `None` if it has one, or if the cluster is too old for
-/// DescribeQuorum or does not authorize it. `no_retry` must not retry, because only the error of a
-/// single attempt carries the broker's own message.
-pub async fn quorum_error(no_retry: &Admin) -> Option<String> {
+/// The metadata quorum, or why it has no leader. `None` if the cluster is too old for DescribeQuorum or
+/// does not authorize it. `no_retry` must not retry, because only the error of a single attempt carries
+/// the broker's own message.
+pub async fn quorum(no_retry: &Admin) -> Result<Option<MetadataQuorum>, String> {
     match timeout(REQUEST_TIMEOUT, no_retry.describe_quorum()).await {
-        Ok(Err(error)) if error.is_transient() => Some(quorum_error_text(error)),
-        Ok(_) => None,
-        Err(_) => Some(LEADER_DOES_NOT_RESPOND.to_owned()),
+        Ok(Err(error)) if error.is_transient() => Err(quorum_error_text(error)),
+        Ok(quorum) => Ok(quorum.ok()),
+        Err(_) => Err(LEADER_DOES_NOT_RESPOND.to_owned()),
     }
 }
 
@@ -73,7 +91,7 @@ fn quorum_error_text(error: Error) -> String {
     }
 }
 
-/// Names of the partitions that have a leader but reject writes with `acks=all`. Settings are
+/// Finds the partitions that have a leader but reject writes with `acks=all`. Settings are
 /// fetched only for under-replicated topics.
 pub async fn unwritable(
     admin: &Admin,
@@ -81,9 +99,25 @@ pub async fn unwritable(
     topics: &[Arc<TopicInfo>],
     reassignments: &[Reassignment],
     recovery: &[ClusterFinding],
-) -> Vec<String> {
-    let absent = recovery.iter().find(|finding| finding.check == "absent");
-    let absent = absent.map_or(&[][..], |finding| &finding.brokers);
+) -> Unwritable {
+    let brokers_of = |check: &str| {
+        let finding = recovery.iter().find(|finding| finding.check == check);
+        finding.map_or(&[][..], |finding| &finding.brokers)
+    };
+    let (absent, full, hanging) = (
+        brokers_of("absent"),
+        brokers_of(DISK_FULL),
+        brokers_of(DISK_HANGS),
+    );
+    let mut found = Unwritable::default();
+    for topic in topics {
+        let stuck = topic.partitions.iter().filter(|p| {
+            let voters = p.replicas.iter().filter(|b| !absent.contains(b)).count();
+            lacks_disks((p.leader, &p.in_sync, voters), full, hanging)
+        });
+        let names = stuck.map(|p| format!("{}-{}", topic.name, p.index));
+        found.lack_disks.extend(names);
+    }
     let under_replicated = |topic: &TopicInfo| -> Vec<UnderReplicated> {
         let under_replicated = topic.partitions.iter().filter_map(|partition| {
             let topic_partition = TopicPartition::new(&*topic.name, partition.index);
@@ -100,35 +134,57 @@ pub async fn unwritable(
         .collect();
     let topics: Vec<_> = topics.into_iter().filter(|(_, l)| !l.is_empty()).collect();
     if topics.is_empty() {
-        return Vec::new();
+        return found;
     }
-    let needs_majority = match cluster.brokers.first() {
-        Some(broker) => {
-            let settings = settings(admin, ConfigResource::Broker(broker.id)).await;
-            settings.iter().any(|entry| entry.name == ONLY_IN_TIDELOG)
-        }
-        None => false,
-    };
+    let needs_majority = is_tidelog(admin, cluster).await;
     let requests = stream::iter(topics).map(|(topic, under_replicated)| async move {
         let settings = settings(admin, ConfigResource::Topic(topic.clone())).await;
-        let minimum = settings.iter().find(|e| e.name == "min.insync.replicas");
-        let minimum = minimum.and_then(|entry| entry.value.as_ref()?.parse().ok());
-        let rejects_writes =
-            |l: &UnderReplicated| l.rejects_writes(minimum.unwrap_or(1), needs_majority);
-        let unwritable = under_replicated
-            .into_iter()
-            .filter(rejects_writes)
-            .map(|l| l.name);
-        unwritable.collect::<Vec<String>>()
+        let minimum = settings.map(|settings| {
+            let minimum = settings.iter().find(|e| e.name == "min.insync.replicas");
+            let minimum = minimum.and_then(|entry| entry.value.as_ref()?.parse().ok());
+            minimum.unwrap_or(1)
+        });
+        (under_replicated, minimum)
     });
-    let unwritable: Vec<_> = requests.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
-    unwritable.concat()
+    let results: Vec<_> = requests.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+    for (partitions, minimum) in results {
+        for partition in partitions {
+            match partition.verdict(minimum, needs_majority) {
+                Some(true) => found.lack_replicas.push(partition.name),
+                Some(false) => {}
+                None => found.unknown.push(partition.name),
+            }
+        }
+    }
+    found
 }
 
-/// Empty if the settings cannot be read, so that the rest of the status is still reported.
-async fn settings(admin: &Admin, of: ConfigResource) -> Vec<ConfigEntry> {
+/// Whether the leader is one of the `full` brokers, or too few in-sync replicas are left without the
+/// `hanging` ones.
+fn lacks_disks(
+    (leader, in_sync, voters): (Option<i32>, &[i32], usize),
+    full: &[i32],
+    hanging: &[i32],
+) -> bool {
+    let working = in_sync.iter().filter(|id| !hanging.contains(id)).count();
+    leader.is_some_and(|leader| {
+        full.contains(&leader) || working < in_sync.len() && working * 2 <= voters
+    })
+}
+
+/// `None` if no broker's settings can be read.
+async fn is_tidelog(admin: &Admin, cluster: &ClusterInfo) -> Option<bool> {
+    for broker in cluster.brokers.iter().take(BROKERS_ASKED_MAX) {
+        if let Some(settings) = settings(admin, ConfigResource::Broker(broker.id)).await {
+            return Some(settings.iter().any(|entry| entry.name == ONLY_IN_TIDELOG));
+        }
+    }
+    None
+}
+
+async fn settings(admin: &Admin, of: ConfigResource) -> Option<Vec<ConfigEntry>> {
     let requests = timeout(REQUEST_TIMEOUT, admin.describe_configs(&of)).await;
-    requests.ok().and_then(Result::ok).unwrap_or_default()
+    requests.ok()?.ok()
 }
 
 /// A partition that has a leader and is under-replicated.
@@ -162,6 +218,16 @@ impl UnderReplicated {
             replicas,
             voters: present.count().min(replicas),
         })
+    }
+
+    /// Whether the partition rejects writes. `None` if that depends on an argument that is unknown.
+    fn verdict(&self, minimum: Option<usize>, needs_majority: Option<bool>) -> Option<bool> {
+        let least = self.rejects_writes(minimum.unwrap_or(1), needs_majority.unwrap_or(false));
+        let most = self.rejects_writes(
+            minimum.unwrap_or(self.replicas),
+            needs_majority.unwrap_or(true),
+        );
+        (least == most).then_some(least)
     }
 
     /// Tidelog needs a majority regardless of `min.insync.replicas`, and caps that setting at the
@@ -231,6 +297,24 @@ mod tests {
         // Apache Kafka accepts writes on the last replica if `min.insync.replicas` allows it.
         assert!(!under_replicated(1, 3).rejects_writes(1, false));
         assert!(under_replicated(1, 3).rejects_writes(2, false));
+    }
+
+    #[test]
+    fn a_partition_whose_settings_cannot_be_read_is_not_taken_for_writable() {
+        assert_eq!(under_replicated(2, 3).verdict(None, Some(true)), None);
+        assert_eq!(under_replicated(1, 3).verdict(Some(1), None), None);
+        assert_eq!(under_replicated(1, 3).verdict(None, Some(true)), Some(true));
+        assert_eq!(under_replicated(2, 3).verdict(Some(2), None), Some(false));
+    }
+
+    #[test]
+    fn a_partition_needs_a_leader_with_space_and_a_majority_that_syncs() {
+        let partition = (Some(1), &[1, 2, 3][..], 3);
+        assert!(lacks_disks(partition, &[1], &[]));
+        assert!(!lacks_disks(partition, &[2, 3], &[]));
+        assert!(!lacks_disks(partition, &[], &[1]));
+        assert!(lacks_disks(partition, &[], &[2, 3]));
+        assert!(lacks_disks((Some(1), &[1], 1), &[], &[1]));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::units;
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,10 +110,13 @@ impl ClusterSnapshot {
     async fn take(admin: &Admin, no_retry: &Admin) -> Result<ClusterSnapshot> {
         let mut cluster = admin.describe_cluster().await?;
         let topics = admin.list_topics().await?;
-        let recovery = match diagnosis::quorum_error(no_retry).await {
-            None => diagnosis::recovery(admin).await,
-            Some(error) => Err(error),
+        let (quorum, recovery) = match diagnosis::quorum(no_retry).await {
+            Ok(quorum) => (quorum, diagnosis::recovery(admin).await),
+            Err(error) => (None, Err(error)),
         };
+        let members = quorum.map(|quorum| [quorum.voters, quorum.observers]);
+        let [voters, observers] = (members.unwrap_or_default())
+            .map(|replicas| replicas.iter().map(|replica| replica.id).collect());
         let (recovery, quorum_error) = match recovery {
             Ok(findings) => (findings, None),
             Err(error) => (Vec::new(), Some(error)),
@@ -136,6 +140,8 @@ impl ClusterSnapshot {
             moving,
             diagnosis: Diagnosis {
                 quorum_error,
+                voters,
+                observers,
                 unwritable,
                 recovery,
             },
@@ -161,8 +167,8 @@ struct Status<'a> {
 
 struct BrokerStatus {
     id: i32,
-    /// `None` if the broker has replicas but the cluster does not list it, which means that it is
-    /// down.
+    /// `None` if the broker has replicas or a copy of the metadata, but the cluster does not list it,
+    /// which means that it is down.
     address: Option<String>,
     rack: Option<String>,
     leaders: usize,
@@ -183,6 +189,7 @@ impl<'a> Status<'a> {
             .collect();
         let mut ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         ids.extend(partitions.iter().flat_map(|(_, p)| &p.replicas));
+        ids.extend(diagnosis.voters.iter().chain(&diagnosis.observers));
         ids.sort_unstable();
         ids.dedup();
         let brokers = ids.into_iter().map(|id| {
@@ -225,13 +232,50 @@ impl<'a> Status<'a> {
             let which = list(&self.without_leader);
             problems.push(format!("partitions without a leader: {which}"));
         }
-        if !self.diagnosis.unwritable.is_empty() {
-            let which = list(&self.diagnosis.unwritable);
-            problems.push(format!(
-                "partitions that reject writes because too few replicas are in sync: {which}"
-            ));
+        let unwritable = &self.diagnosis.unwritable;
+        for (partitions, problem) in [
+            (
+                &unwritable.lack_replicas,
+                "partitions that reject writes because too few replicas are in sync",
+            ),
+            (
+                &unwritable.lack_disks,
+                "partitions that reject writes because disks are full or hang",
+            ),
+            (
+                &unwritable.unknown,
+                "under-replicated partitions whose state is unknown because their settings cannot \
+                 be read, which needs DescribeConfigs",
+            ),
+        ] {
+            if !partitions.is_empty() {
+                problems.push(format!("{problem}: {}", list(partitions)));
+            }
         }
         problems
+    }
+
+    /// The voters of the metadata quorum that the cluster does not list.
+    fn voters_down(&self) -> Vec<i32> {
+        let is_listed = |id: &i32| self.cluster.brokers.iter().any(|broker| broker.id == *id);
+        let voters = self.diagnosis.voters.iter().copied();
+        voters.filter(|id| !is_listed(id)).collect()
+    }
+
+    fn voters_text(&self) -> String {
+        let down = self.voters_down();
+        let voters = self
+            .diagnosis
+            .voters
+            .iter()
+            .map(|id| match down.contains(id) {
+                true => format!("{id} (down)"),
+                false => id.to_string(),
+            });
+        match self.diagnosis.voters.is_empty() {
+            true => "unknown".to_owned(),
+            false => voters.collect::<Vec<_>>().join(", "),
+        }
     }
 
     fn print_text(&self, out: &mut impl Write) -> Result<()> {
@@ -239,6 +283,7 @@ impl<'a> Status<'a> {
         let controller = self.cluster.controller;
         let controller = controller.map_or("none".to_owned(), |id| id.to_string());
         writeln!(out, "controller        {controller}")?;
+        writeln!(out, "voters            {}", self.voters_text())?;
         writeln!(out, "topics            {}", self.topics)?;
         writeln!(out, "partitions        {}", self.partitions)?;
         writeln!(out, "no leader         {}", list(&self.without_leader))?;
@@ -272,6 +317,19 @@ impl<'a> Status<'a> {
     fn print_json(&self, out: &mut impl Write) -> Result<()> {
         let findings = self.diagnosis.recovery.iter();
         let (held, recovery): (Vec<_>, Vec<_>) = findings.partition(|found| found.check == "held");
+        let (disks, recovery): (Vec<_>, Vec<_>) = (recovery.into_iter()).partition(|found| {
+            [diagnosis::DISK_FULL, diagnosis::DISK_HANGS].contains(&&*found.check)
+        });
+        let unwritable = &self.diagnosis.unwritable;
+        let mut refusing = unwritable.lack_replicas.clone();
+        let known = BTreeSet::from_iter(&unwritable.lack_replicas);
+        refusing.extend(
+            unwritable
+                .lack_disks
+                .iter()
+                .filter(|name| !known.contains(name))
+                .cloned(),
+        );
         let brokers = self.brokers.iter().map(|broker| {
             json!({
                 "id": broker.id,
@@ -290,11 +348,15 @@ impl<'a> Status<'a> {
             "partitions_without_leader": self.without_leader,
             "partitions_under_replicated": self.under_replicated,
             "partitions_moving": self.moving,
-            "partitions_refusing_writes": self.diagnosis.unwritable,
+            "partitions_refusing_writes": refusing,
+            "partitions_unknown": unwritable.unknown,
+            "voters": self.diagnosis.voters,
+            "voters_down": self.voters_down(),
+            "disks": Vec::from_iter(disks.into_iter().map(check::to_json)),
             "problems": self.problems(),
             "recovery": Vec::from_iter(recovery.into_iter().map(check::to_json)),
             // Without a controller, no findings are requested.
-        "held": self.diagnosis.quorum_error.is_none().then_some(!held.is_empty()),
+            "held": self.diagnosis.quorum_error.is_none().then_some(!held.is_empty()),
             "brokers": brokers.collect::<Vec<_>>(),
         });
         Ok(writeln!(out, "{status}")?)

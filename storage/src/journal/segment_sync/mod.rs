@@ -203,6 +203,7 @@ fn run_worker(shared: &Arc<Shared>) {
 
 /// Runs a task without the lock, and returns the lock with which it has recorded the result.
 fn run_task(shared: &Shared, task: Task) -> MutexGuard<'_, State> {
+    let _pending = shared.volumes.data.commits.begin();
     let lock = || shared.segment_syncs.state.lock();
     let sync_and_record = |part: &SyncRange| {
         let began = Instant::now();

@@ -140,6 +140,9 @@ impl PartitionLog {
         run: &CompactionRun<'_>,
         report: &mut CompactionReport,
     ) -> Result<Option<usize>, StorageError> {
+        /// The swap keeps the files of all replaced segments open.
+        const MERGED_SEGMENTS_MAX: usize = 64;
+        let segments = &segments[..segments.len().min(MERGED_SEGMENTS_MAX)];
         let base = segments[0].0.base_offset;
         let mut cleaned =
             CleanedSegment::create(&self.dir, base, CLEANED, config.index_interval_bytes)?;

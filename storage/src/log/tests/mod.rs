@@ -13,6 +13,7 @@ mod index;
 mod inspect;
 mod lookup;
 mod mirror;
+mod open_files;
 mod producers;
 mod read;
 mod recent;
@@ -22,6 +23,7 @@ mod retention;
 mod shares;
 mod speculative;
 mod syncs;
+mod timers;
 mod transactions;
 mod watermarks;
 

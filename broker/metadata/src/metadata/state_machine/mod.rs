@@ -8,6 +8,7 @@ use super::command::{
     UnregisterBroker, rejected,
 };
 use super::deleted::Deleted;
+use super::downtimes;
 use super::features;
 use super::image::{MetadataImage, PartitionMeta, Topic};
 use super::links;
@@ -171,6 +172,7 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::LoseReplicas(c)) => replacements::apply::lose(image, &c),
         Some(Command::ReleaseCluster(c)) => releases::release(image, &c),
         Some(Command::FinishMatch(c)) => releases::finish_match(image, &c),
+        Some(Command::RecordDowntimes(c)) => downtimes::record(image, &c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
             Ok(()) => Reply::default(),
@@ -241,6 +243,7 @@ pub(super) fn store_registration(image: &mut MetadataImage, command: &RegisterBr
     }
     let id = meta.id;
     image.brokers.insert(id, meta);
+    image.downtimes.remove(&id);
     // A broker without replicas has just joined, or was offline so long that all of them were
     // reassigned.
     if !image.topics.is_empty() && image.topics.load_of(id).replicas == 0 {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_api::stats::Finding;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_replication::{BrokerId, METADATA_GROUP};
+use tidelog_replication::{BrokerId, METADATA_GROUP, WriteFault};
 
 /// The first loss after which a Raft group could not be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,7 +116,8 @@ pub fn check(
         }
     });
     let metadata = metadata_quorum(cluster, image);
-    metadata.into_iter().chain(partitions).collect()
+    let metadata = metadata.into_iter().chain(quorum_reserve(cluster));
+    metadata.chain(partitions).collect()
 }
 
 fn racks<'a>(image: &'a MetadataImage, brokers: &[BrokerId]) -> Vec<Option<&'a str>> {
@@ -131,8 +132,8 @@ fn metadata_quorum(cluster: &Cluster, image: &MetadataImage) -> Option<Finding> 
         Weakness::Rack => (
             "racks",
             "rack",
-            "Add brokers to other racks, or change broker.rack, until every rack has fewer than \
-             half of these brokers.",
+            "Run brokers in three racks or more. The seats move to them by themselves while all \
+             voters are up.",
         ),
         _ => (
             "replicas",
@@ -145,6 +146,30 @@ fn metadata_quorum(cluster: &Cluster, image: &MetadataImage) -> Option<Finding> 
         problem: format!("The metadata quorum would not survive the loss of one {lost}."),
         remedy: remedy.to_owned(),
         brokers: voters.iter().map(|id| id.0).collect(),
+        topics: Vec::new(),
+    })
+}
+
+/// Reports the voters that are down if the loss of one more would stop the metadata.
+fn quorum_reserve(cluster: &Cluster) -> Option<Finding> {
+    let node = &cluster.node;
+    let voters = node.members(METADATA_GROUP)?.configs.pop()?;
+    let alive = node.alive_brokers();
+    let can_vote =
+        |id: &BrokerId| alive.contains(id) && node.write_fault(*id) != Some(WriteFault::SyncsHang);
+    let down = voters.iter().filter(|id| !can_vote(id));
+    let down: Vec<i32> = down.map(|id| id.0).collect();
+    let live = voters.len() - down.len();
+    (!down.is_empty() && live <= voters.len() / 2 + 1).then(|| Finding {
+        check: "quorum".to_owned(),
+        problem: format!(
+            "The metadata quorum has no reserve: only {live} of its {} voters can vote.",
+            voters.len()
+        ),
+        remedy: "Start these brokers, or add others. A voter's seat goes to a live broker after \
+                 broker.dead.timeout.ms, or at once after `tidelog broker decommission`."
+            .to_owned(),
+        brokers: down,
         topics: Vec::new(),
     })
 }

@@ -206,7 +206,7 @@ fn quorum_error(target: &Target) -> Result<Option<String>> {
         let no_retry = Admin::new(target.client()?.with_retry(RetryPolicy::never())).await?;
         let began = Instant::now();
         loop {
-            error = diagnosis::quorum_error(&no_retry).await;
+            error = diagnosis::quorum(&no_retry).await.err();
             if error.is_none() || began.elapsed() >= NOTICE_DELAY {
                 return Ok(());
             }

@@ -1,0 +1,163 @@
+//! Notices that this broker cannot write, because its disk is full or its syncs hang. The broker then
+//! tells its peers, and hands its leaderships to replicas that can write.
+
+use super::Node;
+use super::disk_space::DiskSpace;
+use crate::host::Host;
+use crate::ids::BrokerId;
+use crate::registry::NodeShared;
+use crate::registry::disks::{DiskReport, DiskUse, WriteFault};
+use crate::registry::log_purge::TARGET_BYTES_MAX;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tidelog_storage::journal::SyncDelays;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A sync hangs after this long. A follower that is as far behind leaves the in-sync replicas.
+const COMMIT_DELAY_MAX: Duration = Duration::from_secs(5);
+const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(30);
+/// Under heavy load, a sync hangs after this long if this many bytes have accumulated.
+const BUSY_DELAY_MAX: Duration = Duration::from_secs(1);
+const BUSY_WAITING_BYTES: u64 = 256 << 20;
+/// While a sync hangs, partitions accept no entries beyond this many waiting bytes.
+const WAITING_BYTES_MAX: u64 = 64 << 20;
+/// The fault outlasts the last hanging sync by this long, because the next one may hang too.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+/// How often the log repeats that a sync hangs.
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Whether a sync hangs, given the bytes that are kept in memory for the disk.
+fn hangs(delays: SyncDelays, waiting_bytes: u64) -> bool {
+    delays.commit >= COMMIT_DELAY_MAX
+        || delays.checkpoint >= CHECKPOINT_DELAY_MAX
+        || delays.commit.max(delays.checkpoint) >= BUSY_DELAY_MAX
+            && waiting_bytes >= BUSY_WAITING_BYTES
+}
+
+pub struct Monitor {
+    shared: Arc<NodeShared>,
+    disk: Arc<DiskSpace>,
+    /// When a sync was last seen to hang, and when that was last logged.
+    hung_at: Option<Instant>,
+    warned_at: Option<Instant>,
+}
+
+impl Monitor {
+    /// Makes the first report, which the first heartbeats must have.
+    pub fn new(shared: &Arc<NodeShared>, disk: &Arc<DiskSpace>) -> Monitor {
+        let mut monitor = Monitor {
+            shared: shared.clone(),
+            disk: disk.clone(),
+            hung_at: None,
+            warned_at: None,
+        };
+        monitor.check();
+        monitor
+    }
+
+    /// Checks the disk until `stop`.
+    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+        loop {
+            tokio::select! {
+                () = sleep_until(self.shared.transport.next_tick(CHECK_INTERVAL)) => {}
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            self.check();
+        }
+    }
+
+    fn check(&mut self) {
+        let syncs_hang = self.check_syncs();
+        let is_full = !self.disk.has_free_space();
+        // A full disk comes first, because it rejects every produce request.
+        let fault = (is_full.then_some(WriteFault::DiskFull))
+            .or(syncs_hang.then_some(WriteFault::SyncsHang));
+        let transport = &self.shared.transport;
+        let me = transport.identity.broker;
+        match (self.shared.disks.of(me).fault, fault) {
+            (None | Some(WriteFault::SyncsHang), Some(WriteFault::DiskFull)) => tracing::warn!(
+                "the disk is full, so this broker hands its leaderships to in-sync replicas that can \
+                 write, and rejects produce requests for the others; free disk space"
+            ),
+            (Some(_), None) => tracing::info!("this broker can write again"),
+            _ => {}
+        }
+        // The messages of a simulation must not depend on the real disk.
+        let is_real = matches!(transport.host, Host::System);
+        let space = self.disk.space().filter(|_| is_real);
+        self.shared.disks.set(me, DiskReport { fault, space });
+    }
+
+    /// Limits the memory while a sync hangs. Returns whether one hangs, or has hung recently.
+    fn check_syncs(&mut self) -> bool {
+        let (shared, now) = (&self.shared, Instant::now());
+        let delays = shared.journal.sync_delays();
+        // A checkpoint keeps the entries that are applied meanwhile.
+        let kept_bytes = shared.log_bytes.get().saturating_sub(TARGET_BYTES_MAX);
+        let waiting_bytes = shared.journal.waiting_bytes().max(kept_bytes);
+        let is_hanging = hangs(delays, waiting_bytes);
+        let is_full = is_hanging && waiting_bytes >= WAITING_BYTES_MAX;
+        shared.log_bytes.is_full.store(is_full, Ordering::Relaxed);
+        if is_hanging {
+            self.hung_at = Some(now);
+            if self.warned_at.is_none_or(|at| now - at >= WARN_INTERVAL) {
+                self.warned_at = Some(now);
+                tracing::warn!(
+                    "a sync has not returned for {} s, and {waiting_bytes} bytes are waiting for the \
+                     disk, so this broker hands its leaderships to in-sync replicas that can write; \
+                     check its volumes",
+                    delays.commit.max(delays.checkpoint).as_secs()
+                );
+            }
+        }
+        self.hung_at.is_some_and(|at| now - at < RECOVERY_TIME)
+    }
+}
+
+impl Node {
+    /// Why `broker` cannot write, as it has last reported.
+    pub fn write_fault(&self, broker: BrokerId) -> Option<WriteFault> {
+        self.shared().disks.of(broker).fault
+    }
+
+    /// The live brokers that cannot write, including this one.
+    pub fn unwritable_brokers(&self) -> BTreeMap<BrokerId, WriteFault> {
+        let alive = self.alive_brokers().into_iter();
+        let faults = alive.filter_map(|id| Some((id, self.write_fault(id)?)));
+        faults.collect()
+    }
+
+    /// The data volumes of the live brokers that report them, including this one.
+    pub fn disks(&self) -> BTreeMap<BrokerId, DiskUse> {
+        let alive = self.alive_brokers().into_iter();
+        let disks = alive.filter_map(|id| Some((id, self.shared().disks.of(id).space?)));
+        disks.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sync_hangs_after_a_long_delay_or_when_much_memory_waits_for_it() {
+        for (commit_ms, checkpoint_ms, waiting_mib, expected) in [
+            (4_999, 29_999, 255, false),
+            (5_000, 0, 0, true),
+            (0, 30_000, 0, true),
+            (999, 999, 4_096, false),
+            (1_000, 0, 256, true),
+            (0, 1_000, 256, true),
+        ] {
+            let delays = SyncDelays {
+                commit: Duration::from_millis(commit_ms),
+                checkpoint: Duration::from_millis(checkpoint_ms),
+            };
+            assert_eq!(hangs(delays, waiting_mib << 20), expected, "{delays:?}");
+        }
+    }
+}
