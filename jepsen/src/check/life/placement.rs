@@ -1,12 +1,27 @@
 //! Checks that the members of a Raft group are on live brokers, and spread over the racks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The rack of each live broker.
 pub type Racks = BTreeMap<i32, char>;
 
 /// The most voters that the metadata has.
 pub const VOTERS_MAX: usize = 5;
+
+/// The number of voters that the metadata should have: three if only three can be placed so that
+/// they survive the loss of any rack.
+#[must_use]
+pub fn voter_count(live: &Racks) -> usize {
+    let racks: BTreeSet<&char> = live.values().collect();
+    let survives_a_rack = |voters: &usize| {
+        let brokers = |rack: &&char| live.values().filter(|its| its == rack).count();
+        let seats = racks.iter().map(|rack| brokers(rack).min((voters - 1) / 2));
+        seats.sum::<usize>() >= *voters
+    };
+    (3..=VOTERS_MAX)
+        .rfind(survives_a_rack)
+        .unwrap_or(VOTERS_MAX)
+}
 
 /// Says how the live brokers would allow a better placement of a group that should have `size`
 /// members. Returns `None` if they allow none.
@@ -50,6 +65,12 @@ mod tests {
             .zip(racks.chars())
             .filter(|(_, rack)| *rack != '-')
             .collect()
+    }
+
+    #[test]
+    fn the_quorum_is_the_largest_that_survives_a_rack() {
+        let counts = ["abc", "abca", "abcaaa", "abcab", "abab"].map(|all| voter_count(&racks(all)));
+        assert_eq!(counts, [3, 3, 3, 5, 5]);
     }
 
     #[test]

@@ -127,7 +127,7 @@ impl Operator {
         self.settle().await?;
         let shown = within(REACTION_DELAY, async || self.check_dead_voters().await).await;
         self.expect("status", shown);
-        self.await_true_status(Condition::Degraded).await?;
+        self.await_true_status(Condition::Degraded).await;
         self.observer.declare(Condition::Disturbed);
         self.add(&event.joining).await?;
         // A new broker takes the seat and the replicas of a dead one without a command.

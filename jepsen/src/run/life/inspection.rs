@@ -48,7 +48,7 @@ impl Inspector {
     pub async fn inspect(&mut self, operator: &mut Operator) -> Result<()> {
         operator.settle().await?;
         check_ages(operator).await;
-        operator.await_true_status(Condition::Sound).await?;
+        operator.await_true_status(Condition::Sound).await;
         self.check_growth(operator);
         self.compare_replicas(operator).await;
         self.check_history(operator, false).await
@@ -56,7 +56,7 @@ impl Inspector {
 
     /// The checks that need no working cluster. `kind` is the event since the last call.
     pub async fn review(&mut self, operator: &mut Operator, kind: Option<EventKind>) -> Result<()> {
-        operator.observer.evaluate_alerts().await?;
+        operator.evaluate_alerts().await;
         let untruths = operator.observer.timeline().untruths();
         for untruth in untruths {
             if self.untruths.insert((untruth.source, untruth.at_ms)) {
@@ -140,6 +140,11 @@ impl Inspector {
             Some(EventKind::FillDisk) => Some("disk-full".to_owned()),
             _ => None,
         });
+        // The peers tell a running broker of its removal by rejecting it.
+        let removes = matches!(kind, Some(EventKind::Shrink | EventKind::ReplaceBroker));
+        let is_expected = |line: &str| {
+            is_explained(line, &faults) || (removes && line.ends_with("was unregistered"))
+        };
         let mut distinct = BTreeSet::new();
         for entry in fs::read_dir(operator.site.dir())?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -149,7 +154,7 @@ impl Inspector {
             let log = fs::read(entry.path())?;
             let from = self.log_bytes.insert(name.clone(), log.len()).unwrap_or(0);
             for (_, line) in error_lines(&String::from_utf8_lossy(&log[from..])) {
-                if !is_explained(&line, &faults) && distinct.insert(without_digits(&line)) {
+                if !is_expected(&line) && distinct.insert(without_digits(&line)) {
                     operator.fail("log", format!("{name}: {line}"));
                 }
             }

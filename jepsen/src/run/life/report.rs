@@ -63,6 +63,7 @@ impl Report {
             .rfind(|chapter| chapter.began_ms <= at_ms)
         {
             chapter.findings.push(Finding { at_ms, check, text });
+            chapter.findings.sort_by_key(|finding| finding.at_ms);
         }
     }
 

@@ -157,10 +157,7 @@ impl Schedule {
                 vec![self.random.pick(&spare)]
             }
             LoseRack => {
-                // The other racks must have a majority of the voters.
-                let mut racks = RACKS.to_vec();
-                racks.retain(|rack| 2 * self.in_rack(*rack).len() < all.len().min(VOTERS_MAX));
-                let rack = self.random.pick(&racks);
+                let rack = self.random.pick(&RACKS);
                 self.in_rack(rack)
             }
             ClockAhead | ClockBehind if self.random.between(0, 2) == 0 => all,
@@ -227,9 +224,6 @@ mod tests {
             let mut brokers = first_brokers();
             for event in life(seed) {
                 assert!(event.targets.iter().all(|id| brokers.contains_key(id)));
-                if matches!(event.kind, LoseBroker | LoseRack) {
-                    assert!(2 * event.targets.len() < brokers.len().min(VOTERS_MAX));
-                }
                 if matches!(event.kind, Shrink | ReplaceBroker | LoseBroker | LoseRack) {
                     brokers.retain(|id, _| !event.targets.contains(id));
                 }

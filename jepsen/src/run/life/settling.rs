@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::time::{Instant, sleep};
 
 use super::operator::Operator;
-use crate::check::life::placement::{VOTERS_MAX, misplacement};
+use crate::check::life::placement::{misplacement, voter_count};
 use crate::check::life::status::{CLEAR_DELAY_MS, Condition, Source};
 use crate::run::{BROKERS, key_of};
 
@@ -73,7 +73,7 @@ impl Operator {
         }
         let voters = admin.describe_quorum().await?.voters;
         let voters: Vec<i32> = voters.iter().map(|voter| voter.id).collect();
-        let of_voters = misplacement(&voters, VOTERS_MAX, &live);
+        let of_voters = misplacement(&voters, voter_count(&live), &live);
         let mut found = BTreeSet::from_iter(of_voters.map(|text| format!("the voters: {text}")));
         for topic in admin.list_topics().await? {
             for partition in &topic.partitions {
@@ -132,14 +132,14 @@ impl Operator {
     }
 
     /// Declares the cluster's condition, and waits until every source agrees or has had its time.
-    pub async fn await_true_status(&mut self, condition: Condition) -> Result<()> {
+    pub async fn await_true_status(&mut self, condition: Condition) {
         self.observer.declare(condition);
         let since_ms = self.observer.recorder.now_ms();
         let mut sources = Source::ALL.to_vec();
         sources.retain(|source| *source != Source::Alerts || self.observer.alerts.is_some());
         while self.observer.recorder.now_ms() < since_ms + CLEAR_DELAY_MS + READING_MARGIN_MS {
             sleep(3 * INTERVAL).await;
-            self.observer.evaluate_alerts().await?;
+            self.evaluate_alerts().await;
             let has_outage = self.failed_writes(0).is_ok_and(|failed| !failed.is_empty());
             let timeline = self.observer.timeline();
             sources.retain(|source| !timeline.has_cleared(*source, since_ms));
@@ -148,6 +148,10 @@ impl Operator {
                 break;
             }
         }
-        Ok(())
+    }
+
+    pub async fn evaluate_alerts(&mut self) {
+        let evaluated = self.observer.evaluate_alerts().await;
+        self.expect("status", evaluated.context("evaluate the alert rules"));
     }
 }
