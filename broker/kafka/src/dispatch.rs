@@ -167,6 +167,10 @@ fn start_inline(
     if !api.needs.is_empty() && !clients.broker.can_authorize(&session.principal) {
         return Err("the broker has not caught up with ACL changes yet".to_owned());
     }
+    // The client then asks another broker.
+    if api.key == ApiKey::Metadata as i16 && clients.broker.cluster.node.is_metadata_frozen() {
+        return Err("the broker cannot store changes of the metadata".to_owned());
+    }
     let quotas = &clients.broker.quotas;
     let usage = quotas.new_usage(&session.principal, client_id.as_deref());
     let trace = start_trace(&clients.broker, api, client_id.as_deref(), began);

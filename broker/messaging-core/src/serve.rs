@@ -112,7 +112,10 @@ fn check_append(
     if lacks_replicas(&broker.cluster, topic, partition, &config) {
         return Err(ProduceError::TooFewInSync);
     }
-    if !broker.cluster.node.disk_has_free_space() {
+    let meta = usize::try_from(partition)
+        .ok()
+        .and_then(|index| topic.partitions.get(index));
+    if meta.is_some_and(|meta| !broker.cluster.node.has_space_for(meta.group)) {
         return Err(ProduceError::DiskFull);
     }
     validate_produced(batch, config.max_message_bytes)?;

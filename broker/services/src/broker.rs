@@ -90,9 +90,9 @@ impl Broker {
         !self.access.is_enabled() || self.has_caught_up() || self.access.is_super_user(principal)
     }
 
-    /// Whether the broker has caught up with the metadata since it started. Until then it may
-    /// still know removed users and old passwords, and lack new ones.
+    /// Whether the broker has caught up with the metadata since it started, and can follow it.
+    /// Otherwise it may still know removed users and old passwords, and lack new ones.
     pub fn has_caught_up(&self) -> bool {
-        *self.cluster.registered.borrow()
+        *self.cluster.registered.borrow() && !self.cluster.node.is_metadata_frozen()
     }
 }

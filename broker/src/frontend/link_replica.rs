@@ -95,7 +95,8 @@ impl LedReplica for Led {
     }
 
     fn append(&self, batches: Vec<Bytes>, log_start: Option<i64>) -> Change<'static> {
-        let is_full = !batches.is_empty() && !self.cluster.node.disk_has_free_space();
+        let group = self.partition.spec().group;
+        let is_full = !batches.is_empty() && !self.cluster.node.has_space_for(group);
         let mut proposals = match is_full {
             true => Vec::new(),
             false => self.partition.propose_mirrored(batches),

@@ -78,8 +78,11 @@ async fn each_finding_names_the_remedy_that_removes_it() -> Result<()> {
     await_findings(&cluster, &[]).await?;
 
     cluster.broker_mut(3).kill()?;
-    let found = await_findings(&cluster, &["unchecked"]).await?;
-    ensure!(found[0]["brokers"] == json!([3]), "{found:?}");
+    let found = await_findings(&cluster, &["quorum", "unchecked"]).await?;
+    ensure!(
+        found.iter().all(|found| found["brokers"] == json!([3])),
+        "{found:?}"
+    );
 
     // The metadata of a broker that waits for the other seeds lists no broker.
     for id in [1, 2] {

@@ -88,12 +88,15 @@ impl SmallDiskCluster {
     /// Waits until a partition's leader rejects writes. Leadership moves while the disks fill up.
     async fn wait_for_storage_error(&self, topic: &str, partition: i32) -> Result<()> {
         wait::until("a storage error", RECOVERY_TIMEOUT, async || {
-            let leaders = topics::leaders(&self.cluster, 1, topic).await?;
-            let Some(leader) = leaders.get(&partition) else {
-                return Ok(None);
-            };
-            let code = self.produce_to(*leader, topic, partition).await?;
-            Ok((code == KAFKA_STORAGE_ERROR).then_some(()))
+            for broker in 1..=3 {
+                let leaders = topics::leaders(&self.cluster, broker, topic).await;
+                if leaders.is_ok_and(|leaders| leaders.get(&partition) == Some(&broker))
+                    && self.produce_to(broker, topic, partition).await? == KAFKA_STORAGE_ERROR
+                {
+                    return Ok(Some(()));
+                }
+            }
+            Ok(None)
         })
         .await
     }
@@ -144,7 +147,7 @@ async fn a_leader_with_a_full_disk_keeps_only_what_no_other_replica_can_lead() -
     bulk::write(kafka, alone, 0, 1, 0, &mut History::default()).await?;
     let leads = async |is_leading: bool| {
         wait::until("leadership to move", RECOVERY_TIMEOUT, async || {
-            let leaders = topics::leaders(cluster, full, topic).await?;
+            let leaders = topics::leaders(cluster, full % 3 + 1, topic).await?;
             let is_complete = leaders.len() == PARTITIONS as usize;
             let leads_any = leaders.values().any(|leader| *leader == full);
             Ok((is_complete && leads_any == is_leading).then_some(()))
@@ -172,6 +175,21 @@ async fn a_leader_with_a_full_disk_keeps_only_what_no_other_replica_can_lead() -
     let (_, metrics) = http_get(cluster.broker(full).http, "/metrics").await?;
     ensure!(metrics.contains("tidelog_unwritable_partitions 1\n"));
 
+    // A second full disk must keep its reserve, which the majority needs for deletions.
+    let second = full % 3 + 1;
+    small.disk(second).fill_except(3 << 20)?;
+    let third = second % 3 + 1;
+    wait::until("the last broker to reject", RECOVERY_TIMEOUT, async || {
+        let leaders = topics::leaders(cluster, third, topic).await?;
+        let is_leader = leaders.get(&0) == Some(&third);
+        let is_rejected =
+            is_leader && small.produce_to(third, topic, 0).await? == KAFKA_STORAGE_ERROR;
+        Ok(is_rejected.then_some(()))
+    })
+    .await?;
+    cluster.command(&["topic", "alter", topic, "--config", "retention.ms=-1"])?;
+
+    small.disk(second).free()?;
     small.disk(full).free()?;
     leads(true).await?;
     cluster.command(&["cluster", "status", "--wait", "60"])?;

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::SyncDelays;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -122,6 +123,22 @@ impl Node {
     /// Why `broker` cannot write, as it has last reported.
     pub fn write_fault(&self, broker: BrokerId) -> Option<WriteFault> {
         self.shared().disks.of(broker).fault
+    }
+
+    /// Whether records may be written to a group that this broker leads. That needs free space here,
+    /// and a majority that does not depend on full disks. Otherwise those would lose their reserve, and
+    /// with it the ability to commit the deletions that free space.
+    pub fn has_space_for(&self, group: GroupId) -> bool {
+        if !self.disk_has_free_space() {
+            return false;
+        }
+        if !self.shared().disks.has_faults() {
+            return true;
+        }
+        let in_sync = (self.partition(group)).map_or_else(Vec::new, |p| p.in_sync_replicas());
+        let has_space = |id: &&BrokerId| self.write_fault(**id) != Some(WriteFault::DiskFull);
+        let with_space = in_sync.iter().filter(has_space).count();
+        with_space == in_sync.len() || Some(with_space) >= self.majority_size(group)
     }
 
     /// The live brokers that cannot write, including this one.

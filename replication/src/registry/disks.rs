@@ -3,6 +3,7 @@
 use crate::ids::BrokerId;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_proto_peer::peer as wire;
 use tokio::sync::Notify;
 
@@ -74,16 +75,25 @@ impl DiskReport {
 #[derive(Default)]
 pub struct Disks {
     reports: RwLock<BTreeMap<BrokerId, DiskReport>>,
+    has_faults: AtomicBool,
     /// Notified when the fault of any broker changes.
     pub fault_changed: Notify,
 }
 
 impl Disks {
     pub fn set(&self, broker: BrokerId, report: DiskReport) {
-        let before = self.reports.write().insert(broker, report);
+        let mut reports = self.reports.write();
+        let before = reports.insert(broker, report);
         if before.and_then(|before| before.fault) != report.fault {
+            let has_faults = reports.values().any(|report| report.fault.is_some());
+            self.has_faults.store(has_faults, Ordering::Relaxed);
             self.fault_changed.notify_one();
         }
+    }
+
+    /// Whether any broker has reported a fault. Cheap enough to call on every write.
+    pub fn has_faults(&self) -> bool {
+        self.has_faults.load(Ordering::Relaxed)
     }
 
     pub fn of(&self, broker: BrokerId) -> DiskReport {

@@ -376,7 +376,11 @@ impl Session {
         // The survivors of a forced recovery begin its history at different moments.
         let is_recovering = self.transport.history.pending().is_some();
         if !is_quiet && !is_recovering && rejections.should_log(hello.broker, &reason) {
-            tracing::error!("rejected a peer: {reason}");
+            match kind {
+                // A running broker may learn of its removal in this way.
+                Kind::Unregistered => tracing::warn!("rejected a peer: {reason}"),
+                _ => tracing::error!("rejected a peer: {reason}"),
+            }
         }
         let cluster = self.transport.cluster();
         let is_member = !cluster.is_empty() && hello.cluster == cluster;

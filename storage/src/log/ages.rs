@@ -24,6 +24,14 @@ const SAMPLES_MAX: usize = 64;
 /// The bounds of the interval between two saves of the ages of finished records.
 const SAVE_INTERVAL_MS: (i64, i64) = (60_000, 3_600_000);
 
+/// How long a broker sees the start of a period in the future before it replaces that time with its
+/// own. Its own clock may be the wrong one, for example until it is set after a boot.
+#[must_use]
+pub fn doubt_ms(period_ms: i64) -> i64 {
+    const DOUBT_MAX_MS: i64 = 600_000;
+    (period_ms / PRECISION).min(DOUBT_MAX_MS)
+}
+
 /// The records below `offset` are at least `age_ms` old.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Sample {

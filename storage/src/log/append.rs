@@ -203,7 +203,8 @@ impl PartitionLog {
                         && fits_offsets(&segment, position, &a.header)
                         && super::roll::fits_span(first_ms, &a.header, segment_ms)
                 });
-                let run = &next[..run.count()];
+                // The segment was chosen for the first batch.
+                let run = &next[..run.count().max(1)];
                 let bytes = run.iter().map(|a| a.header.size_in_bytes() as u64).sum();
                 if !writer.speculative.can_append(&segment, bytes) {
                     self.roll(accepted[done].header.size_in_bytes() as u64);

@@ -63,7 +63,7 @@ mod window;
 mod write;
 mod write_back;
 
-pub use ages::CLOCK_SKEW_MAX_MS;
+pub use ages::{CLOCK_SKEW_MAX_MS, doubt_ms};
 pub use append::{AppendBatch, AppendOutcome};
 pub use batch_flush::with_batched_writeback;
 pub use cold_read::Residency;

@@ -34,10 +34,13 @@ impl PartitionLog {
 
     /// Whether several closed segments keep their files open because they are not synced.
     pub fn has_many_unsynced_segments(&self) -> bool {
-        let segments = self.segments.read();
-        let mut closed = segments.iter().rev().skip(1);
-        let oldest = closed.nth(UNSYNCED_SEGMENTS_MAX);
+        let oldest = self.closed_segment_before(UNSYNCED_SEGMENTS_MAX);
         oldest.is_some_and(|segment| segment.needs_sync() && segment.has_open_file())
+    }
+
+    /// The closed segment that `count` other closed ones follow.
+    pub(super) fn closed_segment_before(&self, count: usize) -> Option<Arc<Segment>> {
+        self.segments.read().iter().nth_back(count + 1).cloned()
     }
 
     /// Syncs and closes all segments but the last `kept`.
@@ -52,10 +55,13 @@ impl PartitionLog {
         let Ok(_guard) = self.dir_guard.hold() else {
             return Ok(false);
         };
+        let caching = self.caching_for_full_sync();
         for segment in &open {
-            let caching = self.caching_for_full_sync();
-            self.volume.count_sync(|| segment.sync(caching))?;
-            segment.release();
+            match self.volume.count_sync(|| segment.sync(caching)) {
+                // There is no descriptor or no space for the indexes.
+                Err(StorageError::DiskFull { .. }) => segment.sync_batches_and_release(caching)?,
+                synced => synced.map(|()| segment.release())?,
+            }
         }
         Ok(!open.is_empty())
     }

@@ -8,6 +8,9 @@ use crate::ids::Offset;
 use std::path::Path;
 use std::sync::Arc;
 
+/// The most closed segments that wait for a sync when a further one is closed for its span.
+pub(super) const UNSYNCED_SPANS_MAX: usize = 256;
+
 impl PartitionLog {
     /// Rolls the active segment if it is older than `segment.ms` minus its share of
     /// `segment.jitter.ms`. A compacted log also rolls in time to meet `max.compaction.lag.ms`.
@@ -50,7 +53,8 @@ impl PartitionLog {
             Some(active)
                 if active.bytes() + size <= active.capacity().min(segment_bytes.max(size))
                     && fits_offsets(&active, active.bytes(), header)
-                    && fits_span(active.first_timestamp(), header, segment_ms) =>
+                    && (fits_span(active.first_timestamp(), header, segment_ms)
+                        || self.rolls_too_fast(&active)) =>
             {
                 active
             }
@@ -61,6 +65,13 @@ impl PartitionLog {
             }
             _ => self.roll(size),
         }
+    }
+
+    /// Whether no segment should be closed merely for its span. Each keeps a file open until it is
+    /// synced, and a producer of old records could begin one with every batch.
+    fn rolls_too_fast(&self, active: &Segment) -> bool {
+        let oldest = self.closed_segment_before(UNSYNCED_SPANS_MAX - 1);
+        oldest.is_some_and(|segment| segment.needs_sync()) || active.were_descriptors_scarce()
     }
 
     /// Closes the active segment and starts a new one at the log end offset.

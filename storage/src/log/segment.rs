@@ -453,6 +453,21 @@ impl Segment {
         self.file.close();
     }
 
+    /// Syncs and releases the file of a closed segment, and leaves its indexes for [`Segment::sync`].
+    /// This needs no further descriptor.
+    pub fn sync_batches_and_release(&self, caching: Caching) -> Result<(), StorageError> {
+        if self.has_open_file() {
+            self.file.sync_closed(|| self.sync_batches(caching))?;
+        }
+        self.release();
+        Ok(())
+    }
+
+    /// See [`SegmentFile::were_descriptors_scarce`].
+    pub fn were_descriptors_scarce(&self) -> bool {
+        self.file.were_descriptors_scarce()
+    }
+
     /// See [`SegmentFile::release_idle`].
     pub fn release_idle(&self) {
         self.file.release_idle();

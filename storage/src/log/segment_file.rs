@@ -10,6 +10,7 @@ use rustix::process::{Resource, getrlimit};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -40,8 +41,8 @@ pub struct SegmentFile {
     pub syncing: Mutex<()>,
     /// The segment gets no more batches.
     is_closed: AtomicBool,
-    /// The file was closed and durable before this process used it. Only its indexes can need a sync.
-    is_durable: bool,
+    /// The segment is closed and its batches are durable. Only its indexes can need a sync.
+    is_durable: AtomicBool,
     /// The file is in [`RECENT`].
     is_listed: AtomicBool,
 }
@@ -51,7 +52,7 @@ impl SegmentFile {
     pub fn existing(is_closed: bool) -> SegmentFile {
         SegmentFile {
             is_closed: AtomicBool::new(is_closed),
-            is_durable: is_closed,
+            is_durable: AtomicBool::new(is_closed),
             ..SegmentFile::default()
         }
     }
@@ -95,11 +96,29 @@ impl SegmentFile {
         self.list();
     }
 
+    /// Runs `sync`, which makes the batches of a closed segment durable without its indexes.
+    pub fn sync_closed<E>(&self, sync: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        let _syncing = self.syncing.lock();
+        if self.is_closed.load(Ordering::Acquire) && !self.is_durable.load(Ordering::Acquire) {
+            sync()?;
+            self.is_durable.store(true, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Whether half of the file limit was in use when the descriptor was opened. A new file gets the
+    /// lowest free descriptor.
+    pub fn were_descriptors_scarce(&self) -> bool {
+        let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        (self.if_open()).is_some_and(|file| u64::from(file.as_raw_fd().unsigned_abs()) >= limit / 2)
+    }
+
     /// Closes the descriptor if the file is synced. A descriptor that is opened later might not
     /// report a failed write.
     pub fn close(&self) {
         let mut descriptor = self.descriptor.lock();
-        if !descriptor.is_pinned && (self.is_durable || !self.needs_sync()) {
+        let is_durable = self.is_durable.load(Ordering::Acquire);
+        if !descriptor.is_pinned && (is_durable || !self.needs_sync()) {
             descriptor.open = None;
         }
     }

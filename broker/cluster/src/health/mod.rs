@@ -71,6 +71,11 @@ impl Health {
         if !knows_no_voters {
             reasons.extend(metadata_problems(cluster));
         }
+        if cluster.node.is_metadata_frozen() {
+            let message = "the metadata of this broker is outdated, because its disk cannot store the \
+                           election of the current controller";
+            reasons.push(message.to_owned());
+        }
         if reasons.is_empty() && !*cluster.registered.borrow() {
             let message = "waiting for the leader of the metadata group to register this broker";
             reasons.push(message.to_owned());

@@ -116,11 +116,11 @@ fn lacks_disk(
     if faults.get(&cluster.id) == Some(&WriteFault::DiskFull) {
         return true;
     }
-    let hangs = |id: &BrokerId| faults.get(id) == Some(&WriteFault::SyncsHang);
-    if !partition.replicas.iter().any(hangs) {
+    if !partition.replicas.iter().any(|id| faults.contains_key(id)) {
         return false;
     }
     let replica = cluster.node.partition(partition.group);
     let in_sync = replica.map_or_else(Vec::new, |replica| replica.in_sync_replicas());
-    in_sync.iter().filter(|id| !hangs(id)).count() < cluster.majority_of(partition)
+    let working = in_sync.iter().filter(|id| !faults.contains_key(id));
+    working.count() < cluster.majority_of(partition)
 }

@@ -22,7 +22,7 @@ use kafka_protocol::error::ResponseError;
 use state::{EndAction, Identity, State, TopicPartition, Transaction};
 use std::collections::HashMap;
 use tidelog_broker_metadata::config::BrokerConfig;
-use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
+use tidelog_storage::log::{CLOCK_SKEW_MAX_MS, doubt_ms};
 
 /// How long a producer's next transaction waits for the previous one to complete before the
 /// producer is asked to retry.
@@ -61,6 +61,9 @@ pub struct TransactionShard {
     deferred: HashMap<String, Vec<DeferredAdd>>,
     /// When the deferred requests fail with a retriable error.
     deferral_timers: Timers<String>,
+    /// When the times that were in the future at the load, at `loaded_ms`, are corrected.
+    correction_timers: Timers<String>,
+    loaded_ms: i64,
 }
 
 /// A request to add partitions to a transaction that cannot begin yet.
@@ -80,6 +83,8 @@ impl TransactionShard {
             marker_sender: None,
             deferred: HashMap::new(),
             deferral_timers: Timers::default(),
+            correction_timers: Timers::default(),
+            loaded_ms: 0,
         }
     }
 
@@ -123,6 +128,18 @@ impl TransactionShard {
                 .clamp(0, period_ms.max(0));
         let at = turn.clock_ms.saturating_add(left_ms);
         self.timers.schedule(id.to_owned(), at);
+    }
+
+    /// Stores that the id's period began at the load, so that the next load does not begin it again.
+    fn correct_future_times(&mut self, turn: &Turn, id: &str, effects: &mut Effects<Response>) {
+        let Some(t) = self.transactions.get_mut(id) else {
+            return;
+        };
+        if t.updated_ms > turn.now_ms + CLOCK_SKEW_MAX_MS && !t.is_ending() {
+            t.updated_ms = turn.now_ms - (turn.clock_ms - self.loaded_ms);
+            t.start_ms = t.start_ms.map(|ms| ms.min(t.updated_ms));
+            self.persist(turn, id, effects);
+        }
     }
 
     fn dispatch_ended(&mut self, effects: &mut Effects<Response>) {
@@ -349,13 +366,19 @@ impl Shard for TransactionShard {
 
     fn replay_marker(&mut self, _marker: &Marker) {}
 
-    fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Response>) {
+    fn loaded(&mut self, turn: &Turn, _effects: &mut Effects<Response>) {
+        self.loaded_ms = turn.clock_ms;
         let ids: Vec<String> = self.transactions.keys().cloned().collect();
         for id in ids {
-            // A corrected time is stored, so that the next load does not start the period again.
-            match self.transactions[&id].updated_ms > turn.now_ms + CLOCK_SKEW_MAX_MS {
-                true => self.persist(turn, &id, effects),
-                false => self.follow_up(turn, &id),
+            self.follow_up(turn, &id);
+            let t = &self.transactions[&id];
+            if t.updated_ms > turn.now_ms + CLOCK_SKEW_MAX_MS {
+                let period_ms = match t.state {
+                    State::Ongoing => t.timeout_ms.into(),
+                    _ => self.config.id_expiration_ms,
+                };
+                let at_ms = turn.clock_ms + doubt_ms(period_ms);
+                self.correction_timers.schedule(id, at_ms);
             }
         }
     }
@@ -443,6 +466,9 @@ impl Shard for TransactionShard {
                 effects.respond(deferred.token, response);
             }
         }
+        while let Some(id) = self.correction_timers.take_due(turn.clock_ms) {
+            self.correct_future_times(turn, &id, effects);
+        }
         while let Some(id) = self.timers.take_due(turn.clock_ms) {
             let Some(t) = self.transactions.get_mut(&id) else {
                 continue;
@@ -468,6 +494,7 @@ impl Shard for TransactionShard {
             .next()
             .into_iter()
             .chain(self.deferral_timers.next())
+            .chain(self.correction_timers.next())
             .min()
     }
 

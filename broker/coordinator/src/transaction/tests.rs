@@ -604,3 +604,19 @@ fn deadlines_from_a_fast_clock_are_one_period_away_despite_failovers() {
     c.advance_time(4);
     assert!(c.shard.transactions.is_empty());
 }
+
+#[test]
+fn a_short_load_on_a_slow_clock_shortens_no_deadline() {
+    let mut c = Coordinator::new();
+    let error_ms = 2 * config().id_expiration_ms + 3_600_000;
+    c.turn.now_ms += error_ms;
+    let id = c.init(None).expect("an identity");
+    c.add(id, 0).expect("added");
+    c.turn.now_ms -= error_ms;
+    c.fail_over();
+    c.advance_time(1);
+    c.turn.now_ms += error_ms;
+    c.fail_over();
+    c.advance_time(1);
+    assert_eq!(c.state().state, State::Ongoing);
+}

@@ -10,6 +10,7 @@ pub mod preferred;
 pub mod producer_expiry;
 pub mod recent_batches;
 pub mod retention;
+mod steady_clock;
 pub mod token_expiry;
 
 use std::time::Duration;

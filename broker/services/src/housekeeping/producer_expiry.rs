@@ -2,6 +2,7 @@
 //! exceed the per-partition limit. The leader decides by its own clock and writes a command to the
 //! partition's Raft log, so that all replicas expire the same producers at the same log position.
 
+use super::steady_clock::SteadyClock;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tidelog_storage::log::ProducerExpiry;
 use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// Maximum interval between checks. The producer limit can be exceeded between two checks.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -25,6 +27,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let mut ticked: HashMap<GroupId, i64> = HashMap::new();
     // Each task ends with its proposal, within `request.timeout.ms`.
     let mut in_flight = JoinSet::new();
+    let mut clock = SteadyClock::new(Instant::now(), now_ms());
     loop {
         let (_, tick_ms) = times_ms(&cluster);
         let pause = MAX_CHECK_INTERVAL.min(Duration::from_millis(tick_ms.unsigned_abs()));
@@ -34,11 +37,13 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         }
         let (expiration_ms, tick_ms) = times_ms(&cluster);
         let image = cluster.metadata.load_full();
+        let now_ms = now_ms();
+        let is_trusted = clock.is_trusted(Instant::now(), now_ms, expiration_ms);
         let expiry = ProducerExpiry {
-            now_ms: now_ms(),
+            now_ms,
             expiration_ms,
             keep_max,
-            corrects_future: image.metadata_version() >= FIRST_WITH_CORRECTED_TIMERS,
+            corrects_future: is_trusted && image.metadata_version() >= FIRST_WITH_CORRECTED_TIMERS,
         };
         ticked.retain(|_, at| (0..tick_ms).contains(&(expiry.now_ms - *at)));
         let groups = image.topics.values().flat_map(|t| &t.partitions);

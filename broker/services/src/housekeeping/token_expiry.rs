@@ -2,6 +2,7 @@
 //! authenticate even before it is removed. Tokens that were issued by a clock that was ahead get an
 //! earlier expiry.
 
+use super::steady_clock::SteadyClock;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
@@ -11,11 +12,13 @@ use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
 use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Runs until `stop` is set.
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let fixed = &cluster.config.fixed;
     let interval = Duration::from_millis(fixed.delegation_token_expiry_check_interval_ms);
+    let mut clock = SteadyClock::new(Instant::now(), now_ms());
     for pause in super::pauses(interval) {
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -25,7 +28,9 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         let image = cluster.metadata.load_full();
         let mut tokens = image.access.tokens.values();
         let is_due = tokens.any(|token| token.expires_at <= now);
-        let correction = |token| correction(token, now, fixed.delegation_token_expiry_time_ms);
+        let period_ms = fixed.delegation_token_expiry_time_ms;
+        let is_trusted = clock.is_trusted(Instant::now(), now, period_ms);
+        let correction = |token| correction(token, now, period_ms).filter(|_| is_trusted);
         let renew = Vec::from_iter(image.access.tokens.values().filter_map(correction));
         if (!is_due && renew.is_empty()) || cluster.node.metadata_leader() != Some(cluster.id) {
             continue;

@@ -54,7 +54,7 @@ pub enum ProduceError {
     Promoting(String),
     #[error("fewer replicas are in sync than min.insync.replicas")]
     TooFewInSync,
-    #[error("the disk of this broker is nearly full")]
+    #[error("the disk of this broker is nearly full, or too few replicas have free space")]
     DiskFull,
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -196,7 +196,7 @@ impl ProduceContext<'_> {
             return Err(ProduceError::TooFewInSync);
         }
         let partition = find_elected(cluster, topic, index)?;
-        if !cluster.node.disk_has_free_space() {
+        if !cluster.node.has_space_for(partition.spec().group) {
             return Err(ProduceError::DiskFull);
         }
         let records = records.ok_or(ProduceError::NoRecords)?;

@@ -1,6 +1,5 @@
 //! An operator's request to end the hold of a restored cluster.
 
-use crate::broker::Broker;
 use kafka_protocol::error::ResponseError;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes::{CATCH_UP_TIMEOUT, propose};
@@ -10,14 +9,15 @@ use tidelog_broker_metadata::metadata::releases::ReleaseCluster;
 use tidelog_proto_recovery::release::{ReleaseRequest, ReleaseResponse};
 
 /// Describes what the release starts, and releases the cluster unless the request is a dry run.
+/// `deliveries` lists the webhooks and subscriptions that would begin to send.
 ///
 /// # Errors
 /// Says why the release is refused, in which case the cluster stays held.
 pub async fn handle(
-    broker: &Broker,
+    cluster: &Cluster,
+    deliveries: Vec<String>,
     request: &ReleaseRequest,
 ) -> Result<ReleaseResponse, ApiError> {
-    let cluster = &broker.cluster;
     let caught_up = cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await;
     caught_up.map_err(|_| {
         ApiError::new(
@@ -40,9 +40,7 @@ pub async fn handle(
         tiered_topics: tiered.map(|topic| topic.name.clone()).collect(),
         purged_topics: image.unpurged.len() as u64,
         links: links.map(|link| link.name.clone()).collect(),
-        deliveries: broker
-            .messaging()
-            .map_or_else(Vec::new, |core| core.outgoing_deliveries()),
+        deliveries,
         ..ReleaseResponse::default()
     };
     if request.is_dry_run {

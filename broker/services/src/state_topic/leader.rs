@@ -172,8 +172,10 @@ pub async fn append(
             ..StateReply::default()
         };
     }
-    if !cluster.node.disk_has_free_space() {
-        return unavailable("the disk of the leader is nearly full");
+    if !cluster.node.has_space_for(partition.spec().group) {
+        return unavailable(
+            "the disk of the leader is nearly full, or too few replicas have free space",
+        );
     }
     let mut batch = BytesMut::from(request.batch);
     batch[LEADER_EPOCH].copy_from_slice(&epoch.to_be_bytes());

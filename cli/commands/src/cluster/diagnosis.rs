@@ -40,7 +40,7 @@ pub struct Diagnosis {
 pub struct Unwritable {
     /// Too few replicas are in sync.
     pub lack_replicas: Vec<String>,
-    /// The leader's disk is full, or the syncs of a majority hang.
+    /// The leader's disk is full, or a majority needs a disk that is full or hangs.
     pub lack_disks: Vec<String>,
     /// Replicas are out of sync, and the number that writes need could not be read.
     pub unknown: Vec<String>,
@@ -159,14 +159,17 @@ pub async fn unwritable(
     found
 }
 
-/// Whether the leader is one of the `full` brokers, or too few in-sync replicas are left without the
-/// `hanging` ones.
+/// Whether the leader is one of the `full` brokers, or too few in-sync replicas are left without those
+/// and the `hanging` ones.
 fn lacks_disks(
     (leader, in_sync, voters): (Option<i32>, &[i32], usize),
     full: &[i32],
     hanging: &[i32],
 ) -> bool {
-    let working = in_sync.iter().filter(|id| !hanging.contains(id)).count();
+    let working = in_sync
+        .iter()
+        .filter(|id| !hanging.contains(id) && !full.contains(id))
+        .count();
     leader.is_some_and(|leader| {
         full.contains(&leader) || working < in_sync.len() && working * 2 <= voters
     })
@@ -308,10 +311,11 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_needs_a_leader_with_space_and_a_majority_that_syncs() {
+    fn a_partition_needs_a_leader_with_space_and_a_majority_that_can_write() {
         let partition = (Some(1), &[1, 2, 3][..], 3);
         assert!(lacks_disks(partition, &[1], &[]));
-        assert!(!lacks_disks(partition, &[2, 3], &[]));
+        assert!(!lacks_disks(partition, &[2], &[]));
+        assert!(lacks_disks(partition, &[2, 3], &[]));
         assert!(!lacks_disks(partition, &[], &[1]));
         assert!(lacks_disks(partition, &[], &[2, 3]));
         assert!(lacks_disks((Some(1), &[1], 1), &[], &[1]));

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::fs;
 use std::process::{Child, Command};
 use tidelog_tests::broker::{Broker, http_get};
-use tidelog_tests::load::Load;
+use tidelog_tests::load::{Load, connect};
 use tidelog_tests::produce::{PRODUCE_VERSION, batch, request};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, topics, wait};
@@ -58,7 +58,7 @@ async fn a_leader_whose_syncs_hang_hands_over_and_bounds_its_memory() -> Result<
     let broker = cluster.broker(id);
     let leads = async |is_leading: bool| {
         wait::until("leadership to move", RECOVERY_TIMEOUT, async || {
-            let leaders = topics::leaders(&cluster, id, TOPIC).await?;
+            let leaders = topics::leaders(&cluster, id % 3 + 1, TOPIC).await?;
             let is_complete = leaders.len() == PARTITIONS as usize;
             let leads_any = leaders.values().any(|leader| *leader == id);
             Ok((is_complete && leads_any == is_leading).then_some(()))
@@ -86,6 +86,16 @@ async fn a_leader_whose_syncs_hang_hands_over_and_bounds_its_memory() -> Result<
         "{status}"
     );
     ensure!(status["disks"][0]["brokers"] == json!([id]), "{status}");
+
+    // A broker that was the controller cannot follow the next one, and must not pretend to.
+    topics::create_without_waiting(&connect(&cluster.bootstrap()).await?, "new", 1, 2).await?;
+    wait::until("current metadata or none", RECOVERY_TIMEOUT, async || {
+        Ok(match topics::metadata(&cluster, id, "new").await {
+            Ok(metadata) => (metadata.topics[0].partitions.len() == 1).then_some(()),
+            Err(_) => (!broker.is_ready().await).then_some(()),
+        })
+    })
+    .await?;
 
     // Producers keep sending to the partition that no other broker can lead.
     let mut wire = Wire::connect(broker.kafka).await?;

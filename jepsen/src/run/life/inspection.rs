@@ -140,11 +140,7 @@ impl Inspector {
             Some(EventKind::FillDisk) => Some("disk-full".to_owned()),
             _ => None,
         });
-        // The peers tell a running broker of its removal by rejecting it.
-        let removes = matches!(kind, Some(EventKind::Shrink | EventKind::ReplaceBroker));
-        let is_expected = |line: &str| {
-            is_explained(line, &faults) || (removes && line.ends_with("was unregistered"))
-        };
+        let is_expected = |line: &str| is_explained(line, &faults);
         let mut distinct = BTreeSet::new();
         for entry in fs::read_dir(operator.site.dir())?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();

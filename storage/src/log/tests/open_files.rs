@@ -1,5 +1,6 @@
 //! Open files and mappings do not grow with the number of segments.
 
+use super::super::roll::UNSYNCED_SPANS_MAX;
 use super::super::segment_file::OPEN_SEGMENTS_MAX;
 use super::*;
 
@@ -46,6 +47,28 @@ fn opening_and_replaying_a_log_keeps_few_segments_open() {
     );
     (0..2).for_each(|_| log.release_idle());
     assert_eq!(in_use(dir.path()), (0, 0));
+}
+
+#[test]
+fn old_records_do_not_begin_a_segment_with_every_batch() {
+    let dir = scratch();
+    let config = LogConfig {
+        segment_ms: 10,
+        ..LogConfig::default()
+    };
+    let log = open_with(dir.path(), config, None).expect("a log");
+    for step in 0..UNSYNCED_SPANS_MAX as i64 + 20 {
+        append(&log, &Sample::of(1, 10, 1_000 + step * 100), 1);
+    }
+    assert!(log.segments().len() <= UNSYNCED_SPANS_MAX + 1);
+    // Even without a descriptor for the indexes, the files can be closed.
+    let segments = log.segments.read().clone();
+    for segment in &segments {
+        let released = segment.sync_batches_and_release(log.caching_for_full_sync());
+        released.expect("synced");
+        assert!(segment.needs_sync());
+    }
+    assert_eq!(in_use(dir.path()).0, 1, "only the active segment is open");
 }
 
 /// Dropping a second descriptor of a deleted file would free the blocks that the reader has mapped.

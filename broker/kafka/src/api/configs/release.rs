@@ -33,7 +33,9 @@ async fn respond(context: &RequestContext, field: &[u8]) -> Result<ReleaseRespon
             "The request for a release is malformed.",
         )
     })?;
-    let response = recovery::release::handle(&context.broker, &request).await;
+    let messaging = context.broker.messaging();
+    let deliveries = messaging.map_or_else(Vec::new, |core| core.outgoing_deliveries());
+    let response = recovery::release::handle(&context.broker.cluster, deliveries, &request).await;
     if !request.is_dry_run {
         let change = Change {
             resource: "Cluster",

@@ -160,6 +160,8 @@ fn translate_setting(name: &str, values: &Values, members: &Members<'_>) -> Tran
         None if (name, value) == ("queued.max.request.bytes", "-1") => {
             Translation::Satisfied("Tidelog always limits request memory")
         }
+        // Tidelog has this setting only at run time, and earlier releases have ignored it in a file.
+        None if name == super::CORDONED => Translation::Ignored,
         None if find_setting(name).is_some() => Translation::single(name, value),
         None => names::intended_name(name).map_or(Translation::Ignored, Translation::Misspelled),
     }

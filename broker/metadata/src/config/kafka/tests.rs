@@ -252,6 +252,13 @@ fn harmless_values_of_dangerous_settings_are_accepted() {
 }
 
 #[test]
+fn a_cordon_in_the_file_is_reported_as_ignored() {
+    let config = load("node.id=1\ncordoned.log.dirs=*", &[]).expect("accepted");
+    let ignored = ignored_names(&config.kafka_lines);
+    assert_eq!(ignored.as_deref(), Some("cordoned.log.dirs"));
+}
+
+#[test]
 fn retention_hours_and_minutes_apply_as_in_kafka() {
     let retention = |text: &str| {
         let config = load(text, &[]).expect(text);
