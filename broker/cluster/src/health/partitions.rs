@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::rpc::TopicIndex;
 use std::collections::BTreeMap;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
+use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::{BrokerId, WriteFault};
 
 /// The most under-replicated partitions that are listed by name.
@@ -32,7 +33,15 @@ impl Partitions {
         let (node, settings) = (&cluster.node, cluster.settings());
         let mut found = Partitions::default();
         let faults = node.unwritable_brokers();
+        // Coordinators write into the reserve of a full disk.
+        let mut hangs = faults.clone();
+        hangs.retain(|_, fault| *fault == WriteFault::SyncsHang);
         for topic in image.topics.values() {
+            let faults = if is_internal(&topic.name) {
+                &hangs
+            } else {
+                &faults
+            };
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let Some(info) = node.leader_of(partition.group) else {
                     let name = MetadataImage::partition_dir_name(&topic.name, index);
@@ -42,7 +51,7 @@ impl Partitions {
                 if info.leader != cluster.id {
                     continue;
                 }
-                let lacks_disk = lacks_disk(cluster, partition, &faults);
+                let lacks_disk = lacks_disk(cluster, partition, faults);
                 if lacks_disk {
                     let name = MetadataImage::partition_dir_name(&topic.name, index);
                     found.without_disk.push(name);

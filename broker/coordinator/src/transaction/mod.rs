@@ -93,9 +93,8 @@ impl TransactionShard {
         let Some(transaction) = self.transactions.get_mut(id) else {
             return;
         };
-        // The times may come from a clock that was ahead.
+        // The start may come from a clock that was ahead.
         transaction.start_ms = transaction.start_ms.map(|ms| ms.min(turn.now_ms));
-        transaction.updated_ms = transaction.updated_ms.min(turn.now_ms);
         effects.write(records::record(id, transaction));
         self.follow_up(turn, id);
         self.dispatch_ended(effects);
@@ -308,7 +307,8 @@ impl TransactionShard {
             && t.is_ending()
             && t.identity() == identity
         {
-            t.complete(turn.now_ms);
+            // A coordinator may finish this right after a boot, before its clock is set.
+            t.complete(turn.now_ms.max(t.updated_ms));
             self.persist(turn, id, effects);
             self.deferral_timers.cancel(&id.to_owned());
             for deferred in self.deferred.remove(id).into_iter().flatten() {

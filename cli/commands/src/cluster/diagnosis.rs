@@ -111,6 +111,8 @@ pub async fn unwritable(
     );
     let mut found = Unwritable::default();
     for topic in topics {
+        // Coordinators write into the reserve of a full disk.
+        let full = if topic.internal { &[][..] } else { full };
         let stuck = topic.partitions.iter().filter(|p| {
             let voters = p.replicas.iter().filter(|b| !absent.contains(b)).count();
             lacks_disks((p.leader, &p.in_sync, voters), full, hanging)

@@ -161,7 +161,7 @@ impl PartitionLog {
             if nothing_new && !(expired && report.rounds == 0) || !(run.should_continue)() {
                 return Ok(report);
             }
-            match self.run_round(&config, &plan, run, &mut report) {
+            match self.run_round(&config, plan, run, &mut report) {
                 Ok(Some(last)) if last => return Ok(report),
                 Ok(Some(_)) => {}
                 Ok(None) => return Ok(report),
@@ -180,7 +180,7 @@ impl PartitionLog {
     fn run_round(
         &self,
         config: &LogConfig,
-        plan: &Plan,
+        plan: Plan,
         run: &CompactionRun<'_>,
         report: &mut CompactionReport,
     ) -> Result<Option<bool>, StorageError> {
@@ -188,7 +188,7 @@ impl PartitionLog {
         let mut map = OffsetMap::new(run.memory_bytes, keys);
         let first = plan.segments[0].0.base_offset;
         let aborted = self.aborted_transactions(first, plan.until)?;
-        let Some(limit) = self.build_offset_map(plan, &aborted, run, &mut map, report)? else {
+        let Some(limit) = self.build_offset_map(&plan, &aborted, run, &mut map, report)? else {
             return Ok(None);
         };
         let producers = self.last_producer_batches();
@@ -207,12 +207,15 @@ impl PartitionLog {
             records_read: 0,
             records_retained: 0,
         };
-        let mut rest = plan.segments_below(limit);
+        let mut rest = std::collections::VecDeque::from(plan.segments);
+        rest.retain(|(segment, _)| segment.base_offset < limit);
         while !rest.is_empty() {
-            let Some(done) = self.compact_group(config, rest, &mut filter, run, report)? else {
+            let group = rest.make_contiguous();
+            let Some(done) = self.compact_group(config, group, &mut filter, run, report)? else {
                 return Ok(None);
             };
-            rest = &rest[done..];
+            // A replaced segment keeps its file open for as long as it is held.
+            rest.drain(..done);
         }
         report.rounds += 1;
         report.records_read += filter.records_read;
@@ -371,14 +374,6 @@ fn map_batch_keys(
 }
 
 impl Plan {
-    /// The segments that hold records below `limit`.
-    fn segments_below(&self, limit: Offset) -> &[ClosedSegment] {
-        let count = self
-            .segments
-            .partition_point(|(s, _)| s.base_offset < limit);
-        &self.segments[..count]
-    }
-
     /// Whether a record has exceeded `max.compaction.lag.ms`.
     fn exceeds_max_lag(&self, config: &LogConfig, now_ms: i64) -> bool {
         if config.max_compaction_lag_ms == i64::MAX {
