@@ -79,6 +79,9 @@ pub async fn serve<S, C>(
         close.send_replace(true);
     };
     tokio::join!(accepting, closing);
+    // The sender of `stop` waits for its receivers, so this one must outlive the connections.
+    drop(closed);
+    close.closed().await;
 }
 
 /// Performs a TLS handshake if the client begins one, and charges its memory. A certificate of the
