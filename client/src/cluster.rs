@@ -240,14 +240,10 @@ impl Cluster {
     /// Returns a connection to any broker. Tries connected brokers first, then other known brokers,
     /// then the bootstrap servers.
     pub(crate) async fn any(&self) -> Result<Connection> {
-        self.any_of(Lane::Main).await
-    }
-
-    async fn any_of(&self, lane: Lane) -> Result<Connection> {
         let mut last = "no address is configured".to_owned();
-        let addresses = self.addresses(lane);
+        let addresses = self.addresses(Lane::Main);
         for address in &addresses {
-            match self.connection(address.clone(), lane).await {
+            match self.connection(address.clone(), Lane::Main).await {
                 Ok(connection) => return Ok(connection),
                 Err(Error::Connection { reason, .. }) => last = reason,
                 Err(error) => return Err(error),
@@ -294,9 +290,12 @@ impl Cluster {
             }
         }
         let connections = self.inner.connections.lock();
+        // The broker that has served the metadata is known to work.
         addresses.sort_by_key(|address| {
-            let opened = connections.get(&(address.clone(), lane));
-            !opened.is_some_and(|o| matches!(o.peek(), Some(Ok(c)) if !c.is_closed()))
+            [lane, Lane::Metadata].map(|lane| {
+                let opened = connections.get(&(address.clone(), lane));
+                !opened.is_some_and(|o| matches!(o.peek(), Some(Ok(c)) if !c.is_closed()))
+            })
         });
         addresses
     }
@@ -337,22 +336,30 @@ impl Cluster {
         selection: TopicSelection<'_>,
         create: bool,
     ) -> Result<HashMap<String, ErrorCode>> {
-        let mut last = None;
-        for _ in 0..self.addresses(Lane::Metadata).len().max(1) {
-            let connection = self.any_of(Lane::Metadata).await?;
+        let (mut request_error, mut last) = (None, "no address is configured".to_owned());
+        let addresses = self.addresses(Lane::Metadata);
+        for address in &addresses {
+            let connection = match self.connection(address.clone(), Lane::Metadata).await {
+                Ok(connection) => connection,
+                Err(Error::Connection { reason, .. }) => {
+                    last = reason;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
             let deadline = Instant::now() + self.inner.config.metadata_timeout;
             match self
                 .fetch_metadata_from(&connection, &selection, create, deadline)
                 .await
             {
                 Ok(response) => return Ok(self.update_metadata(response, &selection)),
-                Err(error @ Error::Connection { .. }) => last = Some(error),
+                Err(error @ Error::Connection { .. }) => request_error = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        Err(last.unwrap_or_else(|| Error::NoBroker {
-            addresses: self.inner.config.bootstrap.join(", "),
-            last: "no brokers left to try".to_owned(),
+        Err(request_error.unwrap_or_else(|| Error::NoBroker {
+            addresses: addresses.join(", "),
+            last,
         }))
     }
 

@@ -17,7 +17,8 @@ fn metadata(incoming: &MockRequest) -> Option<BytesMut> {
     incoming.with(|_: MetadataRequest| mock::cluster("t", &[Some(1); 500]))
 }
 
-/// Refuses the host `down`, never connects to the host `slow`, and passes the others on.
+/// Refuses the host `down`, never connects to the host `slow`, and passes the others on. The host
+/// `closing` closes the connection at the first request after ApiVersions.
 #[derive(Debug)]
 struct Unreliable(Arc<dyn Connector>);
 
@@ -26,6 +27,7 @@ impl Connector for Unreliable {
         match address {
             "down:1" => Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }),
             "slow:1" => Box::pin(std::future::pending()),
+            "closing:1" => mock::client(|_| None).connector.unwrap().connect(address),
             _ => self.0.connect(address),
         }
     }
@@ -44,6 +46,13 @@ async fn one_bootstrap_server_that_connects_in_time_is_enough() {
         }
         assert_eq!(began.elapsed(), connect_timeout);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_broker_is_asked_if_one_connects_but_serves_no_metadata() {
+    let connector = Unreliable(mock::client(metadata).connector.unwrap());
+    let client = ClientConfig::new("closing:1,down:1,mock:1").with_connector(Arc::new(connector));
+    Admin::new(client).await.expect("the last server responds");
 }
 
 #[tokio::test(start_paused = true)]
