@@ -1,13 +1,12 @@
 //! Replicas with different committed entries, whose brokers have no timelines that would show it.
 
-use super::harness::{Member, leader, seeds, take_copy, until, write};
+use super::harness::{Member, leader, remove_timelines, seeds, take_copy, until, write};
 use std::path::Path;
 use tidelog_replication::PeerAddress;
 
 fn start(dir: &Path, ids: &[i32], seeds: &[PeerAddress]) -> Vec<Member> {
     let start = |id: &i32| {
-        // The file does not exist before the first start.
-        let _ = std::fs::remove_file(dir.join(id.to_string()).join("timelines"));
+        remove_timelines(dir, *id);
         Member::start(dir, *id, seeds)
     };
     ids.iter().map(start).collect()

@@ -1,6 +1,8 @@
 //! Nodes that crash and recover from their journals.
 
-use super::harness::{Member, leader, mark_rebuilding, seeds, until, write};
+use super::harness::{
+    Member, leader, mark_rebuilding, remove_timelines, seeds, take_copy, until, write,
+};
 use tidelog_replication::Role;
 
 fn start(dir: &tempfile::TempDir, seeds: &[tidelog_replication::PeerAddress]) -> Vec<Member> {
@@ -121,15 +123,13 @@ fn a_leader_that_restarts_without_its_last_entries_is_replaced() {
     let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = start(&dir, &seeds);
-    let first = || dir.path().join("1");
     until("the preferred replica leads", || members[0].leads());
     for offset in 0..5 {
         assert_eq!(write(&members), offset);
     }
     let mut members = members.into_iter();
     members.next().expect("the leader").crash();
-    let kept = dir.path().join("kept");
-    copy_dir(&first(), &kept);
+    let restore = take_copy(dir.path(), 1);
     let others: Vec<Member> = members.collect();
     let restarted = Member::start(dir.path(), 1, &seeds);
     until("leadership returns to broker 1", || restarted.leads());
@@ -144,8 +144,9 @@ fn a_leader_that_restarts_without_its_last_entries_is_replaced() {
     for member in others {
         member.crash();
     }
-    std::fs::remove_dir_all(first()).expect("removed");
-    std::fs::rename(&kept, first()).expect("restored");
+    // The copy stands for writes that were never synced, of which no timeline would know.
+    restore();
+    (1..=3).for_each(|id| remove_timelines(dir.path(), id));
     let members = start(&dir, &seeds);
     assert_eq!(write(&members), 10);
     until("all replicas have all records", || {
@@ -184,19 +185,6 @@ fn a_lost_leader_transfer_completes_with_restarted_followers() {
     });
     for member in [first, second, third] {
         member.stop();
-    }
-}
-
-fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
-    std::fs::create_dir_all(to).expect("a directory");
-    for entry in std::fs::read_dir(from).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        let target = to.join(path.file_name().expect("a name"));
-        if path.is_dir() {
-            copy_dir(&path, &target);
-        } else {
-            std::fs::copy(&path, &target).expect("copied");
-        }
     }
 }
 

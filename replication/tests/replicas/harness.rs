@@ -82,6 +82,12 @@ pub fn mark_rebuilding(dir: &Path, id: i32) {
     std::fs::write(dir.join("journal.rebuild"), "").expect("marked");
 }
 
+/// Makes the stopped node `id` forget how far it and its peers have come, so that it detects no copy.
+pub fn remove_timelines(dir: &Path, id: i32) {
+    // The file does not exist before the first start.
+    let _ = std::fs::remove_file(dir.join(id.to_string()).join("timelines"));
+}
+
 /// Copies the directory of node `id`, which must be idle. Returns a function that puts the copy in
 /// its place.
 pub fn take_copy(dir: &Path, id: i32) -> impl FnOnce() + use<> {
