@@ -236,8 +236,9 @@ pub async fn read_by_client(
         .await?;
     let mut ends = Vec::new();
     for partition in 0..partitions {
-        // This client does not retry, even if the leader it knows has just transferred leadership.
+        // This client neither retries nor looks for the new leader after a transfer of leadership.
         let watermarks = wait::until("the end of a partition", READ_TIMEOUT, async || {
+            consumer.fetch_metadata(Some(topic)).await?;
             Ok(Some(consumer.fetch_watermarks(topic, partition).await?))
         });
         ends.push(watermarks.await?.1);

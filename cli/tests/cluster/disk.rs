@@ -218,6 +218,14 @@ async fn with_all_disks_full_reads_continue_and_writes_resume() -> Result<()> {
     topics::create(&small.cluster, topic, PARTITIONS, 3).await?;
     let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
     for round in 0..2 {
+        // A replica that is elected on a disk without any space may be unable to serve reads.
+        wait::until("the preferred leaders", RECOVERY_TIMEOUT, async || {
+            let metadata = topics::metadata(&small.cluster, 1, topic).await?;
+            let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+            let are_preferred = partitions.all(|p| p.replica_nodes.first() == Some(&p.leader_id));
+            Ok(are_preferred.then_some(()))
+        })
+        .await?;
         load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
         for disk in &small.disks {
             disk.fill()?;

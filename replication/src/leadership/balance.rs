@@ -3,6 +3,7 @@
 
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
+use crate::registry::disks::WriteFault;
 use crate::registry::{Fitness, NodeShared};
 use crate::tasks;
 use std::cmp::Reverse;
@@ -18,6 +19,10 @@ const BALANCE_INTERVAL: Duration = Duration::from_millis(1000);
 /// If a leader transfer has not completed within this time, any live replica becomes the target.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(900);
 const TRANSFERS_MAX: usize = 50;
+/// A broker whose disk has become full keeps its leaderships for this long. The disks of replicas often
+/// fill up together, and a new leader serves no reads until it has applied the last records. After this
+/// time, a follower has either applied them or reported that it is full too.
+const FULL_DISK_DELAY: Duration = Duration::from_millis(1500);
 /// Delay before a follower asks for the commit index. The leader normally sends it sooner.
 const COMMIT_REQUEST_DELAY: Duration = Duration::from_secs(5);
 /// Timeout for the leader to confirm its leadership.
@@ -40,6 +45,7 @@ pub async fn balance(
     let mut was_stable = false;
     let mut lagging = HashMap::new();
     let mut idle_rounds = 0;
+    let mut full_since = None;
     let mut maintenance = shared.maintenance.subscribe();
     let me = shared.transport.identity.broker;
     loop {
@@ -51,6 +57,9 @@ pub async fn balance(
         };
         let now = Instant::now();
         let is_draining = shared.fitness(me) < Fitness::Fit;
+        let is_full = shared.disks.of(me).fault == Some(WriteFault::DiskFull);
+        full_since = is_full.then(|| full_since.unwrap_or(now));
+        let awaits_disk_reports = full_since.is_some_and(|since| now - since < FULL_DISK_DELAY);
         // Keep checking while draining: a transfer may have to wait for a follower to catch up.
         let mut changed = is_draining || fitness_changed;
         let alive = shared
@@ -91,6 +100,7 @@ pub async fn balance(
             let transferee = match transfer {
                 Some((_, since)) if now.duration_since(since) < TRANSFER_TIMEOUT => None,
                 Some(_) => best_transferee(&shared, &group),
+                None if awaits_disk_reports => None,
                 None if is_draining => fitter_transferee(&shared, &group),
                 None => group.replicas().first().copied().filter(|preferred| {
                     stable

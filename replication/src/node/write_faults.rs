@@ -136,7 +136,10 @@ impl Node {
             return true;
         }
         let in_sync = (self.partition(group)).map_or_else(Vec::new, |p| p.in_sync_replicas());
-        let has_space = |id: &&BrokerId| self.write_fault(**id) != Some(WriteFault::DiskFull);
+        // This broker's own report can be older than the check above.
+        let has_space = |id: &&BrokerId| {
+            **id == self.broker() || self.write_fault(**id) != Some(WriteFault::DiskFull)
+        };
         let with_space = in_sync.iter().filter(has_space).count();
         with_space == in_sync.len() || Some(with_space) >= self.majority_size(group)
     }
