@@ -147,6 +147,7 @@ async fn check_cordon(cluster: &Cluster) -> Result<()> {
         "topic move single --replication-factor 4",
         "cordoned",
     )?;
+    expect_failure(cluster, "broker decommission 3 --no-wait", "cordoned")?;
     ensure!(create_on(cluster, "manual", vec![vec![4]]).await.is_err());
     let mut wire = Wire::connect(cluster.broker(4).kafka).await?;
     let dirs = wire.call(&DescribeLogDirsRequest::default(), 5).await?;

@@ -11,7 +11,7 @@ use tidelog_tests::load::{Load, key_of};
 use tidelog_tests::produce::{PRODUCE_VERSION, batch, produce, request};
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, read, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, ClusterOptions, bulk, dev, read, topics, wait};
 
 use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
@@ -175,8 +175,24 @@ async fn a_leader_with_a_full_disk_keeps_only_what_no_other_replica_can_lead() -
     let (_, metrics) = http_get(cluster.broker(full).http, "/metrics").await?;
     ensure!(metrics.contains("tidelog_unwritable_partitions 1\n"));
 
-    // A second full disk must keep its reserve, which the majority needs for deletions.
     let second = full % 3 + 1;
+    let (id, bootstrap) = (second.to_string(), cluster.bootstrap());
+    let output = dev::run(&[
+        "broker",
+        "maintenance",
+        &id,
+        "on",
+        "--bootstrap",
+        &bootstrap,
+    ])?;
+    let warning = String::from_utf8(output.stderr)?;
+    ensure!(
+        warning.contains(&format!("broker {full} cannot write")),
+        "{warning}"
+    );
+    cluster.command(&["broker", "maintenance", &id, "off"])?;
+
+    // A second full disk must keep its reserve, which the majority needs for deletions.
     small.disk(second).fill_except(3 << 20)?;
     let third = second % 3 + 1;
     wait::until("the last broker to reject", RECOVERY_TIMEOUT, async || {

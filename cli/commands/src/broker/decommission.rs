@@ -1,6 +1,6 @@
 //! `tidelog broker decommission`: moves all of a broker's replicas to other brokers.
 
-use super::maintenance::is_on;
+use super::maintenance::{is_cordoned, is_on};
 use crate::units;
 use anyhow::{Result, bail};
 use clap::Args;
@@ -66,6 +66,24 @@ impl Decommission {
     }
 }
 
+/// A live broker that is not being decommissioned.
+struct Remaining {
+    id: i32,
+    is_cordoned: bool,
+}
+
+impl Remaining {
+    async fn of(admin: &Admin, id: i32) -> Option<Remaining> {
+        let is_cordoned = is_cordoned(admin, id).await;
+        (!is_decommissioning(admin, id).await).then_some(Remaining { id, is_cordoned })
+    }
+
+    /// A cordoned broker keeps its replicas, but gets no new ones.
+    fn can_host(&self, partition: &PartitionInfo) -> bool {
+        !self.is_cordoned || partition.replicas.contains(&self.id)
+    }
+}
+
 /// Reassignments and topics are fetched in separate requests. A reassignment that starts in between
 /// inflates a partition's replica count, so the check fails only after this many attempts.
 const CHECK_ATTEMPTS: usize = 3;
@@ -80,20 +98,24 @@ async fn check(admin: &Admin, id: i32) -> Result<()> {
     } else if is_decommissioning(admin, id).await {
         return Ok(());
     }
-    let others = brokers.iter().filter(|b| b.id != id);
-    let leaving = join_all(others.map(|broker| is_decommissioning(admin, broker.id))).await;
-    let remaining_brokers = leaving
-        .into_iter()
-        .filter(|is_decommissioning| !is_decommissioning)
-        .count();
+    let others = live.iter().filter(|other| **other != id);
+    let remaining = join_all(others.map(|other| Remaining::of(admin, *other))).await;
+    let remaining: Vec<Remaining> = remaining.into_iter().flatten().collect();
     let mut found = None;
     for _ in 0..CHECK_ATTEMPTS {
-        found = too_many_replicas(admin, id, remaining_brokers).await?;
+        found = too_many_replicas(admin, id, &remaining).await?;
         if found.is_none() {
             return Ok(());
         }
     }
     let (topic, most) = found.unwrap_or_default();
+    let remaining_brokers = remaining.len();
+    if most <= remaining_brokers {
+        bail!(
+            "the brokers that could take the replicas of topic {topic} from broker {id} are cordoned; \
+             delete cordoned.log.dirs on one of them, or add a broker first"
+        );
+    }
     bail!(
         "topic {topic} has {most} replicas, but only {remaining_brokers} brokers would remain without \
          broker {id}; add a broker first"
@@ -121,12 +143,12 @@ async fn check_majorities(admin: &Admin, id: i32, live: &[i32]) -> Result<()> {
     Ok(())
 }
 
-/// Finds a topic on broker `id` with more replicas than remaining brokers, and returns its replica
-/// count.
+/// Finds a topic on broker `id` with more replicas than the remaining brokers can host, and returns its
+/// replica count.
 async fn too_many_replicas(
     admin: &Admin,
     id: i32,
-    remaining_brokers: usize,
+    remaining: &[Remaining],
 ) -> Result<Option<(String, usize)>> {
     // Until a reassignment completes, the replica list still includes the replicas being removed.
     let reassignments = admin.list_reassignments(None).await?;
@@ -142,8 +164,8 @@ async fn too_many_replicas(
                 .map_or(0, |m| m.removing.len())
         };
         let count = |p: &PartitionInfo| p.replicas.len().saturating_sub(removing(p.index));
-        let most = hosted.map(count).max().unwrap_or(0);
-        if most > remaining_brokers {
+        let hosts = |p: &PartitionInfo| remaining.iter().filter(|b| b.can_host(p)).count();
+        if let Some(most) = hosted.filter(|p| count(p) > hosts(p)).map(count).max() {
             return Ok(Some((topic.name.to_string(), most)));
         }
     }

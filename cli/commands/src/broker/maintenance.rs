@@ -1,5 +1,6 @@
 //! `tidelog broker maintenance`: moves leadership off a broker before a restart and keeps it off.
 
+use crate::cluster::diagnosis::{self, DISK_FULL, DISK_HANGS};
 use anyhow::{Result, bail};
 use clap::ValueEnum;
 use serde_json::json;
@@ -36,6 +37,9 @@ pub async fn switch(
         Switch::Off => ConfigChange::Delete(SETTING.to_owned()),
     };
     let resource = ConfigResource::Broker(id);
+    if switch == Switch::On {
+        warn_of_unwritable_brokers(admin, id).await;
+    }
     admin.alter_configs(&resource, &[change], false).await?;
     let led = match switch {
         Switch::On => wait_until_drained(admin, id, limit).await?,
@@ -58,6 +62,19 @@ pub async fn switch(
         )?;
     }
     Ok(())
+}
+
+/// Such a broker is ready and may be in sync, but does not count towards a majority.
+async fn warn_of_unwritable_brokers(admin: &Admin, id: i32) {
+    let mut findings = diagnosis::recovery(admin).await.unwrap_or_default();
+    findings.retain(|finding| [DISK_FULL, DISK_HANGS].contains(&finding.check.as_str()));
+    let brokers = findings.iter().flat_map(|finding| &finding.brokers);
+    for other in brokers.filter(|other| **other != id) {
+        eprintln!(
+            "tidelog: broker {other} cannot write, so the partitions that it shares with broker {id} \
+             may reject writes while broker {id} is stopped; see `tidelog cluster status`"
+        );
+    }
 }
 
 async fn wait_until_drained(admin: &Admin, id: i32, limit: Duration) -> Result<usize> {
