@@ -18,7 +18,7 @@ pub enum Directory {
         settings: Settings,
     },
     /// Let a stopped broker start again, although a peer has reported that its data directory was
-    /// replaced or lost
+    /// replaced or lost, or is an older copy
     #[command(
         after_help = "Example:\n  tidelog directory reinstate --config /etc/tidelog/broker.toml"
     )]
@@ -64,14 +64,17 @@ fn reinstate(config: &BrokerConfig) -> Result<()> {
     };
     let failed = || format!("cannot update peers.json in {}", path.display());
     let mut roster = Roster::read(path, identity.incarnation).with_context(failed)?;
-    if !std::mem::take(&mut roster.is_replaced) {
-        println!("the data directory of broker {broker} is not marked as replaced");
+    if !roster.clear_marks() {
+        println!(
+            "the data directory of broker {broker} is not marked as replaced or as an older copy"
+        );
         return Ok(());
     }
     roster.write(path).with_context(failed)?;
     println!(
-        "broker {broker} can start again, and ignores the forced recovery that has declared it lost. \
-         It stops again if its cluster has admitted another data directory in its place"
+        "broker {broker} can start again, and ignores any forced recovery that has declared it lost. \
+         It stops again if its cluster has admitted another data directory in its place, or has seen a \
+         later state of this one"
     );
     Ok(())
 }

@@ -145,6 +145,14 @@ async fn a_copy_that_no_reachable_peer_knows_is_revealed_by_a_later_contact() ->
     cluster.broker_mut(1).kill()?;
     cluster.broker_mut(3).kill()?;
 
+    // The directory remembers that it is a copy, until the operator overrules that.
+    cluster.start_one(3)?;
+    await_readiness(cluster.broker(3), 503, "is an older copy").await?;
+    cluster.broker_mut(3).kill()?;
+    let refused = run_local(cluster.broker(3), "cluster force-recover --lost 1,2 --yes");
+    ensure!(refused.is_err_and(|error| error.to_string().contains("with --restored")));
+    run_local(cluster.broker(3), "directory reinstate")?;
+
     cluster.start_one(2)?;
     cluster.restart(3).await?;
     assert_eq!(write(&cluster, TOPIC, 50..60).await?, 10);

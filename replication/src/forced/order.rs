@@ -50,14 +50,14 @@ impl RecoveryOrder {
         }
     }
 
-    /// Lets the directory with this incarnation id start although it is marked as replaced. Call
-    /// after an order is stored.
+    /// Lets the directory with this incarnation id start although it is marked as replaced or as an
+    /// older copy. Call after an order is stored.
     ///
     /// # Errors
     /// Fails if the data directory cannot be written.
-    pub fn clear_replaced_mark(data_dir: &Path, incarnation: u128) -> io::Result<()> {
+    pub fn clear_marks(data_dir: &Path, incarnation: u128) -> io::Result<()> {
         let mut roster = Roster::read(data_dir, incarnation)?;
-        match std::mem::take(&mut roster.is_replaced) {
+        match roster.clear_marks() {
             true => roster.write(data_dir),
             false => Ok(()),
         }

@@ -117,6 +117,11 @@ impl StoredReplicas {
         self.roster.is_replaced
     }
 
+    /// Whether a peer has reported that it has seen a later state of the directory.
+    pub fn is_older_copy(&self) -> bool {
+        !self.roster.witnesses.is_empty()
+    }
+
     /// Checks that the segments in `dir` fit the journal's checkpoint of `group`, if it has one. Blocks
     /// on the disk.
     ///

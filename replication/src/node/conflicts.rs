@@ -75,6 +75,11 @@ pub(super) fn start(
     metadata: &Arc<RaftGroup>,
     stop: &watch::Receiver<bool>,
 ) {
+    let transport = &shared.transport;
+    for witness in transport.fence.read(|roster| roster.witnesses.clone()) {
+        transport.conflicts.add_witness(BrokerId(witness));
+        transport.halt(Halt::OlderCopy);
+    }
     let (shared, metadata, mut stop) = (shared.clone(), metadata.clone(), stop.clone());
     tasks::spawn(async move {
         let transport = &shared.transport;
@@ -221,6 +226,17 @@ impl Node {
     #[crate::boxed]
     pub async fn mark_duplicate(&self) {
         set_duplicate(&self.shared.transport, true).await;
+    }
+
+    /// Records the witnesses durably, so that a start without them halts too.
+    #[crate::boxed]
+    pub async fn mark_older_copy(&self) {
+        let witnesses = Vec::from_iter(self.witnesses().iter().map(|witness| witness.0));
+        let transport = &self.shared.transport;
+        transport
+            .fence
+            .update(|roster| roster.witnesses = witnesses);
+        transport.sync_fence().await;
     }
 
     /// The peers that have seen a later state of this data directory.

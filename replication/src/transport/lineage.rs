@@ -102,7 +102,7 @@ impl Transport {
             {
                 let reason = format!(
                     "brokers {id} and {me} have conflicting histories: broker {id} at {} was \
-                     recovered on a copy of its data directory",
+                     recovered on a copy of its data directory, without broker {me}",
                     hello.address
                 );
                 Err(self.report(hello, reason, direction == Direction::Outgoing))

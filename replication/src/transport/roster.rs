@@ -63,6 +63,9 @@ pub struct Roster {
     /// Another process with this broker's id was running when this directory was last started.
     #[serde(default)]
     pub is_duplicate: bool,
+    /// The brokers that have seen a later state of this directory, which is therefore an older copy.
+    #[serde(default)]
+    pub witnesses: Vec<i32>,
     /// By broker id.
     pub peers: BTreeMap<i32, Incarnation>,
     /// The peer addresses of the metadata group's voters at this directory's admission, by broker
@@ -102,6 +105,13 @@ impl Roster {
     /// Replaces the file atomically and durably.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         write_json(data_dir, FILE_NAME, self)
+    }
+
+    /// Removes the marks with which its peers keep this directory from taking part. Returns whether it
+    /// had one.
+    pub fn clear_marks(&mut self) -> bool {
+        let was_older_copy = !std::mem::take(&mut self.witnesses).is_empty();
+        std::mem::take(&mut self.is_replaced) || was_older_copy
     }
 
     pub fn peer(&self, broker: BrokerId) -> Option<Incarnation> {
@@ -187,8 +197,10 @@ mod tests {
             let dir = tempfile::tempdir().expect("a directory");
             let addresses = voters_at_admission.clone();
             let (lost_by, is_duplicate) = (is_replaced.then_some(7), !is_replaced);
+            let witnesses = peers.keys().copied().collect();
             let roster = Roster {
-                own, met_cluster, is_replaced, lost_by, is_duplicate, peers, voters_at_admission, addresses,
+                own, met_cluster, is_replaced, lost_by, is_duplicate, witnesses, peers,
+                voters_at_admission, addresses,
             };
             roster.write(dir.path()).expect("written");
             prop_assert_eq!(Roster::read(dir.path(), own.id).expect("read"), roster);

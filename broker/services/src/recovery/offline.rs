@@ -112,6 +112,11 @@ impl Survivor {
                 format!("broker {me} is running: stop all restored brokers, and repeat the command")
             });
         }
+        ensure!(
+            request.is_restored || !stored.is_older_copy(),
+            "the data directory of broker {me} is an older copy, so any of its partitions may lack \
+             records: repeat the command with --restored; see docs/guides/volume-snapshots.md"
+        );
         // A copy of a cluster that was recovered earlier needs a recovery of its own.
         let is_new = request.is_restored || stored.is_replaced();
         if let Some(latest) = repeated(&image, lost, &[]).filter(|_| !is_new) {
@@ -205,7 +210,7 @@ impl Survivor {
         };
         written.with_context(|| format!("cannot write {}", path.display()))?;
         // Only with the order is it safe to remove what keeps the broker from starting.
-        RecoveryOrder::clear_replaced_mark(&self.data_dir, self.identity.incarnation.as_u128())
+        RecoveryOrder::clear_marks(&self.data_dir, self.identity.incarnation.as_u128())
             .with_context(|| format!("cannot write to {}", self.data_dir.display()))?;
         if self.has_two_copies(order.is_restored) {
             StoppedBroker::lock(&self.config)?

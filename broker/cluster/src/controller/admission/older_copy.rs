@@ -22,6 +22,7 @@ pub async fn run(
     let replace = async {
         let is_copy = halt.wait_for(|halt| *halt == Some(Halt::OlderCopy)).await;
         if is_copy.map(drop).is_ok() {
+            cluster.node.mark_older_copy().await;
             let (Ok(reason) | Err(reason)) = set_aside(&cluster, registration).await;
             let _ = fail.send(Some(reason));
         }

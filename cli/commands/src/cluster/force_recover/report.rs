@@ -238,6 +238,13 @@ fn notes(response: &RecoveryResponse) -> Vec<String> {
                 .to_owned(),
         );
     }
+    if !response.survivors.is_empty() && !recovery.is_restored {
+        notes.push(
+            "This plan assumes that no data directory was restored from a copy. If one was, any \
+             partition may have lost records: use --restored."
+                .to_owned(),
+        );
+    }
     if !recovery.paused_links.is_empty() {
         let links = plain(&recovery.paused_links.join(", "));
         notes.push(format!(
