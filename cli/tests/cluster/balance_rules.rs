@@ -147,7 +147,24 @@ async fn check_cordon(cluster: &Cluster) -> Result<()> {
         "topic move single --replication-factor 4",
         "cordoned",
     )?;
+    create_on(cluster, "triple", vec![vec![1, 2, 3]]).await?;
+    wait::until(
+        "all brokers to know the topic",
+        RECOVERY_TIMEOUT,
+        async || {
+            for broker in &cluster.brokers {
+                ensure!(
+                    !topics::leaders(cluster, broker.id, "triple")
+                        .await?
+                        .is_empty()
+                );
+            }
+            Ok(Some(()))
+        },
+    )
+    .await?;
     expect_failure(cluster, "broker decommission 3 --no-wait", "cordoned")?;
+    run(cluster, "topic delete triple")?;
     ensure!(create_on(cluster, "manual", vec![vec![4]]).await.is_err());
     let mut wire = Wire::connect(cluster.broker(4).kafka).await?;
     let dirs = wire.call(&DescribeLogDirsRequest::default(), 5).await?;
