@@ -240,6 +240,7 @@ impl RunningBroker {
         let balancer = Arc::new(balance::Balancer::new(cluster.clone()));
         let broker = Arc::new(Broker {
             messaging: OnceLock::new(),
+            render_metrics: crate::exposition::page::render,
             cluster: cluster.clone(),
 
             telemetry: Arc::new(Telemetry::new(&config, metadata)),

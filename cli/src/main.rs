@@ -22,9 +22,9 @@ mod wait_notice;
 use clap::{ColorChoice, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
 use tidelog_commands::{
-    acl, arguments, bench, broker, cluster, color, completion, consume, definitions, group, help,
-    link, mqtt, produce, profile, queue, quota, schema, suggestions, token, topic, txn, user,
-    webhook,
+    acl, arguments, bench, broker, cluster, color, completion, connection, consume, debug,
+    definitions, group, help, link, mqtt, produce, profile, queue, quota, schema, suggestions,
+    token, topic, txn, user, webhook,
 };
 
 /// A replicated commit log that any Kafka client can use.
@@ -74,9 +74,13 @@ enum Command {
     Link(link::Link),
     /// Inspect brokers and change their dynamic settings
     Broker(broker::Broker),
+    /// List the connected clients of all protocols
+    Connection(connection::Connection),
+    /// Collect diagnostics for a bug report
+    Debug(debug::Diagnostics),
     /// Manage connection profiles
     Profile(profile::Manage),
-    /// Delete the sessions of MQTT clients
+    /// List and delete the sessions of MQTT clients
     Mqtt(mqtt::Mqtt),
     /// List, add and remove users, and change their passwords
     User(user::User),
@@ -161,6 +165,8 @@ fn main() -> ExitCode {
         Command::Journal(journal) => journal.run(),
         Command::Log(log) => log.run(),
         Command::Broker(broker) => broker.run(),
+        Command::Connection(connection) => connection.run(),
+        Command::Debug(debug) => debug.run(),
         Command::Bench(bench) => bench.run(),
         Command::Completion(completion) => completion.run(),
         Command::CompleteWords(complete) => complete.run(command()),

@@ -71,10 +71,10 @@ pub use admin::{
     ConfigSource, DelegationToken, Election, ExportedCatalog, ExportedCredential, Feature,
     GroupDescription, GroupListing, GroupMember, GroupSummary, MetadataQuorum, NameFilter,
     NamePattern, NewDelegationToken, NewTopic, Operation, PartitionContents, PartitionProducer,
-    QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment,
-    RecordPage, RecoveredPartition, RecoveredTopic, ReplicaOnDisk, ResourceType, ScramCredential,
-    ScramUser, ShareGroupProgress, StoredBatch, StreamsTask, TieredSize, TopicReader,
-    TopicRecovery, TransactionDescription, TransactionFilters, TransactionListing,
+    PartitionSize, QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName,
+    Reassignment, RecordPage, RecoveredPartition, RecoveredTopic, ReplicaOnDisk, ResourceType,
+    ScramCredential, ScramUser, ShareGroupProgress, StoredBatch, StreamsTask, TieredSize,
+    TopicReader, TopicRecovery, TransactionDescription, TransactionFilters, TransactionListing,
 };
 pub use admin::{
     CutTransaction, DeclaredQueue, QueueCounts, QueueDeletion, QueuePosition, QueueSettings,

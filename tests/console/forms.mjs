@@ -48,6 +48,34 @@ export const withoutScripts = async (scripted, { address, tidelog }) => {
     const answer = await page.goto(`${address}topics/by-hand`);
     if (answer.status() !== 404) throw new Error(`the topic's page answers ${answer.status()}`);
   });
+  await check("without scripts: create, change, purge and delete a queue", async () => {
+    const follow = (name) => page.getByRole("link", { name, exact: true }).click();
+    const confirm = async (label) => {
+      await field("name").fill("mail");
+      await button(label).click();
+    };
+    await page.goto(`${address}queues`);
+    await follow("New queue");
+    await field("settings").fill("delay.ms=1h\nmax.length=9");
+    await confirm("Preview");
+    await button("Edit").click();
+    await button("Preview").click();
+    await button("Create queue").click();
+    await tidelog(["queue", "send", "mail", "a", "b"]);
+    await follow("Settings");
+    await expect(page, "1 hour");
+    await follow("Change max.length");
+    await field("value").fill("5");
+    await button("Preview").click();
+    await confirm("Save");
+    await expect(page, "max.length is set to 5.");
+    await follow("Purge …");
+    await confirm("Purge queue");
+    await expect(page, "Purged 2 records");
+    await follow("Delete queue …");
+    await confirm("Delete queue");
+    await expect(page, "Deleted queue mail.");
+  });
   await check("without scripts: go to a group by a part of its name", async () => {
     await page.goto(address);
     await page.getByRole("link", { name: "Go to…" }).click();

@@ -49,6 +49,27 @@ export const isAccessible = async (page, address) => {
   none([...findings(inLight, "light"), ...findings(inDark, "dark")]);
 };
 
+/** No table splits a word or number of up to `lengthMax` characters, except in the contents of records. */
+export const hasWholeWords = async (page, lengthMax) => {
+  const split = await page.evaluate((max) => {
+    const found = [];
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+      const text = texts.currentNode;
+      if (!text.parentElement.closest("td") || text.parentElement.closest(".raw, pre")) continue;
+      for (const { 0: word, index } of text.data.matchAll(/(?<!\S)\w+(?!\S)/g)) {
+        if (word.length > max) continue;
+        const range = new Range();
+        range.setStart(text, index);
+        range.setEnd(text, index + word.length);
+        if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) found.push(`"${word}" is split`);
+      }
+    }
+    return found;
+  }, lengthMax);
+  none(split);
+};
+
 /** At 360 px, and so at 200 % of a small window, only tables and code move sideways. */
 export const isNarrow = async (page) => {
   const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);

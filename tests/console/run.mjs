@@ -13,7 +13,7 @@ import { withoutScripts } from "./forms.mjs";
 import { keys } from "./keys.mjs";
 import { link, links } from "./links.mjs";
 import { messages } from "./messages.mjs";
-import { isAccessible, isNarrow, walk } from "./pages.mjs";
+import { hasWholeWords, isAccessible, isNarrow, walk } from "./pages.mjs";
 import { register, schemas } from "./schemas.mjs";
 import { large, many, tail } from "./sizes.mjs";
 import { isText, watch } from "./text.mjs";
@@ -41,8 +41,11 @@ const everyPage = async (page, { address }) => {
       await page.setViewportSize({ width: 1280, height: 800 });
       await isAccessible(page, place);
       await isText(page);
+      await hasWholeWords(page, 30);
       await page.setViewportSize({ width: 360, height: 800 });
       await isNarrow(page);
+      // On a phone, a longer name wraps to leave room for the other columns.
+      await hasWholeWords(page, 14);
     });
   }
   await page.setViewportSize({ width: 1280, height: 800 });

@@ -21,7 +21,7 @@ const BROKER: &[(&str, Option<&str>)] = &[
     ("broker/coordinator", None),
     ("broker/queues", None),
     ("broker/services", Some("shares housekeeping tiering recovery stats metrics telemetry traces produce dead_letters
-        state_topic broker")),
+        state_topic broker inspection")),
     ("broker/kafka", None),
     ("broker/messaging-core", None),
     ("broker", Some("exposition rpc_handlers frontend http adapters start")),

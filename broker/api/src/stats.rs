@@ -27,6 +27,8 @@ pub enum Metric {
     LeaderCount = 10,
     /// Total lag of the groups that the broker coordinates, in records.
     Lag = 11,
+    /// Number of registered brokers that the broker cannot reach.
+    UnreachableBrokers = 12,
 }
 
 /// The state of the cluster, from the brokers' memory.
@@ -35,10 +37,14 @@ pub struct Cluster {
     pub id: String,
     /// The metadata leader.
     pub controller: Option<i32>,
+    /// Whether the reachable voters of the metadata quorum are no majority.
+    pub has_lost_majority: bool,
     /// The number of topics, excluding internal ones.
     pub topics: usize,
-    /// The number of partitions of those topics.
+    /// The number of partitions, including those of internal topics.
     pub partitions: usize,
+    /// The number of partitions whose reachable replicas are no majority.
+    pub without_majority: usize,
     /// The number of leaderless partitions, and the first few.
     pub leaderless: (usize, Vec<TopicPartition>),
     /// The number of partitions being reassigned.

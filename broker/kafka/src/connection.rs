@@ -21,6 +21,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::budget::owner_of;
+use tidelog_broker_cluster::connections::kafka_client::KafkaClient;
 use tidelog_broker_cluster::connections::limits::Exceeded;
 use tidelog_broker_cluster::connections::pool::{Lease, Reserve};
 use tidelog_broker_cluster::connections::{Connection, HeldMemory};
@@ -62,10 +63,17 @@ pub async fn serve(
 ) {
     let (account, expires_at_ms) = (session.account.clone(), certificate_expires_at_ms(&stream));
     let connection = Arc::new(Connection::new(account, expires_at_ms));
+    let is_encrypted = matches!(stream, Stream::Tls(_));
+    let listed = |session: Session| {
+        let session = Arc::new(session);
+        let client = KafkaClient::new(session.clone(), is_encrypted);
+        let _ = connection.kafka_client.set(Arc::new(client));
+        session
+    };
     let mut halves = stream.into_split();
     let Some(sasl) = session.listener.sasl.clone() else {
         clients.broker.audit.record_tls_authentication(&session);
-        return serve_authenticated(halves, session, connection, clients, stop).await;
+        return serve_authenticated(halves, listed(session), connection, clients, stop).await;
     };
     // Clients retry after a closed connection, but treat a failed authentication as final.
     if !clients.broker.has_caught_up() {
@@ -88,7 +96,7 @@ pub async fn serve(
     match authenticated {
         Some(session) => {
             (connection.account).set_owner(owner_of(&session.principal, session.peer.ip()));
-            serve_authenticated((read, write), session, connection, clients, stop).await
+            serve_authenticated((read, write), listed(session), connection, clients, stop).await
         }
         None => write.send_close_notify().await,
     }
@@ -97,7 +105,7 @@ pub async fn serve(
 /// Serves a client whose principal is established.
 pub async fn serve_authenticated(
     (read, mut write): (ReadHalf, WriteHalf),
-    session: Session,
+    session: Arc<Session>,
     connection: Arc<Connection>,
     clients: Clients,
     mut stop: watch::Receiver<bool>,
@@ -106,7 +114,7 @@ pub async fn serve_authenticated(
     let (started, responses) = mpsc::channel(IN_FLIGHT_MAX);
     let task = ConnectionTask {
         clients: &clients,
-        session: Arc::new(session),
+        session,
         connection: &connection,
         reserve: Reserve::of(&connection.account),
         throttle: ConnectionThrottle::default(),
@@ -284,6 +292,9 @@ impl ConnectionTask<'_> {
             broker
                 .metrics
                 .record_request(api, began.elapsed(), bytes_in, bytes_out);
+            if let Some(client) = self.connection.kafka_client.get() {
+                client.record_response(bytes_out);
+            }
             if let (Some(traces), Some(trace)) = (&broker.traces, in_flight.started.trace) {
                 traces.end(&trace);
             }

@@ -164,6 +164,9 @@ fn start_inline(
         downgrade,
         ..
     } = request;
+    if let Some(client) = connection.kafka_client.get() {
+        client.record_request(client_id.as_deref(), bytes);
+    }
     if !api.needs.is_empty() && !clients.broker.can_authorize(&session.principal) {
         return Err("the broker has not caught up with ACL changes yet".to_owned());
     }

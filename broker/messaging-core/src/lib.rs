@@ -15,7 +15,7 @@
 //!   state of adapters.
 //! - `target` and `leader` send calls to leaders, where [`serve`] and [`serve_topic`] handle them.
 //! - [`republish`] publishes dead letters and delayed messages, while `forwarders` passes the
-//!   messages of a queue to a front end's forwarder.
+//!   messages of a queue to a front end's forwarder. `redrive` returns dead letters to their queues.
 //! - `administration`, `connections`, `users` and `mqtt_sessions` serve management interfaces.
 //!   `subscribers` removes the bindings of users who have lost their permission, and `traces`
 //!   records spans.
@@ -42,6 +42,7 @@ mod mqtt_sessions;
 mod peek;
 mod publish;
 mod publisher;
+mod redrive;
 pub mod republish;
 mod route;
 mod seek;

@@ -20,7 +20,7 @@
 //!
 //! - [`Connections`] registers connections, and [`Definitions`] reads and changes the catalog.
 //! - [`Queues`] publishes and consumes. [`Leases`], [`Sessions`], [`Transactions`] and
-//!   [`Forwarders`] are the other ways to use a queue.
+//!   [`Forwarders`] are the other ways to use a queue, and [`DeadLetters`] redrives its failures.
 //! - [`Topics`] and [`Streams`] read and write topics without a queue.
 //! - [`KeyedStore`] and [`Documents`] store the state of adapters, and [`Vault`] encrypts their
 //!   secrets.
@@ -37,6 +37,7 @@
 mod administration;
 pub mod catalog;
 mod connections;
+mod dead_letters;
 mod definitions;
 mod discards;
 mod documents;
@@ -69,6 +70,7 @@ mod vault;
 
 pub use administration::*;
 pub use connections::*;
+pub use dead_letters::*;
 pub use definitions::*;
 pub use discards::{DiscardReason, Discards};
 pub use documents::*;
@@ -101,6 +103,7 @@ pub trait Messaging:
     + Streams
     + Queues
     + Transactions
+    + DeadLetters
     + Leases
     + Sessions
     + Forwarders
@@ -116,6 +119,7 @@ impl<
         + Streams
         + Queues
         + Transactions
+        + DeadLetters
         + Leases
         + Sessions
         + Forwarders

@@ -317,6 +317,12 @@ impl Index {
         }
     }
 
+    /// Moves the replicated start back to `start`, and keeps the offsets before `until` finished.
+    pub fn reopen(&mut self, start: i64, until: i64) {
+        self.step.start = Some(start);
+        self.skip(start, until);
+    }
+
     /// Sets the replicated state of the offsets from `first` to `last`.
     pub fn replicate(&mut self, first: i64, last: i64, state: ShareState) {
         match self.step.state_batches.last_mut() {

@@ -17,6 +17,8 @@
 //!   and `outcomes` converts the totals of discarded messages.
 //! - `supervisor` follows changes of the catalog and of leaders, and `inboxes` passes pushes to the
 //!   consumers that are connected to this broker.
+//! - [`group_settings`] has the settings of share groups that a queue decides itself, and
+//!   [`redriven`] hides the copies that were redriven for other groups.
 //! - [`copies`] gives the queues of a standby their progress, because those have no actors.
 //! - [`topic_logs`] reads ordinary topics for MQTT and Redis Streams, and `streams` tracks the
 //!   trims of streams.
@@ -30,12 +32,14 @@
 mod actor;
 pub mod copies;
 mod engine;
+pub mod group_settings;
 mod inboxes;
 mod index;
 mod named;
 mod open;
 mod outbox;
 mod outcomes;
+pub mod redriven;
 mod source;
 mod streams;
 mod supervisor;
@@ -47,10 +51,11 @@ pub use engine::{
     TIMED_HOLDER_PREFIX, needs_admission, session_holder_prefix,
 };
 pub use inboxes::{Inboxes, Notice};
+pub use named::named_backlog;
+pub use open::is_leftover;
 pub use outbox::Obstacle;
 pub use outcomes::discards_of;
 pub use source::{LogSource, Source, Undeleted, cut};
-#[cfg(test)]
 pub use source::{Record, Unreadable};
 pub use supervisor::supervise;
 
@@ -80,6 +85,8 @@ pub type Engine = engine::Engine<LogSource>;
 /// Messages that the broker must publish to other queues.
 pub struct RepublishJob {
     pub queue: Arc<Queue>,
+    /// The partition that stores the messages. A queue does not store those that it refuses.
+    pub partition: Option<i32>,
     pub batch: RepublishBatch,
     /// Receives the report. If the channel is closed, the job must be abandoned.
     pub done: oneshot::Sender<RepublishReport>,

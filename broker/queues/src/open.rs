@@ -54,7 +54,7 @@ pub async fn take_over(partition: &Partition, queue: &Queue) -> Option<ShareProg
         if subscription > queue.id.0 {
             return None;
         }
-        // A deleted subscription of this name may have left its progress behind.
+        // A deleted queue of this name may have left its progress behind.
         let existing = existing.filter(|_| subscription == 0 || subscription == queue.id.0);
         let change = match existing {
             Some(_) => ShareChange::TakeOver { group, follows },
@@ -91,22 +91,26 @@ fn first_offset(partition: &Partition, queue: &Queue) -> i64 {
     }
 }
 
-/// Deletes the progress of a deleted subscription, which would keep its topic's records, unless a
+/// Deletes the progress of a deleted queue, which would keep its topic's records, unless a
 /// new queue has taken the group over since `follows`.
-pub async fn unsubscribe(partition: &Partition, queue: &Queue, follows: ShareVersion) {
+pub async fn delete_progress(partition: &Partition, queue: &Queue, follows: ShareVersion) {
     let group = group_of(queue);
     propose(partition, &ShareChange::Delete { group, follows }).await;
 }
 
-/// Like [`unsubscribe`], but for the subscriptions of `owner`'s topic that were deleted while they
-/// were not open here.
-pub fn remove_leftovers(partition: &Partition, catalog: &Catalog, owner: &Queue) {
+/// Returns whether the progress is that of a queue which has been deleted.
+pub fn is_leftover(progress: &ShareProgress, catalog: &Catalog) -> bool {
+    (progress.queue).is_some_and(|info| catalog.was_deleted(QueueId(info.subscription)))
+}
+
+/// Like [`delete_progress`], but for the queues that were deleted while they were not open here.
+pub fn remove_leftovers(partition: &Partition, catalog: &Catalog, topic_id: [u8; 16]) {
     let log = partition.log();
     for group in log.share_groups() {
         let queue = catalog.queue_of_group(&group);
-        if queue.is_none_or(|queue| queue.topic_id != owner.topic_id)
+        if queue.is_none_or(|queue| queue.topic_id != topic_id)
             && let Some(progress) = log.share_progress(&group)
-            && (progress.queue).is_some_and(|q| catalog.was_deleted(QueueId(q.subscription)))
+            && is_leftover(&progress, catalog)
         {
             let follows = progress.version;
             drop(partition.propose_share(&ShareChange::Delete { group, follows }));

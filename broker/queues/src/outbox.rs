@@ -178,6 +178,14 @@ impl Outbox {
         self.all().map(Lane::messages).sum()
     }
 
+    /// Returns the offsets of all messages, in no order.
+    pub fn offsets(&self) -> impl Iterator<Item = std::ops::RangeInclusive<i64>> {
+        let spans = self
+            .all()
+            .flat_map(|lane| lane.waiting.all.iter().chain(&lane.running));
+        spans.map(|span| span.first..=span.last)
+    }
+
     /// Returns the number of messages that have met an obstacle.
     pub fn parked(&self) -> u64 {
         self.lanes.values().map(Lane::messages).sum()

@@ -1,5 +1,6 @@
 //! Reads single records from a partition's log.
 
+use crate::redriven::is_for_other_group;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -107,6 +108,8 @@ pub struct LogSource {
     /// The cached chunks, the most recently used first.
     chunks: VecDeque<Chunk>,
     is_failing: bool,
+    /// The share group that reads, if it must skip the copies that were redriven for others.
+    pub(crate) group: Option<String>,
 }
 
 impl LogSource {
@@ -116,6 +119,7 @@ impl LogSource {
             partition,
             chunks: VecDeque::new(),
             is_failing: false,
+            group: None,
         }
     }
 
@@ -152,7 +156,10 @@ impl LogSource {
             while let Ok(header) = BatchHeader::parse(&rest) {
                 let batch = rest.split_to(header.size_in_bytes());
                 first = first.min(header.base_offset);
-                if is_deliverable(&header, &read.aborted) {
+                let is_for_other = |group| is_for_other_group(&header, &batch, group);
+                if is_deliverable(&header, &read.aborted)
+                    && !self.group.as_deref().is_some_and(is_for_other)
+                {
                     match header.compression().is_ok_and(|codec| codec.id() == 0) {
                         true => cut(&batch, &mut records),
                         false => blocking(|| cut(&batch, &mut records)),

@@ -7,6 +7,7 @@ use super::{QueueManager, led_replica, partitions_of, until_stopped};
 use async_recursion::async_recursion as boxed;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_broker_cluster::partitions::find::find_leader;
 use tidelog_messaging::catalog::{Queue, QueueKind, Storage};
 use tidelog_storage::log::PartitionLog;
 use tokio::time::{sleep, sleep_until};
@@ -18,7 +19,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// queue.
 const CONSUMERS_PAUSE: Duration = Duration::from_millis(50);
 const SWEEP_PAUSE: Duration = Duration::from_millis(500);
-/// One in this many sweeps looks for the progress of deleted subscriptions.
+/// One in this many sweeps looks for the progress of deleted queues.
 const LEFTOVER_SWEEPS: u64 = 12;
 
 /// Supervises the queues and consumers of this broker until it stops.
@@ -70,13 +71,16 @@ async fn sweep(queues: &Arc<QueueManager>) {
             () = sleep_until(cluster.node.next_tick(SWEEP_INTERVAL)) => {}
         }
         let image = cluster.metadata.load_full();
-        for queue in image.catalog.queues() {
-            if round % LEFTOVER_SWEEPS == 0 && queue.storage == Storage::Own {
-                let replica = |partition| led_replica(cluster, &image, queue, partition);
-                for replica in partitions_of(&image, queue).filter_map(replica) {
-                    remove_leftovers(&replica.partition, &image.catalog, queue);
+        if round % LEFTOVER_SWEEPS == 0 {
+            for topic in image.topics.values() {
+                let replica = |index| find_leader(cluster, topic, index, -1).ok();
+                for replica in (0..topic.partitions.len() as i32).filter_map(replica) {
+                    remove_leftovers(&replica.partition, &image.catalog, topic.id.into_bytes());
                 }
+                tokio::task::consume_budget().await;
             }
+        }
+        for queue in image.catalog.queues() {
             if matches!(queue.definition.kind, QueueKind::Stream { .. }) {
                 continue;
             }

@@ -36,6 +36,8 @@ use tidelog_messaging::Messaging;
 pub struct Broker {
     pub cluster: Arc<Cluster>,
     pub metrics: Arc<Metrics>,
+    /// Renders the page `/metrics`, which a higher crate defines.
+    pub render_metrics: fn(&Broker) -> String,
     pub balancer: Arc<Balancer>,
     pub cleaner: Arc<CleanerStatus>,
     pub limits: Arc<Limits>,

@@ -10,6 +10,7 @@
 //! | [`tiering`] | moves old records to remote storage |
 //! | [`recovery`] | lets a cluster continue after it has lost a majority |
 //! | [`metrics`], [`stats`] | count what the broker does, and keep the statistics of the last hour |
+//! | [`inspection`] | lists the clients, and writes the parts of a debug bundle |
 //! | [`telemetry`], [`traces`] | collect the metrics of clients, and export spans |
 //!
 //! Of the broker's parts, this crate may use `broker/metadata`, `broker/cluster`,
@@ -18,6 +19,7 @@
 pub mod broker;
 pub mod dead_letters;
 pub mod housekeeping;
+pub mod inspection;
 pub mod metrics;
 pub mod produce;
 pub mod recovery;

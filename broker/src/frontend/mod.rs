@@ -188,7 +188,11 @@ impl FrontEnd {
             // The front end checks its own logins, so the connection has no credentials.
             let connection = Arc::new(Connection::new(account, None));
             tasks::spawn(connection::serve_authenticated(
-                halves, session, connection, clients, stop,
+                halves,
+                Arc::new(session),
+                connection,
+                clients,
+                stop,
             ));
         } else {
             let client = ForwardedClient {

@@ -33,6 +33,14 @@ pub fn plain(text: &str) -> String {
     plain
 }
 
+/// Like [`plain`] for the cell of a table, which must stay on its line. An empty text becomes `-`.
+pub fn cell(text: &str) -> String {
+    match text {
+        "" => "-".to_owned(),
+        _ => plain(text).replace('\n', "\\n").replace('\t', "\\t"),
+    }
+}
+
 /// Escapes the control characters that compact JSON leaves raw. They can occur only inside strings,
 /// so the value stays the same.
 pub fn plain_json(line: String) -> String {

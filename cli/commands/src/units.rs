@@ -1,5 +1,5 @@
 //! Parses durations and sizes in options. A plain number is in the option's own unit; a suffix
-//! selects another unit.
+//! selects another unit. Also formats sizes.
 
 use tidelog_values::units::plain_number;
 
@@ -48,6 +48,15 @@ pub fn record_bytes(text: &str) -> Result<u32, String> {
         .ok()
         .filter(|bytes| (1..1_000_000).contains(bytes));
     bytes.ok_or_else(|| "must be from 1 to 999999 bytes".to_owned())
+}
+
+/// Formats a size for people, such as `1.5 MB`.
+pub fn size(bytes: i64) -> String {
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
+    match units.iter().find(|(unit, _)| bytes as f64 >= *unit) {
+        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
+        None => format!("{bytes} B"),
+    }
 }
 
 /// `unit` is the suffix of setting names with the same unit, such as `.ms`.

@@ -17,9 +17,13 @@ use tidelog_broker::RunningBroker;
 use tidelog_broker::config::{BrokerConfig, kafka};
 use tidelog_broker::data_dir::set_aside;
 use tidelog_broker::log_levels::{self, LogLevels, with_modules};
+use tidelog_broker::recent_log;
 use tidelog_commands::color;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// How long a broker that has stopped waits for its remaining threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -200,7 +204,11 @@ fn start_logging() -> impl FnOnce() {
         .with_writer(std::io::stderr)
         .with_filter_reloading();
     let (handle, last_handle) = (log.reload_handle(), log.reload_handle());
-    log.init();
+    let recent = tracing_subscriber::fmt::layer()
+        .fmt_fields(log_fields::EscapedFields)
+        .with_ansi(false)
+        .with_writer((|| recent_log::Writer).with_filter(recent_log::accepts));
+    log.finish().with(recent).init();
     log_levels::install(LogLevels::new(filter, move |filter| {
         let filter = EnvFilter::try_new(filter).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())

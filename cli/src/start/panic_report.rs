@@ -4,6 +4,7 @@ use std::backtrace::Backtrace;
 use std::fmt::Display;
 use std::io::Write;
 use tidelog_broker::escape::printable;
+use tidelog_broker::recent_log;
 
 /// Replaces the standard panic hook. It writes to standard error directly, so that no log filter
 /// hides a panic.
@@ -15,6 +16,10 @@ pub fn install() {
             report = format!("{report}\n{}", Backtrace::force_capture());
         }
         let _ = writeln!(std::io::stderr().lock(), "{report}");
+        // A debug bundle gets only the location, because the message may quote a record.
+        if let Some(location) = panic.location() {
+            recent_log::record(&format!("a thread panicked at {location}"));
+        }
     }));
 }
 

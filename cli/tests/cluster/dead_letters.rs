@@ -130,6 +130,7 @@ async fn dead_letters(
         });
         let mut headers: HashMap<_, _> = headers.collect();
         ensure!(headers.remove("__dlq.errors.topic.id").is_some());
+        ensure!(headers.remove("__dlq.errors.signature").is_some());
         let origin =
             ["group", "offset"].map(|name| headers[&format!("__dlq.errors.{name}")].clone());
         let [key, value] = [record.key, record.value].map(|part| part.map(|part| part.len()));

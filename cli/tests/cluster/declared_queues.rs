@@ -113,7 +113,7 @@ async fn commands_subscribe_with_a_filter_and_return_to_a_snapshot() -> Result<(
     // The queue's progress is not that of its Kafka consumers.
     run("take orders -n 4")?;
     cluster.command(&["group", "delete", "orders"])?;
-    assert!(run("describe orders")?.contains("ready         0"));
+    assert!(run("describe orders")?.contains("waiting       0"));
     // The topic outlives its queue while it has subscriptions.
     run("delete orders")?;
     run("seek eu --to 1h")?;

@@ -70,6 +70,7 @@ mod maintenance;
 mod mqtt;
 mod open_files;
 mod operator_commands;
+mod outage_reports;
 mod partial_results;
 mod peer_tls;
 mod placement;
@@ -80,6 +81,10 @@ mod protocol;
 mod pubsub;
 mod queue_commands;
 mod queue_delivery;
+#[cfg(all(feature = "amqp", feature = "sqs"))]
+mod queue_lifecycle;
+#[cfg(all(feature = "amqp", feature = "sqs"))]
+mod queue_scenarios;
 mod quorum;
 mod quotas;
 mod reassign_commands;

@@ -225,18 +225,34 @@ async fn clean_restarts_do_not_use_up_the_attempts_of_prefetched_jobs() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_close_without_any_acknowledgement_counts_for_every_job() -> Result<()> {
+async fn a_close_without_any_acknowledgement_counts_only_for_the_first_job() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster, 1).await?;
-    write(&cluster, 0, 10).await?;
-    for deliveries in 1..=2 {
-        let (mut worker, acquired) = restart(&cluster, 1, &[0]).await?;
-        ensure!(
-            acquired.iter().all(|job| job.1 == deliveries),
-            "{acquired:?}"
-        );
-        worker.epoch = FINAL_EPOCH;
-        worker.acknowledge(Vec::new()).await?;
+    set_group_config(&cluster, "share.delivery.count.limit=2")?;
+    for (is_declared, exhausted) in [(false, 1), (true, 2)] {
+        if is_declared {
+            cluster.command(&[
+                "queue",
+                "create",
+                GROUP,
+                "--topic",
+                TOPIC,
+                "-c",
+                "delivery.limit=1",
+            ])?;
+        }
+        write(&cluster, 0, 10).await?;
+        for deliveries in 1..=2 {
+            let (mut worker, acquired) = restart(&cluster, 1, &[0]).await?;
+            ensure!(acquired == [(0, deliveries)], "{acquired:?}");
+            worker.epoch = FINAL_EPOCH;
+            worker.acknowledge(Vec::new()).await?;
+        }
+        let (worker, acquired) = restart(&cluster, 1, &[0]).await?;
+        ensure!(acquired == [(0, 1)], "{acquired:?}");
+        drop(worker);
+        drain(&cluster, 9).await?;
+        ensure!(describe(&cluster, GROUP)?["tried_in_vain"] == exhausted);
     }
     Ok(())
 }

@@ -158,7 +158,9 @@ async fn dead_letters_without_a_topic_id_are_compared_with_the_original() -> Res
     });
     produce(&cluster, dead_letters).await?;
 
-    ensure!(redrive(&cluster, &["--execute"])? == [1, 1, 0]);
+    // No broker has signed them, so the copy may be forged.
+    ensure!(redrive(&cluster, &[])? == [1, 0, 0]);
+    ensure!(redrive(&cluster, &["--force", "--execute"])? == [1, 1, 0]);
     let jobs = take(&cluster, 2, &[])?;
     ensure!(values_of(&jobs) == ["same", "failed"], "{jobs:?}");
     Ok(())

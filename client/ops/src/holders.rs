@@ -1,6 +1,7 @@
 //! Finds the consumer groups that keep a queue's records on disk. With `cleanup.policy=consumed`, a
 //! finished record stays until every group with a committed offset has passed it.
 
+use crate::dead_letters::CHECKPOINT_GROUP;
 use crate::lag::reads_topics;
 use crate::{CONCURRENT_GROUPS_MAX, boxed, existing_offsets};
 use futures_util::future::join_all;
@@ -33,7 +34,7 @@ pub async fn find(admin: &Admin, topics: &BTreeSet<String>) -> Result<Vec<Holder
         return Ok(Vec::new());
     }
     let mut groups = admin.list_groups().await?;
-    groups.retain(reads_topics);
+    groups.retain(|group| reads_topics(group) && group.group_id != CHECKPOINT_GROUP);
     let mut lowest: BTreeMap<TopicPartition, (i64, String)> = BTreeMap::new();
     for chunk in groups.chunks(CONCURRENT_GROUPS_MAX) {
         let mut requests = Vec::new();

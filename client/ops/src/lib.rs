@@ -6,17 +6,19 @@
 //! its dead letters. [`position`] parses positions in a partition, [`reader`] reads records at
 //! arbitrary offsets, and [`listing`] lists groups. [`acl`] formats and evaluates ACLs.
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
-//! cluster links.
+//! cluster links. [`inspection`] lists connections and MQTT sessions.
 
 pub mod acl;
 pub mod dead_letters;
 pub mod holders;
+pub mod inspection;
 pub mod lag;
 pub mod link;
 pub mod listing;
 pub mod peek;
 pub mod position;
 pub mod queue;
+pub mod queue_declaration;
 pub mod reader;
 pub mod reset;
 

@@ -1,11 +1,15 @@
-//! Lists a broker's API versions and unregisters brokers.
+//! Lists the brokers and their API versions, and unregisters brokers.
 
-use super::Admin;
+use super::{Admin, ClusterInfo};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
-use kafka_protocol::messages::{ApiKey, BrokerId, UnregisterBrokerRequest};
+use crate::metadata::BrokerInfo;
+use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest};
 use kafka_protocol::protocol::VersionRange;
+
+/// The first DescribeCluster version that can include the brokers that are down (KIP-1073).
+const FIRST_WITH_FENCED: i16 = 2;
 
 /// The versions of one API that a broker supports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +26,57 @@ pub struct ApiRange {
 }
 
 impl Admin {
+    /// Like [`Admin::describe_cluster`], and also returns the registered brokers that are down, sorted
+    /// by ID. Apache Kafka reports those from version 4.0.
+    ///
+    /// # Errors
+    /// Fails if no broker responds.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
+    #[boxed]
+    pub async fn describe_brokers(&self) -> Result<(ClusterInfo, Vec<BrokerInfo>)> {
+        let mut retry = self.cluster.retry("describe the cluster");
+        let mut response = loop {
+            let attempt = async {
+                let connection = self.cluster.any().await?;
+                let version = connection.version::<DescribeClusterRequest>(i16::MAX)?;
+                let request = DescribeClusterRequest::default()
+                    .with_include_fenced_brokers(version >= FIRST_WITH_FENCED);
+                let deadline = retry.deadline();
+                let response = self.cluster.send(&connection, &request, deadline).await?;
+                let message = response.error_message.as_deref();
+                Error::check("describe the cluster", response.error_code, message)?;
+                Ok(response)
+            };
+            match attempt.await {
+                Ok(response) => break response,
+                Err(error) => retry.pause(error).await?,
+            }
+        };
+        response.brokers.sort_by_key(|broker| broker.broker_id.0);
+        let (mut live, mut down) = (Vec::new(), Vec::new());
+        for broker in response.brokers {
+            let list = if broker.is_fenced {
+                &mut down
+            } else {
+                &mut live
+            };
+            list.push(BrokerInfo {
+                id: broker.broker_id.0,
+                host: broker.host.to_string(),
+                port: broker.port.try_into().unwrap_or(0),
+                rack: broker.rack.map(|rack| rack.to_string()),
+            });
+        }
+        let cluster = ClusterInfo {
+            id: response.cluster_id.to_string(),
+            controller: (response.controller_id.0 >= 0).then_some(response.controller_id.0),
+            brokers: live,
+        };
+        Ok((cluster, down))
+    }
+
     /// Lists the APIs that a broker supports, sorted by key.
     ///
     /// # Errors

@@ -95,6 +95,11 @@ pub struct DeclaredQueue {
     /// The records that the queue has discarded, by reason, such as `expired` or `purged`. Comes with
     /// `counts`, and has only the reasons that have occurred.
     pub discarded: BTreeMap<String, u64>,
+    /// The topics that the queue's dead letters can reach. Only [`Admin::describe_queue`] returns
+    /// them.
+    pub dead_letter_topics: Vec<String>,
+    /// The stored settings of the queue's share group that have no effect on a declared queue.
+    pub ignored_settings: BTreeMap<String, String>,
 }
 
 /// The records and consumers of a declared queue.
@@ -143,9 +148,7 @@ fn count(number: i64) -> u64 {
 }
 
 fn declared(queue: &DescribedQueue) -> DeclaredQueue {
-    let settings = queue.settings.iter();
-    let settings =
-        settings.filter_map(|s| Some((s.name.to_string(), s.value.as_ref()?.to_string())));
+    let pair = |s: &QueueSetting| Some((s.name.to_string(), s.value.as_ref()?.to_string()));
     DeclaredQueue {
         name: queue.name.to_string(),
         topic: queue.topic.as_ref().unwrap_or(&queue.name).to_string(),
@@ -154,7 +157,9 @@ fn declared(queue: &DescribedQueue) -> DeclaredQueue {
         declared_name: queue.declared_name.to_string(),
         is_temporary: queue.is_temporary,
         policy: queue.policy.as_ref().map(ToString::to_string),
-        settings: settings.collect(),
+        settings: queue.settings.iter().filter_map(pair).collect(),
+        ignored_settings: queue.ignored_settings.iter().filter_map(pair).collect(),
+        dead_letter_topics: Vec::from_iter(queue.dead_letter_topics.iter().map(|t| t.to_string())),
         counts: queue.has_counts.then(|| QueueCounts {
             ready: count(queue.ready),
             in_flight: count(queue.in_flight),
@@ -328,8 +333,8 @@ impl Admin {
         Ok(count(response.removed))
     }
 
-    /// Deletes a queue with its bindings, and its topic if it was created with the queue. Returns
-    /// the number of ready records that it had.
+    /// Deletes a queue with its bindings, its share group and its progress, and its topic if that
+    /// was created with the queue. Returns the number of ready records that it had.
     ///
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue, and

@@ -11,6 +11,7 @@ mod cluster_balance;
 mod cluster_check;
 mod configs;
 mod credential_export;
+mod dead_letters;
 mod elections;
 mod features;
 mod group_summaries;
@@ -45,7 +46,7 @@ pub use features::Feature;
 pub use group_summaries::GroupSummary;
 pub use groups::{GroupDescription, GroupListing, GroupMember};
 pub use new_topics::NewTopic;
-pub use partition_sizes::{PartitionContents, TieredSize};
+pub use partition_sizes::{PartitionContents, PartitionSize, TieredSize};
 pub use partitions::{PartitionProducer, ReplicaOnDisk};
 pub use quorum::{MetadataQuorum, QuorumReplica};
 pub use quotas::{Quota, QuotaEntity, QuotaName};
@@ -72,9 +73,7 @@ use crate::metadata::{BrokerInfo, TopicInfo};
 use crate::offsets::{self, StartPosition};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, DeleteTopicsRequest, DescribeClusterRequest, TopicName,
-};
+use kafka_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -315,35 +314,7 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_cluster(&self) -> Result<ClusterInfo> {
-        let mut retry = self.cluster.retry("describe the cluster");
-        let response = loop {
-            let attempt = async {
-                let connection = self.cluster.any().await?;
-                let request = DescribeClusterRequest::default();
-                let deadline = retry.deadline();
-                let response = self.cluster.send(&connection, &request, deadline).await?;
-                let message = response.error_message.as_deref();
-                Error::check("describe the cluster", response.error_code, message)?;
-                Ok(response)
-            };
-            match attempt.await {
-                Ok(response) => break response,
-                Err(error) => retry.pause(error).await?,
-            }
-        };
-        let brokers = response.brokers.into_iter().map(|broker| BrokerInfo {
-            id: broker.broker_id.0,
-            host: broker.host.to_string(),
-            port: broker.port.try_into().unwrap_or(0),
-            rack: broker.rack.map(|rack| rack.to_string()),
-        });
-        let mut brokers: Vec<_> = brokers.collect();
-        brokers.sort_by_key(|broker| broker.id);
-        Ok(ClusterInfo {
-            id: response.cluster_id.to_string(),
-            controller: (response.controller_id.0 >= 0).then_some(response.controller_id.0),
-            brokers,
-        })
+        Ok(self.describe_brokers().await?.0)
     }
 
     /// Looks up the offset for each (topic, partition, position). The result is sorted, and has one

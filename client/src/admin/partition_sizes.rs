@@ -27,6 +27,16 @@ pub struct PartitionContents {
     pub bytes: Option<i64>,
 }
 
+/// The size of a partition, as its leader reports it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionSize {
+    /// The size on the leader's disk.
+    pub bytes: i64,
+    /// `None` unless the partition is tiered.
+    pub tiered: Option<TieredSize>,
+}
+
 /// Where the records of a tiered partition are, as its leader reports it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -101,6 +111,23 @@ impl Admin {
         topics: &[Arc<TopicInfo>],
         limit: Duration,
     ) -> BTreeMap<TopicPartition, TieredSize> {
+        let sizes = self.partition_sizes(topics, limit).await.into_iter();
+        let tiered = sizes.filter_map(|(partition, size)| Some((partition, size.tiered?)));
+        tiered.collect()
+    }
+
+    /// Returns the size of each partition of these topics. Like [`Admin::contents`], it omits
+    /// partitions whose leader does not respond within `limit`. The result is empty without the
+    /// Describe permission on the cluster.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
+    #[boxed]
+    pub async fn partition_sizes(
+        &self,
+        topics: &[Arc<TopicInfo>],
+        limit: Duration,
+    ) -> BTreeMap<TopicPartition, PartitionSize> {
         let deadline = Instant::now() + limit;
         let by_leader = by_leader(topics);
         let mut pending = Vec::new();
@@ -108,8 +135,12 @@ impl Admin {
             pending.push(self.replicas_at(*leader, partition_keys, deadline));
         }
         let replicas = join_all(pending).await.into_iter().flatten();
-        let sizes = replicas.filter_map(|((topic, index), replica)| {
-            Some((TopicPartition::new(topic, index), TieredSize::of(&replica)?))
+        let sizes = replicas.map(|((topic, index), replica)| {
+            let (bytes, tiered) = (replica.partition_size, TieredSize::of(&replica));
+            (
+                TopicPartition::new(topic, index),
+                PartitionSize { bytes, tiered },
+            )
         });
         sizes.collect()
     }

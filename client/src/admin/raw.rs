@@ -4,6 +4,7 @@
 use super::Admin;
 use crate::boxed;
 use crate::cluster::Lane;
+use crate::config::ClientConfig;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use bytes::Bytes;
@@ -61,6 +62,26 @@ impl Admin {
                 .unknown_tagged_fields
         };
         Ok(fields.remove(&tag))
+    }
+
+    /// Like [`Admin::send_tagged`] for a read, on a new connection to `address`. It needs no metadata,
+    /// and so reaches a broker that is cut off from its cluster.
+    #[boxed]
+    pub async fn read_tagged_at(
+        config: &ClientConfig,
+        address: &str,
+        (tag, field): (i32, Bytes),
+    ) -> Result<Option<Bytes>> {
+        let mut config = config.clone();
+        config.bootstrap = vec![address.to_owned()];
+        let config = config.checked()?;
+        let connection = Connection::open(&config.bootstrap[0], &config).await?;
+        let version = connection.version::<DescribeConfigsRequest>(i16::MAX)?;
+        let request = DescribeConfigsRequest::default().with_unknown_tagged_field(tag, field);
+        let mut response = connection
+            .send(version, &request, config.request_timeout)
+            .await?;
+        Ok(response.unknown_tagged_fields.remove(&tag))
     }
 
     /// Like [`Admin::send_tagged`], to the controller. Retries after transient errors, including

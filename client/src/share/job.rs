@@ -142,9 +142,10 @@ impl Job {
         self.acknowledge(AcknowledgeType::Renew)
     }
 
-    /// Leaves a prefetched job to be released with the session. Unlike an explicit release, that
-    /// does not count as a failed delivery.
-    pub(super) fn leave_to_session(self) {
+    /// Leaves a job that was not attempted to be released when the consumer closes, which must
+    /// happen before the lock expires. Unlike [`Job::retry`], that uses up no delivery on a Tidelog
+    /// broker.
+    pub fn leave_unattempted(self) {
         self.acknowledged.store(true, Ordering::Relaxed);
         self.session.in_flight.lock().untrack(self.entry);
     }

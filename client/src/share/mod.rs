@@ -130,6 +130,8 @@ impl ShareConsumer {
     /// the group. Brokers that cannot be reached within ten seconds, or a shorter call timeout,
     /// detect the departure by themselves.
     ///
+    /// On Tidelog brokers, a record that was only prefetched uses up no delivery.
+    ///
     /// # Cancel safety
     /// If the call is cancelled, closing continues in the background while the runtime keeps running.
     /// Another call waits for it.

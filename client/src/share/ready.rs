@@ -131,7 +131,7 @@ impl Ready {
     /// Drops the jobs that the application has not taken; the session is about to close.
     pub(super) fn clear(&self) {
         let jobs = std::mem::take(&mut self.state.lock().jobs);
-        jobs.into_iter().for_each(Job::leave_to_session);
+        jobs.into_iter().for_each(Job::leave_unattempted);
     }
 
     /// Marks the queue as finished.

@@ -246,6 +246,8 @@ async fn acknowledge(
         member_id: Some(context.member.clone()),
         share_session_epoch: context.epoch,
         is_renew_ack: renews,
+        // The engine releases every record that the application has seen before it closes a session.
+        is_rest_unseen: context.epoch == CLOSE,
         topics: topics
             .into_iter()
             .map(|(topic_id, partitions)| AcknowledgeTopic {

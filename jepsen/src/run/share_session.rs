@@ -169,6 +169,7 @@ impl ShareSession {
                 .filter(|topic| !topic.partitions.is_empty())
                 .into_iter()
                 .collect(),
+            is_rest_unseen: false,
         };
         let response = self.send(&request).await?;
         check(response.error_code)?;

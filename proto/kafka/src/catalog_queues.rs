@@ -90,6 +90,10 @@ tables! {
         waiting_dead_letters: i64, 0+, tag 0;
         dead_lettered: i64, 0+, tag 1;
         discards: Vec<QueueDiscards>, 0+, tag 2;
+        /// The topics that the queue's dead letters can reach. Only [`DESCRIBE`] returns them.
+        dead_letter_topics: Vec<StrBytes>, 0+, tag 4;
+        /// The stored settings of the queue's share group that have no effect.
+        ignored_settings: Vec<QueueSetting>, 0+, tag 5;
     }
 
     /// The messages that a queue has discarded for one reason.

@@ -26,6 +26,7 @@ pub mod catalog_backup;
 pub mod catalog_queues;
 pub mod cluster_balance;
 pub mod cluster_check;
+pub mod dead_letters;
 pub mod delete_groups;
 pub mod describe_log_dirs;
 pub mod describe_share_group_offsets;

@@ -15,6 +15,9 @@ tables! {
         share_session_epoch: i32, 0+;
         is_renew_ack: bool, 2+;
         topics: Vec<AcknowledgeTopic>, 0+;
+        /// Tidelog's extension for the request that closes a session: the application has seen none
+        /// of the records that are still acquired, so their deliveries do not count.
+        is_rest_unseen: bool, 0+, tag 10000;
     }
 
     AcknowledgeTopic {

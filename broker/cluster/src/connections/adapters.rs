@@ -65,6 +65,13 @@ impl AdapterConnections {
         Registration { id, guard }
     }
 
+    /// Up to `limit` connections with their numbers, beginning with the number `from`.
+    pub fn page(&self, from: u64, limit: usize) -> Vec<(u64, Arc<dyn Connection>)> {
+        let by_id = self.by_id.lock();
+        let rest = by_id.iter().filter(|(id, _)| id.number >= from).take(limit);
+        rest.map(|(id, one)| (id.number, one.clone())).collect()
+    }
+
     pub fn totals(&self) -> AdapterTotals {
         let all: Vec<_> = self.by_id.lock().values().cloned().collect();
         let mut totals = AdapterTotals::default();

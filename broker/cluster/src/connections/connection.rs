@@ -1,5 +1,6 @@
 //! The credentials that one connection depends on, and the memory that it holds.
 
+use super::kafka_client::KafkaClient;
 use super::limits::Exceeded;
 use super::pool::{Lease, UNCHARGED_BYTES};
 use parking_lot::Mutex;
@@ -59,6 +60,8 @@ pub enum CloseReason {
 #[derive(Default)]
 pub struct Connection {
     pub account: Account,
+    /// Set when the client of a Kafka listener has authenticated.
+    pub kafka_client: OnceLock<Arc<KafkaClient>>,
     certificate_expires_at_ms: Option<i64>,
     state: Mutex<State>,
     close_reason: OnceLock<CloseReason>,

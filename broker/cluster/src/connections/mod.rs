@@ -5,11 +5,13 @@
 
 pub mod adapters;
 mod connection;
+pub mod kafka_client;
 pub mod limits;
 pub mod pool;
 
 pub use connection::{Connection, Credential, HeldMemory};
 
+use kafka_client::KafkaClient;
 use parking_lot::Mutex;
 use pool::Pool;
 use std::collections::BTreeMap;
@@ -61,6 +63,15 @@ impl OpenConnections {
             connections: self,
             number,
         }
+    }
+
+    /// Up to `limit` Kafka clients with their numbers, beginning with the number `from`.
+    pub fn kafka_clients(&self, from: u64, limit: usize) -> Vec<(u64, Arc<KafkaClient>)> {
+        let registry = self.0.lock();
+        let all = registry.by_number.range(from..);
+        let clients =
+            all.filter_map(|(number, one)| Some((*number, one.kafka_client.get()?.clone())));
+        clients.take(limit).collect()
     }
 
     /// Receives each new metadata image before it is published. Checking here, and not only

@@ -36,7 +36,10 @@ impl Partitions {
         // Coordinators write into the reserve of a full disk.
         let mut hangs = faults.clone();
         hangs.retain(|_, fault| *fault == WriteFault::SyncsHang);
-        for topic in image.topics.values() {
+        // Reports name only the first few partitions, and operators know their own topics best.
+        let topics = image.topics.values();
+        let (own, system): (Vec<_>, Vec<_>) = topics.partition(|t| !t.name.starts_with('_'));
+        for topic in own.into_iter().chain(system) {
             let faults = if is_internal(&topic.name) {
                 &hangs
             } else {

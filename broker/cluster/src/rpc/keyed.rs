@@ -8,7 +8,7 @@ pub struct KeyedRequest {
     /// The entry's key, in the form `TABLE/NAME`.
     #[prost(string, tag = "1")]
     pub key: String,
-    #[prost(oneof = "KeyedCall", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "KeyedCall", tags = "2, 3, 4, 5, 6, 7")]
     pub call: Option<KeyedCall>,
 }
 
@@ -25,6 +25,41 @@ pub enum KeyedCall {
     /// Imports records into a standby. Requires `metadata.version` 8.
     #[prost(message, tag = "6")]
     Import(ImportCall),
+    /// A broker that does not know this call sends no reply.
+    #[prost(message, tag = "7")]
+    List(ListCall),
+}
+
+/// Lists one page of a shard's entries: those of the table of the request's key, from that key on.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ListCall {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// Restricts the list to the entries of this user.
+    #[prost(string, optional, tag = "2")]
+    pub user: Option<String>,
+    /// The field whose value is returned.
+    #[prost(string, tag = "3")]
+    pub field: String,
+    /// The prefix of the fields that are counted.
+    #[prost(string, tag = "4")]
+    pub counted: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ListedEntry {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(string, tag = "2")]
+    pub user: String,
+    #[prost(message, optional, tag = "3")]
+    pub owner: Option<Owner>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub value: Bytes,
+    #[prost(uint32, tag = "5")]
+    pub count: u32,
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
 }
 
 /// Writes the records of a standby's source. All belong to the shard of the request's key.
@@ -145,4 +180,9 @@ pub struct KeyedReply {
     /// The reason why the shard serves no client, because another cluster does.
     #[prost(string, optional, tag = "8")]
     pub passive_reason: Option<String>,
+    #[prost(message, repeated, tag = "9")]
+    pub entries: Vec<ListedEntry>,
+    /// The name of the first entry of a list's next page.
+    #[prost(string, optional, tag = "10")]
+    pub next: Option<String>,
 }

@@ -119,6 +119,8 @@ pub struct Ctx<'a> {
 pub struct GroupShard {
     config: GroupConfig,
     groups: HashMap<String, Group>,
+    /// The share groups that had members when they were recently deleted with their queues.
+    evicted_groups: BTreeSet<String>,
     offsets: Offsets,
     expiry: expiry::Expiry,
     producers: transactions::Producers,
@@ -132,6 +134,7 @@ impl GroupShard {
         GroupShard {
             config,
             groups: HashMap::new(),
+            evicted_groups: BTreeSet::new(),
             offsets: Offsets::default(),
             expiry: expiry::Expiry::default(),
             producers: transactions::Producers::default(),
@@ -248,6 +251,7 @@ impl GroupShard {
             },
             Timer::Expiry => {
                 self.expire_offsets(turn, effects);
+                self.evicted_groups.clear();
                 let at = turn.clock_ms + self.config.retention_check_ms;
                 self.timers.schedule(Timer::Expiry, at);
             }
@@ -360,6 +364,7 @@ impl Shard for GroupShard {
             self.start_streams(turn, &id);
             self.start_share(turn, &id);
         }
+        self.follow_queues(turn, effects);
         self.start_expiry(turn);
     }
 
@@ -524,5 +529,6 @@ impl Shard for GroupShard {
             self.topics_deleted(&deleted, effects);
             self.share_topics_deleted((&before, &turn.image), effects);
         }
+        self.follow_queues(turn, effects);
     }
 }

@@ -15,7 +15,7 @@ pub use shard::copies::portable;
 use shard::{KeyedShard, Listeners};
 use std::sync::Arc;
 use tidelog_broker_cluster::cluster::Cluster;
-use tidelog_broker_cluster::rpc::keyed::{KeyedReply, KeyedRequest};
+use tidelog_broker_cluster::rpc::keyed::{KeyedCall, KeyedReply, KeyedRequest};
 use tidelog_broker_metadata::topic_name::KEYED_STATE;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -62,6 +62,10 @@ impl KeyedCoordinator {
     #[boxed]
     pub async fn handle(&self, request: KeyedRequest) -> Option<KeyedReply> {
         let call = (request.key.clone(), request.call?);
+        if let KeyedCall::List(list) = &call.1 {
+            let shard = list.shard as i32;
+            return self.shards.call_partition(shard, call).await.ok();
+        }
         self.shards.call(&request.key, call).await.ok()
     }
 }

@@ -84,6 +84,39 @@ impl Store {
     }
 }
 
+#[test]
+fn the_pages_of_a_list_have_each_entry_of_one_table_and_user_once() {
+    let mut store = Store::new(Listeners::default());
+    let mut call = |key: String, call| {
+        let mut effects = Effects::default();
+        (store.shard).handle(&store.turn, Token(0), (key, call), &mut effects);
+        effects.take_responses().remove(0).1
+    };
+    for table in ["a", "b", "bb"] {
+        for number in 0..1200 {
+            let claim = ClaimCall {
+                owner: owner(1),
+                replaces: None,
+                user: Some(["ann", "bob"][number % 2].to_owned()),
+            };
+            call(format!("{table}/x/{number:04}"), KeyedCall::Claim(claim));
+        }
+    }
+    let list = KeyedCall::List(ListCall {
+        user: Some("ann".to_owned()),
+        ..ListCall::default()
+    });
+    let (mut names, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(from) = next {
+        let page = call(format!("b/{from}"), list.clone());
+        assert!(page.entries.len() < 600);
+        names.extend(page.entries.into_iter().map(|entry| entry.name));
+        next = page.next;
+    }
+    let expected = (0..1200).step_by(2).map(|number| format!("x/{number:04}"));
+    assert_eq!(names, Vec::from_iter(expected));
+}
+
 fn owner(number: u64) -> Owner {
     Owner {
         broker_session: 1,

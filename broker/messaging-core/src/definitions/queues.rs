@@ -14,7 +14,7 @@ use tidelog_broker_metadata::metadata::access::Access;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
-use tidelog_broker_queues::partitions_of;
+use tidelog_broker_queues::{group_settings, partitions_of};
 use tidelog_messaging::catalog::{
     Forwarding, Kind, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings, Storage,
 };
@@ -164,6 +164,11 @@ fn plan(
     if definition.subscription.is_some() {
         subscribe(image, &mut queue, topic_namespace)?;
     }
+    let declared = Queue {
+        settings: definition.settings.clone(),
+        ..queue.clone()
+    };
+    group_settings::check_declaration(image, &declared).map_err(Error::Invalid)?;
     Ok(queue)
 }
 

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_broker_queues::partitions_of;
 use tidelog_budget::{Account, Copied};
-use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::catalog::{Queue, QueueId, QueueKind};
 use tidelog_messaging::{EntryId, Error, Message, Result, Stream, Topic};
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::partitioning::partition_of_key;
@@ -115,6 +115,8 @@ struct Completion {
     /// Whether every publisher wants an error instead of a wait for disk space. Clients that time
     /// out and repeat their requests would otherwise pile up connections and copies.
     fails_without_space: bool,
+    /// The only queue that receives the messages, if they are redriven copies.
+    addressee: Option<QueueId>,
 }
 
 /// The properties of new messages that affect the [`Completion`] of their batch.
@@ -123,6 +125,7 @@ struct Packing {
     has_ids: bool,
     is_atomic: bool,
     fails_without_space: bool,
+    addressee: Option<QueueId>,
 }
 
 fn stopped(_: oneshot::error::RecvError) -> Error {
@@ -167,6 +170,26 @@ impl Core {
         Box::pin(outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index)))
     }
 
+    /// Like [`Core::enqueue`], but for a redriven copy, which the topic's other queues and share
+    /// groups skip.
+    pub(super) async fn enqueue_for(
+        &self,
+        addressee: QueueId,
+        (sink, partition): (Sink, i32),
+        fields: &[u8],
+        account: &Account,
+    ) -> BoxFuture<'static, Result<i64>> {
+        let publisher = self.publisher(sink, partition);
+        let permits = publisher.reserve(account, fields.len()).await;
+        let packing = Packing {
+            addressee: Some(addressee),
+            fails_without_space: true,
+            ..Packing::default()
+        };
+        let (outcome, index) = publisher.add(&[fields], packing, permits);
+        Box::pin(outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index)))
+    }
+
     /// Like [`Core::enqueue_to_topic`], but for several messages.
     pub(super) async fn enqueue_to_stream(
         &self,
@@ -185,6 +208,7 @@ impl Core {
                 has_ids: false,
                 is_atomic,
                 fails_without_space: true,
+                addressee: None,
             },
             permits,
         );
@@ -215,6 +239,7 @@ impl Core {
                 has_ids,
                 is_atomic: messages.len() > 1,
                 fails_without_space: matches!(queue.definition.kind, QueueKind::Stream { .. }),
+                addressee: None,
             },
             permits,
         );
@@ -319,6 +344,7 @@ impl Publisher {
         if let Some((batch, completion)) = batches.back_mut()
             && !packing.is_atomic
             && !completion.is_atomic
+            && completion.addressee == packing.addressee
             && batch.len() + bytes <= BATCH_BYTES
         {
             for fields in messages {
@@ -351,6 +377,7 @@ impl Publisher {
             has_ids: packing.has_ids,
             is_atomic: packing.is_atomic,
             fails_without_space: packing.fails_without_space,
+            addressee: packing.addressee,
         };
         batches.push_back((batch, completion));
         self.filled.notify_one();

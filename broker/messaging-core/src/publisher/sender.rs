@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
-use tidelog_broker_queues::needs_admission;
+use tidelog_broker_queues::{needs_admission, redriven};
 use tidelog_messaging::Error;
 use tidelog_replication::LeaderInfo;
 use tidelog_storage::batch::{BatchHeader, sequence_add};
@@ -177,7 +177,7 @@ impl Sender {
         let Some((builder, completion)) = self.publisher.batches.lock().pop_front() else {
             return false;
         };
-        let bytes = builder.finish();
+        let bytes = redriven::finish(builder, completion.addressee.is_some());
         self.unconfirmed.push_back(Batch {
             bytes,
             completion,

@@ -4,7 +4,7 @@
 use super::{Completion, Offsets, stopped, stored_at};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use tidelog_broker_queues::cut;
+use tidelog_broker_queues::{cut, redriven};
 use tidelog_storage::batch::BatchBuilder;
 use tokio::sync::oneshot;
 
@@ -29,10 +29,14 @@ pub fn split(
             created: whole.created,
             has_ids: whole.has_ids,
             is_atomic: false,
+            addressee: whole.addressee,
             fails_without_space: whole.fails_without_space,
         };
         outcomes.push((half.len(), completion.outcome.clone()));
-        halves.push((builder.finish(), completion));
+        halves.push((
+            redriven::finish(builder, whole.addressee.is_some()),
+            completion,
+        ));
     }
     let join = async move {
         let mut all = Vec::new();

@@ -4,6 +4,7 @@
 //! has committed it, so a failure may duplicate a message but never loses it.
 
 mod deaths;
+pub(crate) mod origin;
 mod routes;
 
 use super::Core;
@@ -11,13 +12,15 @@ use super::publish::stored_in;
 use async_recursion::async_recursion as boxed;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use origin::Origin;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_queues::{
     Obstacle, RepublishBatch, RepublishJob, RepublishOutcome, RepublishReport,
 };
+use tidelog_broker_services::dead_letters::signature::SigningKey;
 use tidelog_messaging::catalog::{Overflow, Queue, QueueKind};
-use tidelog_messaging::{DiscardReason, Error, Result, record};
+use tidelog_messaging::{DiscardReason, Error, Position, Result, SIGNATURE_EXTENSION, record};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -40,23 +43,47 @@ type Sent = (Arc<Queue>, Option<BoxFuture<'static, Result<()>>>);
 
 async fn run_job(core: Core, mut job: RepublishJob) {
     tokio::select! {
-        report = attempt(&core, &job.queue, job.batch) => drop(job.done.send(report)),
+        report = attempt(&core, &job.queue, job.partition, job.batch) => drop(job.done.send(report)),
         () = job.done.closed() => {}
     }
 }
 
-async fn attempt(core: &Core, source: &Queue, batch: RepublishBatch) -> RepublishReport {
-    let image = loop {
-        match core.image().await {
-            Ok(image) => break image,
-            Err(_) => sleep(METADATA_RETRY).await,
+async fn attempt(
+    core: &Core,
+    source: &Queue,
+    partition: Option<i32>,
+    batch: RepublishBatch,
+) -> RepublishReport {
+    let (image, key) = loop {
+        if let Ok(key) = SigningKey::ensure(&core.broker.cluster).await
+            && let Ok(image) = core.image().await
+        {
+            break (image, key);
         }
+        sleep(METADATA_RETRY).await;
     };
     let pending = batch.lane.as_ref().and_then(Obstacle::targets);
     let (mut all, mut bytes) = (Vec::new(), 0);
     for forwarded in batch.messages {
-        let (message, targets) =
+        let (stored, is_dead_letter) = (forwarded.record.clone(), forwarded.reason.is_some());
+        let (mut message, targets) =
             routes::address((core, &image.catalog), source, forwarded, pending).await;
+        match &key {
+            Some(key) if is_dead_letter => {
+                let offset = stored.offset;
+                let position = partition.map(|partition| Position { partition, offset });
+                Origin::of(source, position).write(&mut message);
+                key.sign_message(&mut message);
+            }
+            // A logged exchange changes the dead letters that pass through it.
+            Some(key)
+                if message.extension(SIGNATURE_EXTENSION).is_some()
+                    && key.has_signed_message(&record::decode(stored.fields)) =>
+            {
+                key.sign_message(&mut message);
+            }
+            _ => {}
+        }
         let (fields, mut copies) = (record::encode(&message), Vec::<Sent>::new());
         for target in targets.iter().flatten() {
             let mut committed = None;

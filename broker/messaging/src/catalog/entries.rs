@@ -162,6 +162,11 @@ impl Queue {
         }
     }
 
+    /// Returns whether Kafka's share consumers can read the queue, as the group [`Queue::resource`].
+    pub fn has_share_group(&self) -> bool {
+        self.definition.kind == QueueKind::Queue && !self.definition.is_temporary
+    }
+
     /// Returns the name of the topic that consumers need Read on.
     pub fn topic(&self) -> &str {
         let subscription = self.definition.subscription.as_ref();

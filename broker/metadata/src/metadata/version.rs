@@ -112,6 +112,10 @@ pub const FIRST_WITH_PLACEMENT_SETTINGS: u32 = 9;
 /// The first version in which queues replicate their idle time and their clock, and in which the
 /// idle times of producers are corrected after a wrong clock.
 pub const FIRST_WITH_CORRECTED_TIMERS: u32 = 9;
+/// The first version in which brokers sign dead letters, and redrive those of declared queues.
+pub const FIRST_WITH_SIGNED_DEAD_LETTERS: u32 = 9;
+/// The first version in which a share group and its progress are deleted with their queue.
+pub const FIRST_WITH_QUEUE_GROUPS: u32 = 9;
 
 impl MetadataImage {
     /// The `metadata.version` in use.

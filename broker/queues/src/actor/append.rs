@@ -49,7 +49,8 @@ impl Actor {
             });
             self.events.push(outcome.boxed());
         } else {
-            self.admit_and_append(&records(), responder);
+            let is_for_one_group = header.is_some_and(|header| header.is_for_one_group());
+            self.admit_and_append(&records(), is_for_one_group, responder);
         }
     }
 
@@ -99,7 +100,12 @@ impl Actor {
         }
     }
 
-    fn admit_and_append(&mut self, records: &[Record], responder: Responder) {
+    fn admit_and_append(
+        &mut self,
+        records: &[Record],
+        is_for_one_group: bool,
+        responder: Responder,
+    ) {
         let Some(admitted) = self.engine.admit(records.to_vec(), false) else {
             let reason =
                 "the leader is still reading the queue, or cannot check for duplicates yet";
@@ -114,7 +120,7 @@ impl Actor {
             for record in &admitted.accepted {
                 batch.push_fields(&record.fields, 0);
             }
-            self.propose_batch(batch.finish())
+            self.propose_batch(crate::redriven::finish(batch, is_for_one_group))
         };
         let AdmittedBatch { results, ids, .. } = admitted;
         let refused = records
@@ -159,6 +165,7 @@ impl Actor {
         let messages = Some(Vec::from_iter(messages)).filter(|all| !all.is_empty())?;
         let (done, is_done) = oneshot::channel();
         let job = RepublishJob {
+            partition: None,
             queue: self.queue.clone(),
             batch: RepublishBatch {
                 messages,

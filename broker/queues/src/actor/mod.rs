@@ -178,10 +178,8 @@ pub async fn run(
         End::Deleted | End::Abandoned if pool_lock.is_some() && actor.is_deleted() => {
             open::vacate(&partition, &queue).await;
         }
-        End::Deleted | End::Abandoned
-            if queue.definition.subscription.is_some() && actor.is_deleted() =>
-        {
-            open::unsubscribe(&partition, &queue, actor.version).await;
+        End::Deleted | End::Abandoned if actor.is_deleted() && actor.leaves_progress() => {
+            open::delete_progress(&partition, &queue, actor.version).await;
         }
         _ => {}
     }
@@ -224,7 +222,8 @@ impl Actor {
             partition, epoch, ..
         } = replica;
         let (version, now_ms) = (progress.version, now_ms());
-        let source = LogSource::new(queues.cluster.clone(), partition.clone());
+        let mut source = LogSource::new(queues.cluster.clone(), partition.clone());
+        source.group = Some(queue.resource.clone());
         let mut engine = Engine::new(queue.clone(), source, progress, now_ms);
         follow_version(&mut engine, &queues);
         engine.budget = Budget::within(queues.indexed.clone());
@@ -388,6 +387,16 @@ impl Actor {
 
     fn is_deleted(&self) -> bool {
         self.check() == Some(End::Deleted)
+    }
+
+    /// Returns whether the deleted queue has progress in a topic that stays.
+    fn leaves_progress(&self) -> bool {
+        let (image, queue) = (self.queues.cluster.metadata.load(), &self.queue);
+        let has_topic = image
+            .topic_by_id(Uuid::from_bytes(queue.topic_id))
+            .is_some();
+        queue.definition.subscription.is_some()
+            || (has_topic && queue.has_share_group() && self.engine.has_version_9)
     }
 
     fn handle(&mut self, command: Command) {

@@ -19,6 +19,7 @@ impl Actor {
         while let Some(batch) = self.engine.take_batch() {
             let (lane, (done, report)) = (batch.lane.clone(), oneshot::channel());
             self.effects.jobs.push(RepublishJob {
+                partition: Some(self.partition.spec().partition),
                 queue: self.queue.clone(),
                 batch,
                 done,

@@ -104,7 +104,8 @@ impl<S: Source> Engine<S> {
     }
 
     /// Leases the messages that are ready now, in the order of delivery. Stops before a lower
-    /// offset, because a Kafka consumer sorts what it receives.
+    /// offset, because a Kafka consumer sorts what it receives. Also stops after the last attempt
+    /// of a message, so that a later one which crashes the consumer cannot exhaust it.
     pub fn receive(&mut self, request: &Receive) -> Vec<DeliveredRecord> {
         self.note_use();
         let (mut records, mut bytes) = (Vec::<DeliveredRecord>::new(), 0);
@@ -114,8 +115,13 @@ impl<S: Source> Engine<S> {
             && self.next_ready() > records.last().map(|last| last.offset)
             && let Some(record) = self.lease(&request.holder, Some(request.lease_ms))
         {
+            let limit = self.settings().delivery_limit;
+            let is_last_attempt = limit.is_some_and(|max| record.failures >= max.max(1).into());
             bytes += record.fields.len();
             records.push(record);
+            if is_last_attempt {
+                break;
+            }
         }
         records
     }
@@ -208,6 +214,15 @@ impl<S: Source> Engine<S> {
         for offset in self.index.held_by(holder) {
             self.settle(offset, disposition);
         }
+    }
+
+    /// Ends the leases of a holder that has closed cleanly. Only the first message may have been
+    /// attempted, and only if `is_first_attempted`; the others were merely prefetched.
+    pub fn close_holder(&mut self, holder: &str, is_first_attempted: bool) {
+        if is_first_attempted && let Some(first) = self.index.held_by(holder).first() {
+            self.settle(*first, Disposition::Fail);
+        }
+        self.settle_all(holder, Disposition::Unsent);
     }
 
     fn retry_delay_ms(&self, deliveries: u16) -> u64 {

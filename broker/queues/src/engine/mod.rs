@@ -20,6 +20,7 @@ mod lifetime;
 mod named;
 mod peek;
 mod read_ahead;
+mod redrive;
 mod seek;
 mod selectors;
 mod sessions;
@@ -313,6 +314,14 @@ impl<S: Source> Engine<S> {
         // The consumers of an exclusive queue end with the queue, so they need not be listed.
         let lists_consumers = self.has_version_8 && self.queue.definition.owner.is_none();
         (step.named).extend(self.consumers.replicate(&mut self.info, lists_consumers));
+        if self.has_version_9
+            && self.queue.storage == Storage::Adopted
+            && self.queue.has_share_group()
+        {
+            // The topic outlives the queue, so the progress must say whose it is, as that of a
+            // subscription does.
+            self.info.subscription = self.queue.id.0;
+        }
         self.record_last_use();
         self.record_clock(&step);
         self.totals.add(step.totals);

@@ -5,7 +5,7 @@ mod pending_entries;
 #[cfg(test)]
 mod tests;
 
-pub use pending_entries::{ACK_RECORD, PendingEntries};
+pub use pending_entries::{ACK_RECORD, PendingEntries, named_backlog};
 
 use super::source::{Source, Undeleted, Unreadable};
 use bytes::Bytes;

@@ -42,6 +42,14 @@ struct HolderRecord {
     active_ms: Option<i64>,
 }
 
+/// Reads the offset of the cursor and the number of leases from the replicated records. Returns
+/// `None` for a queue without a cursor.
+pub fn named_backlog(records: &BTreeMap<Vec<u8>, Vec<u8>>) -> Option<(i64, usize)> {
+    let cursor = Cursor::decode(records.get(&[CURSOR][..])?.as_slice()).ok()?;
+    let leases = records.range(vec![LEASE]..vec![LEASE + 1]);
+    Some((cursor.offset, leases.count()))
+}
+
 #[derive(Default)]
 pub struct PendingEntries {
     cursor: Cursor,

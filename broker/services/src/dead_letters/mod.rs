@@ -8,6 +8,7 @@
 
 mod record;
 pub mod send;
+pub mod signature;
 
 use crate::dead_letters::record::{BatchParams, DeadLetterBatch, Origin};
 use crate::produce::Appender;
@@ -15,6 +16,7 @@ use crate::shares::dead_letters::{DeadLetterError, Source, topic};
 use crate::shares::{DeadRecord, ShareError};
 use async_recursion::async_recursion as boxed;
 use kafka_protocol::error::ResponseError;
+use signature::SigningKey;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -220,6 +222,11 @@ impl Writer {
         let Some(topic) = image.topic_by_id(source.topic) else {
             return Ok(Outcome::Finished);
         };
+        // A group that has become a declared queue publishes its own dead letters.
+        let key = (source.topic, source.partition);
+        if appender.shares.queue_of(&source.group, key).is_some() {
+            return Ok(Outcome::Finished);
+        }
         let queue = appender.shares.find(topic, source.partition, &source.group);
         let Ok(Some(queue)) = queue else {
             return Ok(Outcome::Finished);
@@ -249,9 +256,11 @@ impl Writer {
             let downloaded = download_first(cluster, topic, &source, &mut dead).await;
             downloaded.map_err(|error| (error, count))?;
         }
+        let key = SigningKey::ensure(cluster).await;
+        let key = key.map_err(|error| (DeadLetterError::NoKey(error.to_string()), count))?;
         let sending = self.sending.clone();
         let _permit = sending.acquire().await;
-        let built = build_batch(cluster, topic, &source, (&group, &to), &dead);
+        let built = build_batch(cluster, topic, &source, (&group, &to), &dead, key.as_ref());
         let Some(built) = built.map_err(|error| (error, count))? else {
             return Ok(Outcome::Finished);
         };
@@ -318,6 +327,7 @@ fn build_batch(
     source: &Source,
     (group, to): (&GroupValues, &Topic),
     dead: &[DeadRecord],
+    key: Option<&SigningKey>,
 ) -> Result<Option<DeadLetterBatch>, DeadLetterError> {
     let Ok(found) = find_leader(cluster, from, source.partition, -1) else {
         return Ok(None);
@@ -332,6 +342,7 @@ fn build_batch(
         topic_id: from.id,
         partition: source.partition,
         group: &source.group,
+        key,
     };
     let copies = group.errors_deadletterqueue_copy_record_enable;
     let write = || {

@@ -1,17 +1,18 @@
 //! Encodes dead letters as records. Headers identify the original record and the reason. Its key,
 //! value and headers are included if the group enables copies. Header names and texts are Kafka's
-//! (KIP-1191), but Kafka has no `__dlq.errors.topic.id` and does not copy headers.
+//! (KIP-1191), but Kafka has no `__dlq.errors.topic.id` or signature, and does not copy headers.
 //!
 //! The record's own headers come first. A redrive relies on that to distinguish them from the
 //! broker's.
 
+use super::signature::{self, SigningKey};
 use crate::shares::DeadRecord;
-use crate::shares::dead_letters::redrive::GROUP_HEADER;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::ops::Deref;
+use tidelog_broker_queues::redriven::GROUP_HEADER;
 use tidelog_storage::batch::{BatchBuilder, BatchHeader, RecordView, for_each_record, rebuild};
 use tidelog_storage::compression::Compression;
 use tidelog_storage::log::ArchiveReason;
@@ -29,6 +30,8 @@ pub struct Origin<'a> {
     pub topic_id: Uuid,
     pub partition: i32,
     pub group: &'a str,
+    /// The key that vouches for the other fields, from `metadata.version` 9.
+    pub key: Option<&'a SigningKey>,
 }
 
 /// Size limits and timestamp of a batch.
@@ -108,14 +111,29 @@ fn push(
         ("__dlq.errors.topic.id", &topic_id),
     ];
     let header_bytes = headers.iter().map(|(name, value)| name.len() + value.len());
-    let bytes = FRAMING_BYTES + header_bytes.sum::<usize>() + copy.bytes();
+    let signature_bytes = origin.key.map_or(0, |_| signature::HEADER_BYTES);
+    let bytes = FRAMING_BYTES + signature_bytes + header_bytes.sum::<usize>() + copy.bytes();
     if !batch.is_empty() && batch.len() + bytes > target_bytes {
         return false;
     }
     let headers = headers.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
     let own = copy.headers.iter();
     let own = own.map(|(name, value)| (name.as_slice(), value.as_deref()));
-    let headers: Vec<_> = own.chain(headers).collect();
+    let mut headers: Vec<_> = own.chain(headers).collect();
+    let signed = origin.key.map(|key| {
+        let contents = [&copy.key, &copy.value].map(|part| part.as_deref().unwrap_or_default());
+        key.sign_record(
+            contents,
+            headers
+                .iter()
+                .map(|(name, value)| (*name, value.unwrap_or_default())),
+        )
+    });
+    headers.extend(
+        signed
+            .as_ref()
+            .map(|text| (signature::HEADER, Some(text.as_bytes()))),
+    );
     batch.push_with_headers(copy.key.as_deref(), copy.value.as_deref(), &headers);
     true
 }
@@ -234,6 +252,7 @@ mod tests {
         topic_id: Uuid::from_u128(5),
         partition: 3,
         group: "workers",
+        key: None,
     };
 
     fn up_to(max_bytes: usize) -> BatchParams {

@@ -174,17 +174,23 @@ async fn handle_partition(
     let mut result = SharePartitionResponse::default();
     match request.operation {
         Some(QueueOperation::Describe(())) => {
-            let queue = shares.find(&topic, index, group)?;
+            let status = shares.status(&topic, index, group)?;
             let dead_letter_error = shares.dead_letters.error(topic.id, index, group);
-            let status = queue.map(|queue| queue.status());
             result.description = encode_description(description(index, status, dead_letter_error));
         }
         Some(QueueOperation::ResetTo(start)) => {
             shares.reset_to(&topic, index, group, start).await?
         }
         Some(QueueOperation::Redeliver(Offsets { offsets })) => {
-            let queue = shares.open(&topic, index, group).await?;
-            result.missing_offsets = queue.redeliver(&offsets).await?;
+            if let Some(queue) = shares.queue_of(group, (topic.id, index)) {
+                let missing = shares
+                    .catalog_queues
+                    .change(queue, move |engine| engine.redeliver(&offsets));
+                result.missing_offsets = missing.await.flatten().ok_or(ShareError::Lost)?;
+            } else {
+                let queue = shares.open(&topic, index, group).await?;
+                result.missing_offsets = queue.redeliver(&offsets).await?;
+            }
         }
         Some(QueueOperation::Delete(())) => shares.delete_progress(&topic, index, group).await?,
         None => {

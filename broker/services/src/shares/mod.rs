@@ -18,18 +18,20 @@
 //! A group that is a queue of the catalog has no share partitions: `queued` serves its members.
 //!
 //! For admin requests, `leaders` reads or changes a group's state on the partition leaders, and
-//! `delete_offsets` deletes it.
+//! `delete_offsets` deletes it. `status` reports it for both kinds of groups.
 
 mod acquired;
 mod cache;
 pub mod dead_letters;
 mod delay;
 pub mod delete_offsets;
+pub mod ineffective;
 mod isolation;
 pub mod leaders;
 mod partition;
 mod queued;
 pub mod sessions;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +43,7 @@ pub use partition::{
     WaitRegistration, WaitingMember,
 };
 use tidelog_broker_metadata::config::OffsetReset;
+pub use tidelog_broker_queues::group_settings;
 
 use cache::Slot;
 use dead_letters::{DeadLetters, Source};
@@ -158,7 +161,8 @@ impl Shares {
             return Ok(queue);
         }
         let replica = &found.partition;
-        let progress = match take_over(replica, group).await? {
+        let progress = take_over(replica, group).await?;
+        let progress = match progress.filter(|progress| !self.is_leftover(progress)) {
             Some(progress) => make_plain(replica, group, progress).await?,
             None => {
                 let start = self
@@ -189,11 +193,16 @@ impl Shares {
             return Ok(Some(queue));
         }
         let mut progress = found.partition.log().share_progress(group);
+        progress.take_if(|progress| self.is_leftover(progress));
         if let Some(progress) = &mut progress {
             progress.amend(&queued::plain_states(progress, false));
         }
         let context = self.context(topic, partition, group, found);
         Ok(progress.map(|progress| SharePartition::view(context, progress)))
+    }
+
+    fn is_leftover(&self, progress: &ShareProgress) -> bool {
+        tidelog_broker_queues::is_leftover(progress, &self.cluster.metadata.load().catalog)
     }
 
     /// Returns the share partition of an initialized group, taking it over if necessary.
@@ -287,8 +296,13 @@ impl Shares {
                     continue;
                 };
                 for group in found.partition.log().share_groups() {
-                    if let Ok(Some(queue)) = self.find(topic, index, &group) {
-                        all.push((queue.source().clone(), queue.status()));
+                    if let Ok(Some(status)) = self.status(topic, index, &group) {
+                        let source = Source {
+                            topic: topic.id,
+                            partition: index,
+                            group,
+                        };
+                        all.push((source, status));
                     }
                 }
             }

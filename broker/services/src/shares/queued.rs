@@ -4,6 +4,7 @@
 //! batches that are built for it.
 
 use super::sessions::poll::{FetchParams, PartitionResult};
+use super::sessions::release::EndReason;
 use super::sessions::{ShareSession, TopicIdPartition};
 use super::{AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, ShareError, Shares};
 use futures_util::FutureExt as _;
@@ -95,6 +96,17 @@ impl Shares {
         queue: QueuePartition,
         all: Vec<Acknowledgement>,
     ) -> BoxFuture<'static, Result<(), ShareError>> {
+        let renews = |ack: &Acknowledgement| ack.types.contains(&AcknowledgeType::Renew);
+        if all.iter().any(renews)
+            && !self
+                .cluster
+                .settings()
+                .group(session.group())
+                .share_renew_acknowledge_enable
+        {
+            let message = "lock renewal is disabled for this group".to_owned();
+            return std::future::ready(Err(ShareError::InvalidState(message))).boxed();
+        }
         let (holder, lease_ms) = (holder(session), self.lease_ms(session.group()));
         let change = move |engine: &mut Engine| acknowledge(engine, &holder, &all, lease_ms);
         let result = self.catalog_queues.change(queue, change);
@@ -108,12 +120,17 @@ impl Shares {
         &self,
         session: &ShareSession,
         queue: QueuePartition,
-        disposition: Disposition,
+        reason: EndReason,
     ) -> BoxFuture<'static, Result<(), ShareError>> {
         let holder = holder(session);
         let result = self
             .catalog_queues
-            .change(queue, move |engine| engine.settle_all(&holder, disposition));
+            .change(queue, move |engine| match reason {
+                EndReason::Closed { is_first_attempted } => {
+                    engine.close_holder(&holder, is_first_attempted)
+                }
+                EndReason::Lost => engine.settle_all(&holder, Disposition::Fail),
+            });
         result.map(|result| result.ok_or(ShareError::Lost)).boxed()
     }
 }

@@ -12,7 +12,7 @@ use tidelog_broker_metadata::config::Address;
 use tidelog_broker_metadata::metadata::BrokerMeta;
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_kafka::TopicPartition;
-use tidelog_replication::BrokerId;
+use tidelog_replication::{BrokerId, METADATA_GROUP};
 
 /// A broker that takes longer to respond is shown without its report.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -112,12 +112,18 @@ fn local_view(collector: &Collector) -> Cluster {
         ..Cluster::default()
     };
     let index_of = |id: &BrokerId| image.brokers.keys().position(|known| known == id);
+    let unreachable = state.brokers.iter().filter(|broker| broker.error.is_some());
+    let unreachable: Vec<BrokerId> = unreachable.map(|broker| BrokerId(broker.id)).collect();
+    let is_reachable = |id: &&BrokerId| !unreachable.contains(*id);
+    let voters = node.members(METADATA_GROUP).map_or(vec![], |m| m.configs);
+    state.has_lost_majority = (voters.iter().filter(|set| !set.is_empty()))
+        .any(|set| set.iter().filter(is_reachable).count() * 2 <= set.len());
     for topic in image.topics.values() {
-        if !is_internal(&topic.name) {
-            state.partitions += topic.partitions.len();
-        }
+        state.partitions += topic.partitions.len();
         for (index, partition) in topic.partitions.iter().enumerate() {
             state.reassigning += usize::from(partition.reassignment.is_some());
+            let reachable = partition.replicas.iter().filter(is_reachable).count();
+            state.without_majority += usize::from(reachable < cluster.majority_of(partition));
             for at in partition.replicas.iter().filter_map(index_of) {
                 state.brokers[at].replicas += 1;
             }

@@ -93,7 +93,7 @@ pub struct Collector {
 
 /// The statistics history of one broker.
 pub struct Stats {
-    started_ms: i64,
+    pub started_ms: i64,
     history: Mutex<History>,
 }
 

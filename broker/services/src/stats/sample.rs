@@ -107,6 +107,10 @@ async fn sample(collector: &Arc<Collector>, last: &mut PreviousSample) {
         (Metric::BytesRead, rate(2)),
         (Metric::StoredBytes, replicas.stored_bytes as f32),
         (Metric::LeaderCount, replicas.leader_count as f32),
+        (
+            Metric::UnreachableBrokers,
+            unreachable_brokers(&collector.cluster) as f32,
+        ),
     ];
     let written = replicas.written.values();
     let (records, bytes) =
@@ -133,6 +137,14 @@ async fn sample(collector: &Arc<Collector>, last: &mut PreviousSample) {
     history.record_topics(step, seconds, replicas.written);
     history.record_groups(step, lags);
     history.queues.push(step, &depths);
+}
+
+fn unreachable_brokers(cluster: &Cluster) -> usize {
+    let image = cluster.metadata.load();
+    let brokers = image.brokers.keys();
+    brokers
+        .filter_map(|id| cluster.node.peer_error(*id))
+        .count()
 }
 
 fn queue_depths(collector: &Collector) -> HashMap<String, [f32; 1]> {

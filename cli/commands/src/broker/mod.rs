@@ -32,9 +32,13 @@ pub struct Broker {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the brokers of the cluster
+    /// List the brokers of the cluster, and whether they are up
     #[command(after_help = "Example:\n  tidelog broker list --output json")]
-    List,
+    List {
+        /// Include the brokers that are down in JSON output; text output always has them
+        #[arg(long)]
+        all: bool,
+    },
     /// Show a broker's settings, or the cluster-wide defaults
     #[command(
         after_help = "Examples:\n  tidelog broker describe 1 --all-configs\n  tidelog broker describe all"
@@ -126,7 +130,7 @@ impl Broker {
     pub fn run(self) -> Result<()> {
         self.target
             .administer(async |admin, json| match self.command {
-                Command::List => list(admin, json).await,
+                Command::List { all } => list(admin, all, json).await,
                 Command::Describe { id, all } => {
                     settings::show(admin, &id.resource(admin).await?, all, json).await
                 }
@@ -181,18 +185,35 @@ async fn unregister(admin: &Admin, id: i32) -> Result<()> {
     }
 }
 
-async fn list(admin: &Admin, json: bool) -> Result<()> {
-    let cluster = admin.describe_cluster().await?;
+async fn list(admin: &Admin, all: bool, json: bool) -> Result<()> {
+    let (cluster, down) = admin.describe_brokers().await?;
     let states = cluster.brokers.iter();
     let states = join_all(states.map(|broker| maintenance::state(admin, broker.id))).await;
+    let live = cluster.brokers.iter().zip(states);
+    let mut brokers = Vec::from_iter(live.map(|(broker, maintenance)| (broker, "up", maintenance)));
+    for broker in &down {
+        // Scripts take each line of JSON for a live broker, for example during a rolling restart.
+        match json && !all {
+            true => eprintln!("tidelog: broker {} is down; --all includes it", broker.id),
+            false => brokers.push((broker, "down", None)),
+        }
+    }
+    brokers.sort_by_key(|(broker, ..)| broker.id);
     let mut out = std::io::stdout().lock();
-    let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "CONTROLLER", "MAINTENANCE"]);
-    for (broker, in_maintenance) in cluster.brokers.iter().zip(states) {
+    let mut table = Table::new([
+        "BROKER",
+        "ADDRESS",
+        "RACK",
+        "CONTROLLER",
+        "MAINTENANCE",
+        "STATE",
+    ]);
+    for (broker, state, in_maintenance) in brokers {
         let controller = cluster.controller == Some(broker.id);
         if json {
             let line = json!({
                 "broker": broker.id, "address": broker.address(), "rack": broker.rack,
-                "controller": controller, "maintenance": in_maintenance,
+                "controller": controller, "maintenance": in_maintenance, "state": state,
             });
             writeln!(out, "{line}")?;
         }
@@ -207,6 +228,7 @@ async fn list(admin: &Admin, json: bool) -> Result<()> {
                 None => "?",
             }
             .to_owned(),
+            state.to_owned(),
         ]);
     }
     if !json {
@@ -219,6 +241,7 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
     check_listed(admin, id).await?;
     let replicas = admin.describe_log_dirs(id).await?;
     let mut out = std::io::stdout().lock();
+    let total = units::size(replicas.iter().map(|replica| replica.bytes).sum());
     let mut table = Table::new(["TOPIC", "PARTITION", "BYTES", "LAG", "DIRECTORY"]);
     for replica in replicas {
         let topic_partition = replica.partition;
@@ -241,6 +264,7 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
     }
     if !json {
         table.print(&mut out)?;
+        writeln!(out, "\ntotal  {total}")?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! `tidelog cluster balance`: the load of the brokers, and what the balancer does about it.
 
 use crate::output::{Table, ids};
+use crate::units::size;
 use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
@@ -119,12 +120,4 @@ fn print_moves(title: &str, moves: &[BalanceMove], out: &mut impl Write) -> Resu
         writeln!(out, "and {more} more that --output json lists")?;
     }
     Ok(writeln!(out)?)
-}
-
-fn size(bytes: i64) -> String {
-    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
-    match units.iter().find(|(unit, _)| bytes as f64 >= *unit) {
-        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit),
-        None => format!("{bytes} B"),
-    }
 }

@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 18] = [
+const CHECKS: [&str; 19] = [
     "replicas",
     "racks",
     "tls",
@@ -26,6 +26,7 @@ const CHECKS: [&str; 18] = [
     "absent",
     "held",
     "seeds",
+    "queue-settings",
     "unchecked",
 ];
 /// The text output names at most this many topics of a finding.
@@ -64,7 +65,7 @@ fn print_json(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
     Ok(writeln!(out, "{}", to_json(finding))?)
 }
 
-pub(super) fn to_json(finding: &ClusterFinding) -> serde_json::Value {
+pub(crate) fn to_json(finding: &ClusterFinding) -> serde_json::Value {
     json!({
         "check": finding.check, "problem": finding.problem, "remedy": finding.remedy,
         "brokers": finding.brokers, "topics": finding.topics,

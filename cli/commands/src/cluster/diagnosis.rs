@@ -178,7 +178,7 @@ fn lacks_disks(
 }
 
 /// `None` if no broker's settings can be read.
-async fn is_tidelog(admin: &Admin, cluster: &ClusterInfo) -> Option<bool> {
+pub async fn is_tidelog(admin: &Admin, cluster: &ClusterInfo) -> Option<bool> {
     for broker in cluster.brokers.iter().take(BROKERS_ASKED_MAX) {
         if let Some(settings) = settings(admin, ConfigResource::Broker(broker.id)).await {
             return Some(settings.iter().any(|entry| entry.name == ONLY_IN_TIDELOG));

@@ -2,13 +2,13 @@
 
 pub(crate) mod backup;
 mod balance;
-mod check;
+pub(crate) mod check;
 pub mod diagnosis;
 mod feature;
 pub mod force_recover;
 mod quorum;
 mod release;
-mod status;
+pub(crate) mod status;
 
 use crate::output::{self, Target};
 use anyhow::Result;

@@ -14,7 +14,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{
-    Admin, ClusterInfo, Error, PartitionInfo, Reassignment, RetryPolicy, TopicInfo,
+    Admin, ClientConfig, ClusterInfo, Error, PartitionInfo, Reassignment, RetryPolicy, TopicInfo,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -82,6 +82,16 @@ impl Show {
             }
         }
     }
+}
+
+/// The output of the command with `--output json`, whether or not the cluster is healthy.
+pub async fn as_json(config: &ClientConfig) -> Result<String> {
+    let admin = Admin::new(config.clone()).await?;
+    let no_retry = Admin::new(config.clone().with_retry(RetryPolicy::never())).await?;
+    let snapshot = ClusterSnapshot::take(&admin, &no_retry).await?;
+    let mut json = Vec::new();
+    snapshot.status().print_json(&mut json)?;
+    Ok(String::from_utf8(json)?)
 }
 
 /// Connects one client that retries and one that does not. Unreachable brokers are retried until
@@ -363,13 +373,15 @@ impl<'a> Status<'a> {
     }
 }
 
-/// Formats the number of partitions and the first few names.
+/// Formats the number of partitions and the first few names, with the users' topics first.
 fn list(partitions: &[String]) -> String {
     const SHOWN: usize = 5;
     if partitions.is_empty() {
         return "0".to_owned();
     }
-    let shown = &partitions[..partitions.len().min(SHOWN)];
+    let mut shown: Vec<&str> = partitions.iter().map(String::as_str).collect();
+    shown.sort_by_key(|name| name.starts_with('_'));
+    shown.truncate(SHOWN);
     let more = if partitions.len() > SHOWN {
         ", ..."
     } else {

@@ -112,6 +112,21 @@ impl Member {
         }
     }
 
+    /// Commits those of the `starts` whose partitions have no committed offset yet.
+    pub async fn commit_missing(&self, mut starts: BTreeMap<TopicPartition, i64>) -> Result<()> {
+        let partitions: Vec<TopicPartition> = starts.keys().cloned().collect();
+        let committed = self.committer.committed(&partitions).await?;
+        starts.retain(|partition, _| !committed.contains_key(partition));
+        if starts.is_empty() {
+            return Ok(());
+        }
+        match self.committer.commit(&starts).await {
+            // The partitions are now another member's concern.
+            Err(Error::Rebalanced { .. }) => Ok(()),
+            done => Ok(done?),
+        }
+    }
+
     /// Commits `next` as the offset at which the group resumes.
     pub async fn commit(&self, partition: &TopicPartition, next: i64) -> Result<()> {
         let offsets = BTreeMap::from([(partition.clone(), next)]);

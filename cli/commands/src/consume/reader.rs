@@ -44,6 +44,8 @@ pub struct Reader {
     /// For a group that starts at the end, the partitions that are known, with their topic IDs. All
     /// records of any other partition are new.
     known: Option<Existing>,
+    /// The partition whose records were fetched last. Its position may be past unprinted records.
+    last_fetched: Option<TopicPartition>,
 }
 
 impl Reader {
@@ -89,6 +91,7 @@ impl Reader {
             topics: BTreeSet::new(),
             member: None,
             known,
+            last_fetched: None,
         };
         if reader.in_group {
             reader.find_ends().await?;
@@ -289,6 +292,7 @@ impl Reader {
                 },
             };
             let topic_partition = TopicPartition::new(fetched.topic.clone(), fetched.partition);
+            self.last_fetched = Some(topic_partition.clone());
             if self.is_new_and_unread(&topic_partition, &fetched).await? {
                 eprintln!("tidelog: {topic_partition} is new, and is consumed from its start");
                 self.consumer
@@ -344,8 +348,43 @@ impl Reader {
         self.ends.next()
     }
 
+    /// Commits the start of each assigned partition that this command has not read. A group without
+    /// members has a lag only in the partitions with a committed offset.
+    async fn commit_unread(&self, member: &Member) -> Result<()> {
+        let mut unread = self.consumer.assignment();
+        unread.retain(|partition| !self.next().contains_key(partition));
+        let mut starts = Offsets::new();
+        if let Some(known) = &self.known {
+            // The group starts at the end of these partitions, and at the beginning of newer ones.
+            for partition in unread.extract_if(.., |partition| known.contains_key(&*partition)) {
+                if self.last_fetched.as_ref() != Some(&partition)
+                    && let Some(position) = self.consumer.position(&partition)
+                {
+                    starts.insert(partition, position);
+                }
+            }
+        }
+        if !unread.is_empty() {
+            let earliest = Position::At(StartPosition::Earliest);
+            starts.extend(bounds::find(&self.consumer, &unread, earliest).await?);
+        }
+        match starts.is_empty() {
+            true => Ok(()),
+            false => member.commit_missing(starts).await,
+        }
+    }
+
     /// Leaves the group, so that other members get the partitions immediately.
     pub async fn close(self) {
+        if let Some(member) = &self.member {
+            let committed = tokio::time::timeout(LEAVE_TIMEOUT, self.commit_unread(member)).await;
+            if let Err(error) = committed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                eprintln!(
+                    "tidelog: the group's lag may omit the unread partitions, because their \
+                     offsets were not committed: {error:#}"
+                );
+            }
+        }
         // If leaving fails, the session times out instead.
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.consumer.close()).await;
     }

@@ -1,31 +1,13 @@
-//! What the commands for all share groups show of a declared queue.
+//! Shows the declaration of a queue: its origin and its settings.
 
 use crate::color::plain;
 use anyhow::Result;
 use serde_json::{Value, json};
 use std::io::Write;
-use std::time::Duration;
-use tidelog_client::{Admin, DeclaredQueue};
-use tokio::time::timeout;
+use tidelog_client::DeclaredQueue;
+pub use tidelog_ops::queue::declaration as find;
 
-/// Share groups can be inspected without the catalog, which needs a metadata quorum.
-const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// `None` also if the cluster has no catalog, or cannot read it now.
-pub async fn find(admin: &Admin, name: &str) -> Option<DeclaredQueue> {
-    let found = timeout(CATALOG_TIMEOUT, admin.describe_queue(name)).await;
-    found.ok()?.ok()?
-}
-
-/// The names of the declared queues that have a topic, as far as the catalog can be read.
-pub async fn names(admin: &Admin) -> Vec<String> {
-    let listed = timeout(CATALOG_TIMEOUT, admin.list_queues()).await;
-    let queues = listed.ok().and_then(Result::ok).unwrap_or_default();
-    let lasting = queues.into_iter().filter(|queue| !queue.is_temporary);
-    lasting.map(|queue| queue.name).collect()
-}
-
-pub fn print_summary(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> {
+pub fn print(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> {
     if queue.declared_name != queue.name {
         let (name, namespace) = (plain(&queue.declared_name), plain(&queue.namespace));
         writeln!(out, "declared as   {name} in {namespace}")?;
@@ -36,30 +18,14 @@ pub fn print_summary(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> 
     if let Some(filter) = &queue.filter {
         writeln!(out, "filter        {}", plain(filter))?;
     }
-    match queue.counts {
-        Some(counts) => {
-            writeln!(out, "ready         {}", counts.ready)?;
-            writeln!(out, "delayed       {}", counts.delayed)?;
-            writeln!(out, "unsettled     {}", counts.in_flight)?;
-            writeln!(out, "consumers     {}", counts.consumers)?;
-            let (done, waiting) = (counts.dead_lettered, counts.waiting_dead_letters);
-            if done + waiting > 0 {
-                writeln!(
-                    out,
-                    "dead-lettered {done}, and {waiting} wait for their target"
-                )?;
-            }
-        }
-        None => writeln!(out, "ready         - (the leader does not respond)")?,
-    }
-    for (reason, count) in &queue.discarded {
-        writeln!(out, "discarded     {count} ({})", plain(reason))?;
-    }
     if let Some(policy) = &queue.policy {
         writeln!(out, "policy        {}", plain(policy))?;
     }
     for (name, value) in &queue.settings {
         writeln!(out, "setting       {}={}", plain(name), plain(value))?;
+    }
+    for (name, value) in &queue.ignored_settings {
+        writeln!(out, "no effect     {}={}", plain(name), plain(value))?;
     }
     Ok(())
 }
@@ -73,6 +39,7 @@ pub fn as_json(queue: &DeclaredQueue) -> Value {
         "delayed": counts.map(|c| c.delayed), "in_flight": counts.map(|c| c.in_flight),
         "consumers": counts.map(|c| c.consumers),
         "waiting_dead_letters": counts.map(|c| c.waiting_dead_letters),
+        "dead_letter_topics": queue.dead_letter_topics, "ignored_settings": queue.ignored_settings,
         "dead_lettered": counts.map(|c| c.dead_lettered),
         "discarded": counts.map(|_| &queue.discarded),
     })

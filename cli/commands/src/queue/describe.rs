@@ -3,14 +3,14 @@
 use super::status::{self, or_dash, span};
 use super::{declared, holders};
 use crate::color::plain;
+use crate::group::fail_if_incomplete;
 use crate::output::Table;
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write;
 use tidelog_client::{Admin, GroupDescription, QueueRecords, ShareGroupProgress, TopicPartition};
-use tidelog_ops::DEAD;
-use tidelog_ops::queue::QueueDescription;
+use tidelog_ops::queue::{QueueDescription, worker_name};
 use tidelog_values::clock::now_ms;
 
 /// Prints the queue and, with `all`, every delivered record that the brokers report.
@@ -19,85 +19,57 @@ use tidelog_values::clock::now_ms;
 /// Fails if the queue does not exist. If only some partitions cannot be queried, the others are
 /// printed first.
 pub async fn describe(admin: &Admin, group: &str, all: bool, json: bool) -> Result<()> {
-    let description = admin.describe_group(group).await?;
-    let declared = declared::find(admin, group).await;
-    // A declared queue's group exists only once a Kafka consumer has joined it.
-    if let Some(queue) = declared.as_ref().filter(|_| description.state == DEAD) {
-        return print_without_group(admin, queue, json).await;
-    }
-    let queue_state = status::load(admin, description).await?;
+    let queue_state = status::describe(admin, group).await?;
     let topics = queue_state.partitions.keys().map(|p| p.topic.to_string());
     let holders = holders::find(admin, topics.collect()).await;
     let mut out = std::io::stdout().lock();
     if json {
         let mut described = as_json(&queue_state);
-        if let Some(queue) = &declared {
+        if let Some(queue) = &queue_state.declared {
             described["declared"] = declared::as_json(queue);
         }
         described["kept_for"] = holders::as_json(holders.as_deref());
         writeln!(out, "{described}")?;
     } else {
         print_summary(&queue_state, &mut out)?;
-        if let Some(queue) = &declared {
-            declared::print_summary(queue, &mut out)?;
+        if let Some(queue) = &queue_state.declared {
+            declared::print(queue, &mut out)?;
         }
         holders::print(holders.as_deref(), &mut out)?;
         print_partitions(&queue_state, &mut out)?;
         print_records(&queue_state, all, now_ms(), &mut out)?;
     }
-    if !queue_state.partition_errors.is_empty() {
-        let unreachable: Vec<String> = queue_state
-            .partition_errors
-            .iter()
-            .map(ToString::to_string)
-            .collect();
-        bail!("the output is incomplete: {}", unreachable.join("; "));
-    }
-    Ok(())
-}
-
-async fn print_without_group(
-    admin: &Admin,
-    queue: &tidelog_client::DeclaredQueue,
-    json: bool,
-) -> Result<()> {
-    let holders = holders::find(admin, BTreeSet::from([queue.name.clone()])).await;
-    let mut out = std::io::stdout().lock();
-    if json {
-        let described = json!({
-            "queue": queue.name, "declared": declared::as_json(queue),
-            "kept_for": holders::as_json(holders.as_deref()),
-        });
-        return Ok(writeln!(out, "{described}")?);
-    }
-    writeln!(out, "queue         {}", plain(&queue.name))?;
-    declared::print_summary(queue, &mut out)?;
-    holders::print(holders.as_deref(), &mut out)
+    fail_if_incomplete(queue_state.partition_errors.iter().map(ToString::to_string))
 }
 
 fn print_summary(queue_state: &QueueDescription, out: &mut impl Write) -> Result<()> {
-    let description = &queue_state.description;
-    writeln!(out, "queue         {}", plain(&description.group_id))?;
-    writeln!(out, "state         {}", description.state)?;
-    writeln!(out, "members       {}", description.members.len())?;
+    writeln!(
+        out,
+        "queue         {}",
+        plain(&queue_state.description.group_id)
+    )?;
+    writeln!(out, "workers       {}", queue_state.workers())?;
     writeln!(out, "depth         {}", or_dash(queue_state.depth()))?;
-    let Some(in_flight) = queue_state.sum(|queue| queue.in_flight.into()) else {
+    // Brokers other than Tidelog's report only the depth.
+    let Some(in_flight) = queue_state.in_flight() else {
         return Ok(());
     };
-    let sum = |of: fn(&tidelog_client::QueueStatus) -> u64| queue_state.sum(of).unwrap_or(0);
+    writeln!(out, "waiting       {}", or_dash(queue_state.waiting()))?;
+    if let Some(delayed @ 1..) = queue_state.delayed() {
+        writeln!(out, "delayed       {delayed} of the waiting records")?;
+    }
+    let sum = |of: fn(&tidelog_client::QueueStatus) -> u64| or_dash(queue_state.sum(of));
     writeln!(out, "in flight     {in_flight}")?;
     writeln!(out, "released      {}", sum(|queue| queue.tried.into()))?;
     writeln!(out, "acknowledged  {}", sum(|queue| queue.acknowledged))?;
     writeln!(out, "rejected      {}", sum(|queue| queue.rejected))?;
     writeln!(out, "exhausted     {}", sum(|queue| queue.exhausted))?;
-    writeln!(out, "dead letters  {}", sum(|queue| queue.dead_letters))?;
-    let dead = sum(|queue| queue.dead.into());
-    if dead > 0 {
-        writeln!(out, "pending       {dead} dead letters")?;
+    writeln!(out, "dead letters  {}", or_dash(queue_state.dead_letters()))?;
+    if let Some(pending @ 1..) = queue_state.pending_dead_letters() {
+        writeln!(out, "pending       {pending} dead letters")?;
     }
-    let lost = sum(|queue| queue.lost);
-    if lost > 0 {
-        writeln!(out, "lost          {lost} (no longer in the log)")?;
+    for (reason, count) in queue_state.discarded() {
+        writeln!(out, "discarded     {count} ({})", plain(reason))?;
     }
     let errors: BTreeSet<&str> = queue_state
         .queues()
@@ -110,6 +82,9 @@ fn print_summary(queue_state: &QueueDescription, out: &mut impl Write) -> Result
 }
 
 fn print_partitions(queue_state: &QueueDescription, out: &mut impl Write) -> Result<()> {
+    if queue_state.partitions.is_empty() {
+        return Ok(());
+    }
     let header = [
         "TOPIC",
         "PARTITION",
@@ -148,7 +123,7 @@ fn print_records(
         if all { "RECORDS" } else { "BLOCKED BY" },
         "OFFSET",
         "DELIVERIES",
-        "MEMBER",
+        "WORKER",
         "UNTIL",
     ]);
     let mut any = false;
@@ -188,15 +163,16 @@ fn offsets(records: &QueueRecords, all: bool) -> String {
     }
 }
 
-/// Describes the member that has acquired the records.
+/// Describes the worker that has acquired the records.
 fn holder(records: &QueueRecords, group: &GroupDescription) -> String {
     let Some(id) = &records.member_id else {
         return "none".to_owned();
     };
-    let member = group.members.iter().find(|member| member.member_id == *id);
-    match member {
-        Some(member) => plain(&format!("{} at {} ({id})", member.client_id, member.host)),
-        None => plain(id),
+    let name = worker_name(group, id);
+    // Several members can have the same client id and host.
+    match group.members.iter().any(|member| member.member_id == *id) {
+        true => plain(&format!("{name} ({id})")),
+        false => plain(&name),
     }
 }
 
@@ -223,14 +199,17 @@ fn as_json(queue_state: &QueueDescription) -> Value {
         partitions.map(|(topic_partition, progress)| partition_as_json(topic_partition, progress));
     json!({
         "queue": description.group_id, "state": description.state, "depth": queue_state.depth(),
-        "in_flight": queue_state.sum(|queue| queue.in_flight.into()),
+        "workers": queue_state.workers(), "waiting": queue_state.waiting(),
+        "delayed": queue_state.delayed(), "in_flight": queue_state.in_flight(),
         "released": queue_state.sum(|queue| queue.tried.into()),
         "given_back": queue_state.sum(|queue| queue.tried.into()),
         "acknowledged": queue_state.sum(|queue| queue.acknowledged),
         "rejected": queue_state.sum(|queue| queue.rejected),
         "delivery_limit_reached": queue_state.sum(|queue| queue.exhausted),
         "tried_in_vain": queue_state.sum(|queue| queue.exhausted),
-        "dead_letters": queue_state.sum(|queue| queue.dead_letters),
+        "dead_letters": queue_state.dead_letters(),
+        "dead_letters_due": queue_state.pending_dead_letters(),
+        "discarded": queue_state.discarded(),
         "lost": queue_state.sum(|queue| queue.lost), "oldest_ms": queue_state.oldest_ms(),
         "members": members.collect::<Vec<_>>(), "partitions": partitions.collect::<Vec<_>>(),
     })

@@ -6,9 +6,11 @@ use crate::units::milliseconds;
 use anyhow::{Result, bail};
 use clap::{ArgGroup, Args};
 use serde_json::json;
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 use tidelog_client::{Admin, ErrorCode, QueueDeletion, QueueSettings};
+use tidelog_ops::queue::declaration;
+use tidelog_ops::queue_declaration::conflict;
 use tidelog_values::units::plain_number;
 
 #[derive(Debug, Args)]
@@ -81,6 +83,9 @@ impl Create {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let settings = self.settings.changes();
         let (name, filter) = (&self.name, self.filter.as_deref());
+        if let Some(reason) = conflict(admin, name, self.topic.as_ref().unwrap_or(name)).await {
+            bail!(reason);
+        }
         let (queue, is_new) = match &self.topic {
             Some(topic) => (admin.create_subscription(name, topic, filter, &settings)).await?,
             None => admin.create_queue(name, self.partitions, &settings).await?,
@@ -153,10 +158,56 @@ impl Delete {
             if_empty: self.if_empty,
             if_unused: self.if_unused,
         };
-        let deleted = admin.delete_queue(&self.group, conditions).await;
-        let removed = explained(&self.group, deleted)?;
-        print_result(json, &self.group, "deleted", Some(removed))
+        let name = &self.group;
+        let topic = declaration(admin, name).await.map(|queue| queue.topic);
+        let records = match admin.delete_queue(name, conditions).await {
+            Err(error)
+                if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) && topic.is_none() =>
+            {
+                let records = self.delete_share_group(admin).await?;
+                return print_kept(json, name, records, "its topics keep their records");
+            }
+            deleted => explained(name, deleted)?,
+        };
+        // Scripts rely on the line that the deletion of a subscription prints.
+        let topic = topic.filter(|topic| topic == name || std::io::stdout().is_terminal());
+        if let Some(topic) = topic
+            && (admin.existing_topics(std::slice::from_ref(&topic)).await)
+                .is_ok_and(|found| !found.is_empty())
+        {
+            return print_kept(
+                json,
+                name,
+                records,
+                &format!("topic {topic} keeps its records"),
+            );
+        }
+        print_result(json, name, "deleted", Some(records))
     }
+
+    /// Deletes a share group that was not declared, and returns its depth.
+    async fn delete_share_group(&self, admin: &Admin) -> Result<u64> {
+        let name = &self.group;
+        let queue = super::status::describe(admin, name).await?;
+        let depth = queue.depth().unwrap_or(0).max(0) as u64;
+        if self.if_empty && (depth > 0 || !queue.partition_errors.is_empty()) {
+            bail!("queue {name:?} is not empty, or some of its partitions are unavailable");
+        }
+        if !queue.description.members.is_empty() {
+            bail!("queue {name:?} is in use; stop its workers first");
+        }
+        admin.delete_group(name).await?;
+        Ok(depth)
+    }
+}
+
+/// Reports the deletion of a queue whose topics stay.
+fn print_kept(json: bool, name: &str, records: u64, kept: &str) -> Result<()> {
+    if json {
+        return print_result(json, name, "deleted", Some(records));
+    }
+    let line = format!("deleted queue {name}; unfinished records: {records}; {kept}");
+    Ok(writeln!(std::io::stdout().lock(), "{}", plain(&line))?)
 }
 
 pub fn not_declared(name: &str) -> String {

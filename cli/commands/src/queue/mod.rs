@@ -84,7 +84,7 @@ enum Command {
     /// The snapshot is a queue, and keeps its records in the topic until it is deleted.
     #[command(after_help = "Example:\n  tidelog queue snapshot jobs before-deploy")]
     Snapshot(seek::Snapshot),
-    /// Delete a declared queue, and the topic that was created with it
+    /// Delete a queue with its share group and its progress, and the topic that was created with it
     #[command(after_help = "Example:\n  tidelog queue delete jobs --if-empty")]
     Delete(manage::Delete),
     /// Print the next records without consuming them
@@ -101,8 +101,9 @@ enum Command {
     /// Redrive dead letters to the queues they came from; a dry run unless --execute is given
     ///
     /// If the original record is still in its topic, it is redelivered to that queue only.
-    /// Otherwise the dead letter's copy is written to the topic. Dead letters written by other
-    /// clients are also redriven if their headers identify the original record.
+    /// Otherwise the dead letter's copy is written to the topic. A dead letter that is in a queue
+    /// leaves that queue. Dead letters that no broker has signed need the queue's name, and their
+    /// copies also need --force.
     #[command(after_help = "Examples:\n  tidelog queue redrive jobs\n  \
                             tidelog queue redrive jobs --reason timeout --since 2h --execute\n  \
                             tidelog queue redrive jobs --topic orders:0 --offset 17 --execute\n  \

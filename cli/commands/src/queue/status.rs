@@ -1,40 +1,48 @@
 //! Looks up queues and formats their statistics.
 
-use anyhow::{Result, bail};
-use tidelog_client::{Admin, GroupDescription};
-use tidelog_ops::queue::{QueueDescription, without_members};
-use tidelog_ops::{DEAD, SHARE};
+use anyhow::{Result, anyhow, bail};
+use tidelog_client::Admin;
+use tidelog_ops::DEAD;
+use tidelog_ops::queue::{QueueDescription, declaration};
 
+/// Describes a queue whose records are to be read.
+///
 /// # Errors
-/// Fails if the queue does not exist or no broker can be reached.
+/// Fails as [`describe`] does, and if the partitions of a declared queue are not known.
 pub async fn find(admin: &Admin, group: &str) -> Result<QueueDescription> {
-    let mut description = admin.describe_group(group).await?;
-    if description.state == DEAD
-        && let Some(queue) = super::declared::find(admin, group).await
-    {
-        if queue.is_temporary {
-            bail!("queue {group:?} is temporary, and has no topic");
+    let mut queue = describe(admin, group).await?;
+    match &queue.declared {
+        Some(declared) if declared.is_temporary => {
+            bail!("queue {group:?} is temporary, and has no topic")
         }
-        description = without_members(group);
+        Some(_) if queue.partitions.is_empty() => match queue.partition_errors.pop() {
+            Some(error) => Err(error.into()),
+            None => bail!(
+                "cannot read the progress of queue {group:?}; that needs Describe on its topic and \
+                 its group"
+            ),
+        },
+        _ => Ok(queue),
     }
-    load(admin, description).await
 }
 
 /// # Errors
-/// Fails unless the group is a share group.
-pub async fn load(admin: &Admin, description: GroupDescription) -> Result<QueueDescription> {
-    let group = &description.group_id;
-    if description.state == DEAD {
-        bail!("queue {group:?} does not exist; `tidelog queue list` shows the existing queues");
+/// Fails if the queue does not exist or no broker can be reached.
+pub async fn describe(admin: &Admin, group: &str) -> Result<QueueDescription> {
+    let declared = declaration(admin, group).await;
+    if let Some(queue) = QueueDescription::find(admin, group, declared).await? {
+        return Ok(queue);
     }
-    if description.kind != SHARE {
-        let kind = &description.kind;
-        bail!(
-            "{group:?} is a group of type {kind}, not a queue; use `tidelog group describe \
-             {group}`"
-        );
-    }
-    Ok(QueueDescription::of(admin, description).await?)
+    let other = admin.describe_group(group).await?;
+    Err(match other.state == DEAD {
+        true => anyhow!(
+            "queue {group:?} does not exist; `tidelog queue list` shows the existing queues"
+        ),
+        false => anyhow!(
+            "{group:?} is a group of type {}, not a queue; use `tidelog group describe {group}`",
+            other.kind
+        ),
+    })
 }
 
 /// Formats a duration with its two largest units: `3d4h`, `2m5s`, `0s`.

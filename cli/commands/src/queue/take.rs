@@ -19,8 +19,8 @@ const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(12);
 const NEXT_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of acknowledgements in flight.
 const PENDING_ACKS_MAX: usize = 500;
-/// Up to this many records are fetched one at a time, because every surplus record would use up a
-/// delivery attempt.
+/// Up to this many records are fetched one at a time, because other consumers must wait for every
+/// surplus record. On Apache Kafka, it also uses up a delivery attempt.
 const SINGLE_FETCH_MAX: u64 = 1_000;
 
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub struct Take {
     #[arg(long, alias = "give-back", conflicts_with = "reject")]
     release: bool,
     /// Reject the records so that they are never redelivered; they become dead letters if the queue
-    /// has a dead-letter topic
+    /// has a target for them
     #[arg(long)]
     reject: bool,
     /// Topic to read; needed only for a new queue. Can be repeated
@@ -168,8 +168,7 @@ impl Take {
             idle = Duration::ZERO;
             storage_errors.take();
             if let Err(error) = printer.print(job.record()).await {
-                // The record is released when the consumer closes.
-                kept.push(job);
+                job.leave_unattempted();
                 await_acks(&mut pending_acks).await?;
                 return Err(error);
             }

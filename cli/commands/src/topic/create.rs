@@ -1,6 +1,6 @@
 //! `tidelog topic create`, including `--if-not-exists`.
 
-use super::{print_result, replication_factor, warn_if_too_few_replicas};
+use super::{print_result, replication_factor, two_replicas, warn_if_too_few_replicas};
 use crate::settings::{self, Assignment, assignment};
 use anyhow::{Result, bail};
 use clap::Args;
@@ -38,14 +38,23 @@ pub struct Create {
 impl Create {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let mut failed = Vec::new();
+        let mut first_created = None;
         let mut names = &self.names[..];
         while !names.is_empty() {
             let (some, rest) = names.split_at(batch_len(names));
             names = rest;
             let topics: Vec<NewTopic> = some.iter().map(|name| self.topic(name)).collect();
             for (name, created) in admin.create_topics(&topics, self.dry_run).await? {
+                if created.is_ok() {
+                    first_created.get_or_insert_with(|| name.clone());
+                }
                 failed.extend(self.report(&name, created, admin, json).await.err());
             }
+        }
+        if let Some(name) = first_created
+            && self.has_two_replicas(admin, name).await
+        {
+            two_replicas::warn(admin).await;
         }
         if self.names.len() == 1
             && let Some(error) = failed.pop()
@@ -57,6 +66,14 @@ impl Create {
             bail!(failed.collect::<Vec<_>>().join("; "));
         }
         Ok(())
+    }
+
+    async fn has_two_replicas(&self, admin: &Admin, name: String) -> bool {
+        if let Some(requested) = self.replication_factor {
+            return requested == 2;
+        }
+        let created = admin.existing_topics(&[name]).await.unwrap_or_default();
+        created.iter().any(|topic| replication_factor(topic) == 2)
     }
 
     fn topic(&self, name: &str) -> NewTopic {

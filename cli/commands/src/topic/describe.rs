@@ -2,9 +2,10 @@
 //! settings.
 
 use super::names::expand;
-use super::tiered_sizes::TieredSizes;
+use super::sizes::Sizes;
 use super::{ongoing_reassignments, replication_factor};
 use crate::output::{Table, ids, topic_id};
+use crate::units;
 use anyhow::Result;
 use clap::Args;
 use serde_json::{Value, json};
@@ -32,7 +33,7 @@ impl Describe {
             let topic = admin.describe_topic(name).await?;
             let resource = ConfigResource::Topic(name.clone());
             let mut configs = admin.describe_configs(&resource).await?;
-            let sizes = TieredSizes::find(admin, &topic, &configs).await;
+            let sizes = Sizes::find(admin, std::slice::from_ref(&topic)).await;
             configs.retain(|c| self.all_configs || c.source == ConfigSource::Topic);
             let partitions = topic.partitions.iter();
             let partitions = partitions.map(|p| TopicPartition::new(name.as_str(), p.index));
@@ -51,8 +52,8 @@ impl Describe {
             if i > 0 {
                 writeln!(out)?;
             }
-            print_text(&mut out, &topic, &configs, &bounds)?;
-            sizes.print(&mut out, &topic)?;
+            print_text(&mut out, &topic, &configs, &bounds, &sizes)?;
+            sizes.print_tiered(&mut out, &topic)?;
             print_reassignments(&mut out, &reassignments)?;
         }
         Ok(())
@@ -95,11 +96,13 @@ fn print_text(
     topic: &TopicInfo,
     configs: &[ConfigEntry],
     bounds: &Bounds,
+    sizes: &Sizes,
 ) -> Result<()> {
     writeln!(out, "topic       {}", topic.name)?;
     writeln!(out, "id          {}", topic_id(&topic.id))?;
     writeln!(out, "partitions  {}", topic.partitions.len())?;
     writeln!(out, "replicas    {}", replication_factor(topic))?;
+    writeln!(out, "size        {}", sizes.text(topic))?;
     for config in configs {
         let value = config.value.as_deref().unwrap_or("(secret)");
         writeln!(out, "{} = {value}  ({})", config.name, config.source)?;
@@ -113,10 +116,12 @@ fn print_text(
         "IN SYNC",
         "START",
         "END",
+        "SIZE",
     ];
     let mut table = Table::new(header);
     let or_none = |offset: Option<&i64>| offset.map_or("-".to_owned(), i64::to_string);
     for partition in &topic.partitions {
+        let size = sizes.of(topic, partition.index);
         table.row([
             partition.index.to_string(),
             partition
@@ -127,6 +132,7 @@ fn print_text(
             ids(&partition.in_sync),
             or_none(bounds.start.get(&partition.index)),
             or_none(bounds.end.get(&partition.index)),
+            size.map_or("-".to_owned(), |size| units::size(size.bytes)),
         ]);
     }
     Ok(table.print(out)?)
@@ -150,7 +156,7 @@ fn as_json(
     topic: &TopicInfo,
     configs: &[ConfigEntry],
     bounds: &Bounds,
-    sizes: &TieredSizes,
+    sizes: &Sizes,
     reassignments: &[Reassignment],
 ) -> Value {
     let partitions = topic.partitions.iter().map(|p| {
@@ -168,7 +174,7 @@ fn as_json(
             "end_offset": bounds.end.get(&p.index),
             "moving_to": moving.map(Reassignment::to),
         });
-        sizes.add_to_json(p.index, &mut partition);
+        sizes.add_to_json(topic, p.index, &mut partition);
         partition
     });
     let configs = configs.iter().map(|c| {
@@ -183,6 +189,7 @@ fn as_json(
         "name": topic.name,
         "id": topic_id(&topic.id),
         "internal": topic.internal,
+        "bytes": sizes.bytes(topic),
         "configs": configs.collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
     })

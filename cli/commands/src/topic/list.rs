@@ -2,12 +2,14 @@
 
 use super::names::{doubt, lacks_controller, unknown};
 use super::replication_factor;
+use super::sizes::Sizes;
 use crate::output::{Table, topic_id};
 use crate::partitions::pattern::{is_pattern, matches};
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
 use std::io::Write;
+use std::sync::Arc;
 use tidelog_client::{Admin, TopicInfo};
 
 #[derive(Debug, Args)]
@@ -25,12 +27,12 @@ impl List {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let topics = admin.list_topics().await?;
         let shown = topics.iter().filter(|topic| self.shows(topic));
-        let shown: Vec<&TopicInfo> = shown.map(AsRef::as_ref).collect();
+        let shown: Vec<Arc<TopicInfo>> = shown.cloned().collect();
         let missing = self.names.iter();
         let missing = missing.filter(|name| !shown.iter().any(|topic| matches(name, &topic.name)));
         let (patterns, names): (Vec<_>, Vec<_>) = missing.partition(|name| is_pattern(name));
         if !shown.is_empty() || self.names.is_empty() {
-            print(&shown, json)?;
+            print(&shown, &Sizes::find(admin, &shown).await, json)?;
         }
         for pattern in patterns {
             eprintln!("tidelog: no topic matches {pattern:?}");
@@ -73,7 +75,7 @@ fn not_listed(name: &str, known: &[&str]) -> String {
     unknown(name, known)
 }
 
-fn print(topics: &[&TopicInfo], json: bool) -> Result<()> {
+fn print(topics: &[Arc<TopicInfo>], sizes: &Sizes, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
         for topic in topics {
@@ -83,17 +85,20 @@ fn print(topics: &[&TopicInfo], json: bool) -> Result<()> {
                 "internal": topic.internal,
                 "partitions": topic.partitions.len(),
                 "replication_factor": replication_factor(topic),
+                "bytes": sizes.bytes(topic),
+                "remote_bytes": sizes.remote_bytes(topic),
             });
             writeln!(out, "{line}")?;
         }
         return Ok(());
     }
-    let mut table = Table::new(["TOPIC", "PARTITIONS", "REPLICAS"]);
+    let mut table = Table::new(["TOPIC", "PARTITIONS", "REPLICAS", "SIZE"]);
     for topic in topics {
         table.row([
             topic.name.clone(),
             topic.partitions.len().to_string(),
             replication_factor(topic).to_string(),
+            sizes.text(topic),
         ]);
     }
     Ok(table.print(&mut out)?)

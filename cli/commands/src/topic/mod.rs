@@ -1,6 +1,7 @@
 //! `tidelog topic`: create, list, describe, alter, move, recover and delete topics.
 
 mod create;
+mod delete;
 mod delete_records;
 mod describe;
 mod elect;
@@ -8,17 +9,18 @@ mod list;
 pub mod names;
 mod reassign;
 mod recover;
-mod tiered_sizes;
+mod sizes;
+mod two_replicas;
 
 pub use reassign::ongoing_reassignments;
 
 use crate::output::Target;
 use crate::settings::{self, Assignment, assignment};
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::Write;
-use tidelog_client::{Admin, ConfigChange, ConfigResource, Error, TopicInfo};
+use tidelog_client::{Admin, ConfigChange, ConfigResource, TopicInfo};
 
 #[derive(Debug, Args)]
 #[command(
@@ -77,9 +79,9 @@ enum Command {
                       tidelog topic recover orders --read-only\n  \
                       tidelog topic recover orders --take-over --config retention.ms=-1")]
     Recover(recover::Recover),
-    /// Delete topics with all their records
+    /// Delete topics with all their records, queues and subscriptions
     #[command(after_help = "Example:\n  tidelog topic delete orders")]
-    Delete(Delete),
+    Delete(delete::Delete),
 }
 
 #[derive(Debug, Args)]
@@ -98,12 +100,6 @@ struct Alter {
     /// Validate the changes to settings without applying them
     #[arg(long, alias = "validate-only", conflicts_with = "partitions")]
     dry_run: bool,
-}
-
-#[derive(Debug, Args)]
-struct Delete {
-    #[arg(required = true)]
-    names: Vec<String>,
 }
 
 impl Topic {
@@ -193,28 +189,6 @@ fn too_few_replicas(name: &str, replicas: usize, min_isr: i64) -> Option<String>
          writes with acks=all are rejected as soon as one replica is unavailable; fix this with \
          `tidelog topic alter {name} --config min.insync.replicas={majority}`"
     ))
-}
-
-impl Delete {
-    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        names::reject_patterns(admin, &self.names).await?;
-        let mut failed = Vec::new();
-        for (name, result) in admin.delete_topics(&self.names).await? {
-            match result {
-                Ok(()) => print_result(json, &name, "deleted")?,
-                Err(Error::UnknownTopic { topic }) => {
-                    let topics = admin.list_topics().await?;
-                    let known: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
-                    failed.push(names::unknown(&topic, &known));
-                }
-                Err(error) => failed.push(error.to_string()),
-            }
-        }
-        if !failed.is_empty() {
-            bail!("{}", failed.join("; "));
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -173,7 +173,11 @@ async fn queue_pages(cluster: &Cluster) -> Result<()> {
         ("/ui/queues?find=shown", row),
         (
             "/ui/queues/shown",
-            ["Declared as shown", "1 worker", "max_length=9"],
+            ["Declared as shown", "1 worker", "a consumer at broker 1"],
+        ),
+        (
+            "/ui/queues/shown/settings",
+            ["max.length", ">9<", "this queue"],
         ),
         (
             "/ui/queues/shown/next",

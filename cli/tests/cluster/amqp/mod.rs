@@ -34,7 +34,7 @@ async fn cluster(brokers: BrokerId) -> Result<Cluster> {
     .await
 }
 
-async fn connect(cluster: &Cluster, broker: BrokerId) -> Result<Client> {
+pub async fn connect(cluster: &Cluster, broker: BrokerId) -> Result<Client> {
     let address = cluster.broker(broker).listener("amqp.listeners")?;
     Client::connect(address).await
 }

@@ -4,6 +4,7 @@
 //! `access` run the same scenarios against every row. The other modules test what only some have.
 
 mod access;
+mod inspection;
 mod listeners;
 mod memory;
 mod owners;

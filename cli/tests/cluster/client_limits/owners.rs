@@ -15,18 +15,18 @@ use tidelog_amqp091::codec::Properties;
 use tidelog_amqp091::codec::method::ConfirmSelect;
 use tidelog_tests::wait;
 
-const TOKEN: &str = "token=hidden-0123456789";
+pub const TOKEN: &str = "token=hidden-0123456789";
 
 /// A webhook, a push subscription and an SNS subscription, which post to one receiver.
-struct Forwarders {
+pub struct Forwarders {
     receiver: Receiver,
-    secret: String,
+    pub secret: String,
     topic_arn: String,
     url: String,
 }
 
 impl Forwarders {
-    async fn create(site: &Site, owner: &Login) -> Result<Forwarders> {
+    pub async fn create(site: &Site, owner: &Login) -> Result<Forwarders> {
         let mut receiver = Receiver::start(|_| status(200)).await?;
         receiver.url += &format!("?{TOKEN}");
         let url = receiver.url.clone();

@@ -206,6 +206,10 @@ pub async fn operators_move_groups(cluster: &Cluster) -> Result<()> {
     run(cluster, "queue purge redis.moved.g")?;
     assert_eq!(client.call(READ).await?, Value::Null);
     assert_eq!(client.call("XPENDING moved g").await?[0], 2);
+    let described = run(cluster, "queue describe redis.moved.g --json")?;
+    let described: Value = serde_json::from_str(&described)?;
+    let counts = ["depth", "waiting", "in_flight", "workers"].map(|name| described[name].clone());
+    assert_eq!(counts, [2, 0, 2, 1]);
     run(cluster, "queue seek redis.moved.g --to earliest")?;
     assert_eq!(client.call("XPENDING moved g").await?[0], 0);
     assert_eq!(client.call(READ).await?, first);

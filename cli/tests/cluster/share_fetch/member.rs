@@ -146,6 +146,7 @@ impl Member {
                     acknowledgement_batches: batches,
                 }],
             }],
+            is_rest_unseen: false,
         };
         let response = self.wire.call(&request, VERSION).await?;
         if response.error_code == 0 {

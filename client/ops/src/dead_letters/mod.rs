@@ -11,11 +11,12 @@ mod report;
 mod scan;
 
 pub use plan::Risk;
-pub use record::DeadLetter;
+pub use record::{DeadLetter, Declared};
 pub use report::{Counts, Report, Row};
 pub use scan::{Chunk, DeadLetterFilter, OffsetRanges, Scan};
 
 use crate::boxed;
+use crate::queue::{dead_letter_topic, declaration};
 use crate::reader::{ClientSettings, Reader};
 use checkpoint::Checkpoint;
 use plan::Planner;
@@ -24,9 +25,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_client::{Admin, TopicPartition};
 
-/// The consumer group whose committed offsets record which dead letters have been redriven.
-pub const CHECKPOINT_GROUP: &str = "tidelog-redrive";
-/// The retention of that group's offsets, which must outlive every dead letter regardless of how
+pub use tidelog_proto_kafka::dead_letters::CHECKPOINT_GROUP;
+
+/// The retention of the checkpoint group's offsets, which must outlive every dead letter regardless of how
 /// the group is used.
 const CHECKPOINT_RETENTION: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The number of dead letters per checkpoint. After an interrupted run, the next run may redrive up
@@ -48,6 +49,39 @@ pub enum Error {
         "the redrive progress of {0} does not fit into the offset metadata of group {CHECKPOINT_GROUP:?}"
     )]
     CheckpointTooLarge(TopicPartition),
+}
+
+/// Returns the topics that a queue's dead letters go to. Only an exchange can have several.
+///
+/// # Errors
+/// Fails if a request to the cluster fails.
+#[boxed]
+pub async fn topics_of(admin: &Admin, queue: &str) -> tidelog_client::Result<Vec<String>> {
+    match declaration(admin, queue).await {
+        Some(declared) => Ok(declared.dead_letter_topics),
+        None => Ok(Vec::from_iter(dead_letter_topic(admin, queue).await?)),
+    }
+}
+
+/// Returns the commands that give a queue a target for its dead letters.
+#[must_use]
+pub fn setup_commands(queue: &str, is_declared: bool) -> [String; 2] {
+    match is_declared {
+        true => [
+            "tidelog queue create NAME".to_owned(),
+            format!(
+                "tidelog queue alter {queue} --config dead.letter.exchange= --config dead.letter.routing.key=NAME"
+            ),
+        ],
+        false => [
+            format!(
+                "tidelog topic create dlq.{queue} --config errors.deadletterqueue.group.enable=true"
+            ),
+            format!(
+                "tidelog group alter {queue} --config errors.deadletterqueue.topic.name=dlq.{queue}"
+            ),
+        ],
+    }
 }
 
 /// The selected dead letters of one topic that have not been redriven yet.
@@ -89,6 +123,7 @@ impl DeadLetterSet {
     }
 
     /// Accepts the dead letters of this queue even if it has another dead-letter topic by now.
+    /// Unsigned dead letters are redriven only to this queue.
     pub fn trust_queue(&mut self, group: Option<String>) {
         self.planner.selected_group = group;
     }
@@ -98,7 +133,13 @@ impl DeadLetterSet {
     /// # Errors
     /// Fails if no broker responds.
     pub async fn scan(&self) -> Result<Scan<'_>, Error> {
-        let scan = Scan::begin(&self.clients, &self.filter, &self.ranges, &self.checkpoints);
+        let scan = Scan::begin(
+            &self.admin,
+            &self.clients,
+            &self.filter,
+            &self.ranges,
+            &self.checkpoints,
+        );
         Ok(scan.await?)
     }
 
@@ -125,7 +166,7 @@ impl DeadLetterSet {
             for (offset, dead_letter) in &chunk.letters {
                 let action = planner.action(dead_letter);
                 report.count(dead_letter, action, planner.topic_for(dead_letter));
-                if action.is_final() {
+                if action.is_final() && !dead_letter.is_queued() {
                     checkpoints.insert(*offset..offset + 1);
                 }
             }
@@ -160,15 +201,22 @@ impl DeadLetterSet {
             for batch in chunk.letters.chunks(CHECKPOINT_INTERVAL) {
                 let dead_letters: Vec<&DeadLetter> =
                     batch.iter().map(|(_, dead_letter)| dead_letter).collect();
-                let actions = redriver.redrive(&dead_letters).await?;
+                let actions = redriver
+                    .redrive(&chunk.topic_partition, &dead_letters)
+                    .await?;
                 let of_partition = record_ignored(&mut checkpoints, &chunk);
                 for ((offset, dead_letter), action) in batch.iter().zip(actions) {
                     report.count(dead_letter, action, self.planner.topic_for(dead_letter));
-                    if action.is_final() {
+                    if action.is_final() && !dead_letter.is_queued() {
                         of_partition.insert(*offset..offset + 1);
                     }
                 }
-                commit(&self.admin, &chunk.topic_partition, &checkpoints).await?;
+                if !dead_letters
+                    .iter()
+                    .all(|dead_letter| dead_letter.is_queued())
+                {
+                    commit(&self.admin, &chunk.topic_partition, &checkpoints).await?;
+                }
                 on_progress(report.total());
             }
         }

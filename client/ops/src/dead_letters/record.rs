@@ -3,12 +3,14 @@
 //! Two formats are supported. Share groups (KIP-1191) write headers that start with `__dlq.errors.`
 //! and may omit the record's contents. This project's client writes headers that start with `dlq.`
 //! for consumer groups, and includes the whole record.
+//! The history of a declared queue's dead letter is parsed by the broker that stores it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tidelog_client::{ConsumerRecord, Header, Record, TopicPartition};
+use tidelog_proto_kafka::dead_letters::DeadLetterHistory;
 
 /// A parsed dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +22,7 @@ pub struct DeadLetter {
     /// The original topic's ID. Absent in dead letters from Apache Kafka, consumer groups and older
     /// releases.
     pub topic_id: Option<[u8; 16]>,
+    /// The original record's offset, or -1 if it is unknown.
     pub offset: i64,
     pub reason: String,
     /// The delivery count, which consumer groups do not record.
@@ -28,6 +31,21 @@ pub struct DeadLetter {
     pub written_ms: i64,
     /// A copy of the record that can be produced again; `None` if the dead letter has only headers.
     pub copy: Option<Record>,
+    /// Whether a client may have written the other fields, because no broker has signed them.
+    pub is_unsigned: bool,
+    /// `None` unless the dead letter is that of a declared queue.
+    pub declared: Option<Declared>,
+}
+
+/// What the broker needs to redrive the dead letter of a declared queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Declared {
+    /// The dead letter's own offset.
+    pub stored_at: i64,
+    /// Whether it is in a queue, from which the redrive removes it.
+    pub is_queued: bool,
+    /// Whether the original is redelivered if the topic still has it.
+    pub prefers_original: bool,
 }
 
 /// The header names of one format.
@@ -57,6 +75,7 @@ const CONSUMER_HEADERS: HeaderNames = HeaderNames {
     group: None,
 };
 
+const DEATHS: &str = "tl.deaths";
 const TOPIC_ID: &str = "__dlq.errors.topic.id";
 /// Marks a copy that was redriven for one queue.
 const REDRIVE_GROUP: &str = "__dlq.redrive.group";
@@ -68,6 +87,38 @@ impl DeadLetter {
     /// Returns `None` if the record is not a dead letter.
     pub fn read(record: &ConsumerRecord) -> Option<DeadLetter> {
         DeadLetter::from_share_group(record).or_else(|| DeadLetter::from_consumer(record))
+    }
+
+    /// Whether the record claims to be a dead letter that a broker has written.
+    pub(super) fn needs_inspection(record: &ConsumerRecord) -> bool {
+        let mut names = record.headers.iter().map(|header| &*header.key);
+        names.any(|name| name == DEATHS || name == SHARE_GROUP_HEADERS.topic)
+    }
+
+    pub(super) fn from_history(record: &ConsumerRecord, history: &DeadLetterHistory) -> DeadLetter {
+        let topic_partition =
+            TopicPartition::new(history.topic.as_str(), history.original_partition);
+        DeadLetter {
+            group: Some(history.queue.to_string()),
+            topic_id: Some(history.original_topic_id.into_bytes()),
+            offset: history.original_offset,
+            reason: history.reason.to_string(),
+            delivery_count: None,
+            written_ms: record.timestamp_ms,
+            copy: Some(duplicate(record, &topic_partition)),
+            topic_partition,
+            is_unsigned: false,
+            declared: Some(Declared {
+                stored_at: record.offset,
+                is_queued: history.is_queued,
+                prefers_original: history.prefers_original,
+            }),
+        }
+    }
+
+    /// Whether the dead letter is in a queue, so that its redrive needs no checkpoint.
+    pub(super) fn is_queued(&self) -> bool {
+        self.declared.is_some_and(|declared| declared.is_queued)
     }
 
     fn from_share_group(record: &ConsumerRecord) -> Option<DeadLetter> {
@@ -117,6 +168,8 @@ impl DeadLetter {
             delivery_count: names.delivery_count.and_then(|name| number(record, name)),
             written_ms: record.timestamp_ms,
             copy: None,
+            is_unsigned: false,
+            declared: None,
             group,
         })
     }

@@ -38,7 +38,76 @@ impl<'a> Redriver<'a> {
     ///
     /// # Errors
     /// Fails if a record cannot be redriven; others may have been redriven.
-    pub async fn redrive(&mut self, dead_letters: &[&DeadLetter]) -> Result<Vec<RedriveAction>> {
+    pub async fn redrive(
+        &mut self,
+        stored_in: &TopicPartition,
+        dead_letters: &[&DeadLetter],
+    ) -> Result<Vec<RedriveAction>> {
+        let mut plain = dead_letters.to_vec();
+        plain.retain(|dead_letter| dead_letter.declared.is_none());
+        let mut of_plain = self.redrive_plain(&plain).await?.into_iter();
+        let of_declared = self.redrive_declared(stored_in, dead_letters).await?;
+        let actions = dead_letters
+            .iter()
+            .filter_map(|dead_letter| match dead_letter.declared {
+                Some(declared) => of_declared.get(&declared.stored_at).copied(),
+                None => of_plain.next(),
+            });
+        Ok(actions.collect())
+    }
+
+    /// Lets the broker redrive the dead letters of declared queues. Returns the actions by the dead
+    /// letters' own offsets.
+    async fn redrive_declared(
+        &mut self,
+        stored_in: &TopicPartition,
+        dead_letters: &[&DeadLetter],
+    ) -> Result<BTreeMap<i64, RedriveAction>> {
+        let mut actions = BTreeMap::new();
+        let mut calls: BTreeMap<(&str, bool), Vec<i64>> = BTreeMap::new();
+        for dead_letter in dead_letters {
+            let (Some(declared), Some(queue)) = (dead_letter.declared, &dead_letter.group) else {
+                continue;
+            };
+            let mut action = self.planner.action(dead_letter);
+            if matches!(
+                action,
+                RedriveAction::Redeliver | RedriveAction::CopyForQueue
+            ) {
+                let fallback = self.planner.action_without_original(dead_letter);
+                let may_copy = fallback == RedriveAction::CopyForQueue;
+                calls
+                    .entry((queue, may_copy))
+                    .or_default()
+                    .push(declared.stored_at);
+                action = if may_copy {
+                    RedriveAction::Taken
+                } else {
+                    fallback
+                };
+            }
+            actions.insert(declared.stored_at, action);
+        }
+        for ((queue, may_copy), offsets) in calls {
+            let done = self
+                .admin
+                .redrive_dead_letters(stored_in, &offsets, queue, may_copy)
+                .await?;
+            actions.extend(
+                done.redelivered
+                    .iter()
+                    .map(|at| (*at, RedriveAction::Redeliver)),
+            );
+            actions.extend(
+                done.copied
+                    .iter()
+                    .map(|at| (*at, RedriveAction::CopyForQueue)),
+            );
+        }
+        Ok(actions)
+    }
+
+    async fn redrive_plain(&mut self, dead_letters: &[&DeadLetter]) -> Result<Vec<RedriveAction>> {
         let lost = redeliver(self.admin, self.planner, dead_letters).await?;
         let actions = dead_letters.iter().enumerate().map(|(index, dead_letter)| {
             if lost.contains(&index) {

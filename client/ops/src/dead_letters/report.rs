@@ -46,12 +46,18 @@ pub struct Report {
     pub deferred: BTreeMap<String, u64>,
     /// The counts of dead letters that are redriven only if forced, by target topic and risk.
     pub skipped: BTreeMap<(String, Risk), u64>,
+    /// The number of dead letters that consumers of their dead-letter queue hold or have taken.
+    pub taken: u64,
+    /// Whether the dead letters are in a queue, which they leave when they are redriven.
+    pub is_queued: bool,
 }
 
 impl Report {
     /// Counts one dead letter. `topic` is the target of a copy.
     pub(super) fn count(&mut self, dead_letter: &DeadLetter, action: RedriveAction, topic: String) {
+        self.is_queued |= dead_letter.is_queued();
         match action {
+            RedriveAction::Taken => self.taken += 1,
             RedriveAction::Redeliver => self.row(dead_letter).redelivered += 1,
             RedriveAction::CopyForQueue => {
                 self.row(dead_letter).copied += 1;

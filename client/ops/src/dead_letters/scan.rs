@@ -8,6 +8,7 @@ use crate::{Offsets, position};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 use tidelog_client::{Admin, Consumer, Fetched, Isolation, Result, StartPosition, TopicPartition};
+use tidelog_proto_kafka::dead_letters::DeadLetterResponse;
 
 /// A predicate on a dead letter and its own partition and offset.
 pub type Predicate = dyn Fn(&TopicPartition, i64, &DeadLetter) -> bool + Send + Sync;
@@ -35,11 +36,13 @@ pub struct Chunk {
     pub ignored: Vec<Range<i64>>,
 }
 
-/// A record's offset and its [origin](DeadLetter::origin).
-type RecordId = (i64, Option<u64>);
+/// A record's offset, its [origin](DeadLetter::origin), and whether its dead letter is unsigned. A
+/// forged dead letter must not hide a signed one.
+type RecordId = (i64, Option<u64>, bool);
 
 /// A single pass over the selected offset ranges.
 pub struct Scan<'a> {
+    admin: &'a Admin,
     filter: &'a DeadLetterFilter,
     consumer: Consumer,
     checkpoints: BTreeMap<TopicPartition, Checkpoint>,
@@ -122,6 +125,7 @@ impl DeadLetterFilter {
 
 impl<'a> Scan<'a> {
     pub(super) async fn begin(
+        admin: &'a Admin,
         clients: &ClientSettings,
         filter: &'a DeadLetterFilter,
         scan_ranges: &OffsetRanges,
@@ -134,6 +138,7 @@ impl<'a> Scan<'a> {
                 .collect(),
             checkpoints: checkpoints.clone(),
             consumer: consumer(clients).await?,
+            admin,
             filter,
             is_assigned: false,
             seen: HashMap::new(),
@@ -175,7 +180,21 @@ impl<'a> Scan<'a> {
         } else if let Some((_, range)) = self.left.last_mut() {
             range.start = fetched.next_offset;
         }
-        Ok(Some(self.select(topic_partition, range, fetched)))
+        let claimed = fetched
+            .records
+            .iter()
+            .filter(|record| record.offset < range.end && DeadLetter::needs_inspection(record));
+        let offsets = Vec::from_iter(claimed.map(|record| record.offset));
+        let inspected = self
+            .admin
+            .inspect_dead_letters(&topic_partition, &offsets)
+            .await?;
+        Ok(Some(self.select(
+            topic_partition,
+            range,
+            fetched,
+            &inspected.unwrap_or_default(),
+        )))
     }
 
     /// Returns where another scan should resume, or `None` if everything was scanned.
@@ -191,6 +210,7 @@ impl<'a> Scan<'a> {
         topic_partition: TopicPartition,
         range: Range<i64>,
         fetched: Fetched,
+        inspected: &DeadLetterResponse,
     ) -> Chunk {
         let mut chunk = Chunk {
             letters: Vec::new(),
@@ -215,15 +235,30 @@ impl<'a> Scan<'a> {
             let predicate = |dead_letter: &DeadLetter| {
                 (self.filter.predicate)(&chunk.topic_partition, record.offset, dead_letter)
             };
-            let Some(dead_letter) = DeadLetter::read(record).filter(predicate) else {
+            let histories = &inspected.histories;
+            let dead_letter = match histories.binary_search_by_key(&record.offset, |it| it.offset) {
+                Ok(at) => Some(DeadLetter::from_history(record, &histories[at])),
+                Err(_) => DeadLetter::read(record),
+            };
+            let Some(mut dead_letter) = dead_letter.filter(predicate) else {
                 continue;
             };
+            dead_letter.is_unsigned = dead_letter.group.is_some()
+                && inspected.unsigned.binary_search(&record.offset).is_ok();
             let of = (
                 dead_letter.group.clone(),
                 dead_letter.topic_partition.clone(),
             );
-            let id = (dead_letter.offset, dead_letter.origin());
-            if self.seen.entry(of).or_default().insert(id) {
+            let id = (
+                dead_letter.offset,
+                dead_letter.origin(),
+                dead_letter.is_unsigned,
+            );
+            // A duplicate in a queue must be redriven too, because it would otherwise stay there.
+            if dead_letter.is_queued()
+                || dead_letter.offset < 0
+                || self.seen.entry(of).or_default().insert(id)
+            {
                 self.taken += 1;
                 chunk.letters.push((record.offset, dead_letter));
             } else {

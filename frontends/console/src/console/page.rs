@@ -15,6 +15,7 @@ pub enum Section {
     Exchanges,
     Webhooks,
     Schemas,
+    Connections,
     Brokers,
     Links,
     Access,
@@ -24,7 +25,7 @@ pub enum Section {
 
 impl Section {
     /// The menu entries: section, URL and label.
-    const MENU: [(Section, &'static str, &'static str); 10] = [
+    const MENU: [(Section, &'static str, &'static str); 11] = [
         (Section::Overview, "/ui/", "Overview"),
         (Section::Topics, "/ui/topics", "Topics"),
         (Section::Groups, "/ui/groups", "Groups"),
@@ -32,6 +33,7 @@ impl Section {
         (Section::Exchanges, "/ui/exchanges", "Exchanges"),
         (Section::Webhooks, "/ui/webhooks", "Webhooks"),
         (Section::Schemas, "/ui/schemas", "Schemas"),
+        (Section::Connections, "/ui/connections", "Connections"),
         (Section::Brokers, "/ui/brokers", "Brokers"),
         (Section::Links, "/ui/links", "Links"),
         (Section::Access, "/ui/access", "Access"),

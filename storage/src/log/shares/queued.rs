@@ -58,7 +58,8 @@ impl DeadReason {
 /// milliseconds since the Unix epoch, and 0 means none.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct QueueInfo {
-    /// The id of the subscription whose progress this is, or 0.
+    /// The id of the subscription whose progress this is, or 0. From `metadata.version` 9, a queue
+    /// on an older topic stores its id too.
     #[prost(uint64, tag = "1")]
     pub subscription: u64,
     /// The number of seeks.

@@ -10,6 +10,7 @@
 //! | `heartbeat` | ShareGroupHeartbeat, including leaving |
 //! | `target`, `assignor` | the target assignment |
 //! | `topics` | the topics that the group uses, and operations on them |
+//! | `queues` | the deletion of a group with its declared queue |
 //! | `remote` | requests from partition leaders to the coordinator |
 //! | `group`, `member` | the state, changed only by `ShareGroup::apply` |
 //! | `records` | the stored formats |
@@ -23,6 +24,7 @@ pub mod group;
 pub mod heartbeat;
 pub mod member;
 mod protocol;
+mod queues;
 pub mod records;
 pub mod remote;
 pub mod settings;

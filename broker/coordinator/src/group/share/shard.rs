@@ -16,7 +16,7 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use uuid::Uuid;
 
-fn write(id: &str, changes: &[Change], effects: &mut Effects<GroupResponse>) {
+pub(super) fn write(id: &str, changes: &[Change], effects: &mut Effects<GroupResponse>) {
     for change in changes {
         effects.write(change.encode(id));
     }
@@ -28,7 +28,7 @@ impl GroupShard {
     }
 
     /// The group, if it is a share group.
-    fn share(&mut self, id: &str) -> Option<&mut ShareGroup> {
+    pub(super) fn share(&mut self, id: &str) -> Option<&mut ShareGroup> {
         match self.groups.get_mut(id)? {
             Group::Share(group) => Some(group),
             _ => None,
@@ -62,6 +62,10 @@ impl GroupShard {
         let exists = self.groups.contains_key(id);
         let group = if heartbeat.is_joining() {
             self.share_or_new(id)?
+        } else if !exists && self.evicted_groups.contains(id) {
+            // This error makes a consumer join again, whereas an unknown group is fatal.
+            let message = format!("Group {id} was deleted with its queue.");
+            return Err(ApiError::new(ResponseError::UnknownMemberId, message));
         } else {
             self.share(id).ok_or_else(|| not_share(id, exists))?
         };
@@ -72,6 +76,7 @@ impl GroupShard {
             group.heartbeat(cx, heartbeat, &mut changes)?
         };
         write(id, &changes, effects);
+        self.follow_queue(turn, id, effects);
         self.reschedule_member_timer(id);
         Ok(reply)
     }
@@ -169,6 +174,7 @@ impl GroupShard {
         };
         let topics = group.apply_topics_operation(turn, operation, &mut changes)?;
         write(id, &changes, effects);
+        self.follow_queue(turn, id, effects);
         Ok(topics)
     }
 

@@ -29,6 +29,15 @@ pub struct UsedTopics {
     pub used: BTreeMap<Uuid, UsedTopic>,
     /// The names of the topics in which the group's state is being deleted.
     pub deleting: BTreeMap<Uuid, String>,
+    /// The declared queue that the group belongs to, from `metadata.version` 9.
+    pub queue: Option<OwningQueue>,
+}
+
+/// The ids of a declared queue and of its topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OwningQueue {
+    pub id: u64,
+    pub topic: Uuid,
 }
 
 impl UsedTopics {
@@ -172,7 +181,7 @@ impl ShareGroup {
         self.set_topics(next, changes);
     }
 
-    fn set_topics(&mut self, next: UsedTopics, changes: &mut Vec<Change>) {
+    pub(super) fn set_topics(&mut self, next: UsedTopics, changes: &mut Vec<Change>) {
         if next != self.topics {
             self.change(changes, Change::Topics(Some(next)));
         }

@@ -25,6 +25,7 @@ use tidelog_broker_metadata::config::topic::{TopicSource, effective, listed};
 use tidelog_broker_metadata::config::validate::broker_setting;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::topic_name::check_topic_name;
+use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_replication::BrokerId;
 
 /// Kafka's `ConfigResource.Type` ids.
@@ -75,6 +76,8 @@ pub async fn try_handle(
     fields.extend(super::catalog_backup::handle(context, tagged, true).await);
     fields.extend(super::cluster_balance::handle(context, tagged).await);
     fields.extend(super::cluster_check::handle(context, tagged).await);
+    fields.extend(super::inspection::handle(context, tagged).await);
+    fields.extend(super::dead_letters::handle(context, tagged, true).await);
     fields.extend(super::links::handle(context, tagged, true).await);
     let response = DescribeConfigsResponse::default().with_results(results);
     Ok(response.with_unknown_tagged_fields(fields))
@@ -180,10 +183,22 @@ fn describe(
             let nothing = Default::default();
             // A group can have configs before it has members.
             let own = image.group_configs.get(name).unwrap_or(&nothing);
+            let queue = group_settings::queue_of(image, name);
+            let describe = |s: &TopicSetting| {
+                let Some((queue, superseded)) = queue.zip(Superseded::find(s.name)) else {
+                    return resource_config(context, image, (own, SOURCE_GROUP), s, requested);
+                };
+                let value = superseded.effective(image, queue);
+                let source = match own.get(s.name) == Some(&value) {
+                    true => SOURCE_GROUP,
+                    false => source_code(TopicSource::Default),
+                };
+                entry(s.name, Some(&value), source, s.kind, s.doc, true, requested)
+            };
             Ok(GROUP
                 .iter()
                 .filter(|s| requested.includes(s.name))
-                .map(|s| resource_config(context, image, (own, SOURCE_GROUP), s, requested))
+                .map(describe)
                 .collect())
         }
         broker_loggers::RESOURCE => {

@@ -33,6 +33,7 @@ use tidelog_broker_metadata::config::validate::{
 use tidelog_broker_metadata::config::{CORDONED, DECOMMISSION, MAINTENANCE};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::links::settings_objection;
+use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_replication::BrokerId;
 
 const SET: i8 = 0;
@@ -102,6 +103,7 @@ pub async fn handle(
     let tagged = &request.unknown_tagged_fields;
     let mut fields = catalog_queues::handle(context, tagged, false).await;
     fields.extend(super::catalog_backup::handle(context, tagged, false).await);
+    fields.extend(super::dead_letters::handle(context, tagged, false).await);
     fields.extend(super::links::handle(context, tagged, false).await);
     fields.extend(super::force_recover::handle(context, tagged).await);
     fields.extend(super::release::handle(context, tagged).await);
@@ -262,6 +264,17 @@ fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Resul
         ));
     }
     let image = context.broker.cluster.metadata.load();
+    for (setting, value) in changes {
+        if let Some(queue) = group_settings::queue_of(&image, name)
+            && let Some((superseded, value)) = Superseded::find(setting).zip(value.as_ref())
+            && *value != superseded.effective(&image, queue)
+        {
+            let remedy = superseded.remedy;
+            let message =
+                format!("{setting} has no effect on the declared queue '{name}'; {remedy}");
+            return Err(ApiError::new(ResponseError::InvalidConfig, message));
+        }
+    }
     let own = changed(image.group_configs.get(name), changes);
     check_group_settings(&own, &context.broker.cluster.config, &image.broker_configs)
         .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))

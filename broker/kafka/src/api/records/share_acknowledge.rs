@@ -86,7 +86,7 @@ async fn serve(
         }
     }
     if epoch == LAST_EPOCH {
-        shares.close_session(&session).await;
+        shares.close_session(&session, request.is_rest_unseen).await;
     }
     let endpoints = leaders.endpoints().into_iter().map(|broker| NodeEndpoint {
         node_id: broker.id.0,

@@ -36,7 +36,6 @@ pub async fn acknowledge(
         let outcome: BoxFuture<'static, _> = match checked {
             Ok(all) if all.is_empty() => Box::pin(std::future::ready(Ok(()))),
             Ok(all) => {
-                session.note_acknowledgement();
                 let (acknowledged, unwritten) =
                     apply(&context.broker.shares, session, partition_key, all).await;
                 all_unwritten.extend(unwritten);

@@ -85,7 +85,7 @@ async fn serve(
     unwritten.iter().for_each(DeferredAck::flush);
     let response = build_response(context, results, pending).await;
     if epoch == LAST_EPOCH {
-        context.broker.shares.close_session(&session).await;
+        context.broker.shares.close_session(&session, false).await;
     }
     Ok(ShareFetchResult {
         lock_ms: lock_ms(context, group),

@@ -12,6 +12,7 @@ use super::{Catalog, stream_retention};
 use crate::metadata::command::{AlterCatalog, DeleteTopic, Rejection, Reply, TopicRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::state_machine::{create_topic, delete_topic};
+use crate::metadata::version::FIRST_WITH_QUEUE_GROUPS;
 use crate::topic_name::TEMPORARY_QUEUES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -136,7 +137,10 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
         CatalogChange::DeleteNamespace(name) => delete_namespace(image, &name),
         CatalogChange::CreateQueue(record) => create_queue(image, record.queue(), topic),
         CatalogChange::AlterQueue(alter) => alter_queue(image, *alter),
-        CatalogChange::DeleteQueue(id) => Ok(delete_queues(image, &[QueueId(id)])),
+        CatalogChange::DeleteQueue(id) => {
+            remove_offset_reset(image, QueueId(id));
+            Ok(delete_queues(image, &[QueueId(id)]))
+        }
         CatalogChange::DeleteOwnedQueues(owner) => {
             let owned: Vec<_> = image.catalog.queues_owned_by(owner.owner()).collect();
             Ok(end_owned_queues(image, &owned))
@@ -399,6 +403,23 @@ fn delete_exchange(image: &mut MetadataImage, command: &DeleteExchange) -> Appli
     let namespace = command.namespace.as_str().into();
     remove(image, vec![(namespace, Target::Exchange(name.into()))]);
     Ok(true)
+}
+
+/// Kafka consumers that outlive their queue form a new share group. It must not start at the oldest
+/// record of a topic that stays, because it would repeat all finished jobs.
+fn remove_offset_reset(image: &mut MetadataImage, id: QueueId) {
+    if image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS
+        && let Some(queue) = image.catalog.queue_by_id(id)
+        && queue.has_share_group()
+        && let Some(mut configs) = image.group_configs.get(&queue.resource).cloned()
+        && configs.remove("share.auto.offset.reset").is_some()
+    {
+        let group = queue.resource.clone();
+        image.group_configs.remove(&group);
+        if !configs.is_empty() {
+            image.group_configs.insert(group, configs);
+        }
+    }
 }
 
 /// Deletes the queues, and returns whether any of them existed.

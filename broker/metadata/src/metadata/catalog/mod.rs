@@ -11,6 +11,7 @@ pub mod backup;
 mod changes;
 pub mod commands;
 pub mod copies;
+mod dead_letters;
 mod documents;
 pub(super) mod growth;
 mod namespace;

@@ -46,7 +46,7 @@ pub struct BindingEntry {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BindingKey {
     pub source: Arc<str>,
-    target: Target,
+    pub target: Target,
     key: Box<str>,
     /// The binding's arguments, sorted and encoded.
     arguments: Bytes,

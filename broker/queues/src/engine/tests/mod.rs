@@ -6,6 +6,7 @@ mod conservation;
 mod consumers;
 mod dead_letters;
 mod groups;
+mod redrive;
 mod scheduling;
 mod selectors;
 mod sessions;

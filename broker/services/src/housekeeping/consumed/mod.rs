@@ -20,6 +20,7 @@ use tidelog_broker_coordinator::group::{GroupResponse, GroupShard, Request};
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TEMPORARY_QUEUES};
 use tidelog_messaging::catalog::QueueKind;
+use tidelog_proto_kafka::dead_letters::CHECKPOINT_GROUP;
 use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, GroupId, Partition, Role};
 use tidelog_storage::log::{OffsetSet, PartitionLog};
@@ -257,7 +258,11 @@ pub async fn local_commits(
         let Ok(Ok(GroupResponse::Progress(progress))) = response.await else {
             return None;
         };
-        for (name, committed) in progress.into_iter().flat_map(|group| group.topics) {
+        // The offsets of redrives are those of no reader, and would keep dead letters for good.
+        let readers = progress
+            .into_iter()
+            .filter(|it| it.group != CHECKPOINT_GROUP);
+        for (name, committed) in readers.flat_map(|group| group.topics) {
             let topic = image.topic(&name);
             let Some(topic) = topic.filter(|t| settings.topic(t).retention_consumed_ms.is_some())
             else {

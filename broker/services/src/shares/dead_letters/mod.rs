@@ -2,9 +2,8 @@
 //! topic. [`crate::dead_letters`] writes them.
 
 mod pending;
-pub mod redrive;
 pub mod topic;
 
 pub use pending::{Blocked, DeadLetters, Source};
-pub use redrive::is_for_other_group;
+pub use tidelog_broker_queues::redriven::is_for_other_group;
 pub use topic::DeadLetterError;

@@ -47,6 +47,8 @@ pub enum DeadLetterError {
     AppendFailed { name: String, reason: String },
     #[error("cannot read the records to copy into dead letters")]
     Unreadable,
+    #[error("cannot create the key that signs dead letters: {0}")]
+    NoKey(String),
 }
 
 /// Checks that `name` is allowed for a dead-letter topic.

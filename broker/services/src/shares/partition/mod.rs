@@ -253,8 +253,12 @@ impl SharePartition {
     }
 
     /// Releases the records of a `member` that has closed its session.
-    pub fn close(self: &Arc<Self>, member: &str) -> BoxFuture<'static, Result<(), ShareError>> {
-        self.change(|state, config, now| Ok(state.close(member, config, now)))
+    pub fn close(
+        self: &Arc<Self>,
+        member: &str,
+        is_first_attempted: bool,
+    ) -> BoxFuture<'static, Result<(), ShareError>> {
+        self.change(|state, config, now| Ok(state.close(member, is_first_attempted, config, now)))
     }
 
     pub(super) fn suspects(&self, member: &str) -> Suspects {

@@ -5,7 +5,7 @@
 //! the member's acquired records are released ([`release`]). [`poll`] waits for records.
 
 pub mod poll;
-mod release;
+pub(super) mod release;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +13,7 @@ use super::acquired::MemberLock;
 use kafka_protocol::error::ResponseError;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tidelog_broker_cluster::listeners::session::Session as Connection;
 use tidelog_broker_metadata::api_error::ApiError;
@@ -66,7 +66,6 @@ pub struct ShareSession<C = Connection> {
     /// Increases with each new session.
     number: u64,
     opened: Instant,
-    has_acknowledged: AtomicBool,
     state: Mutex<State<C>>,
     closed: watch::Sender<bool>,
     member_lock: Arc<MemberLock>,
@@ -92,11 +91,6 @@ impl<C> ShareSession<C> {
 
     pub fn member(&self) -> &Arc<str> {
         &self.key.member
-    }
-
-    /// Records that the member has processed a record in this session.
-    pub fn note_acknowledgement(&self) {
-        self.has_acknowledged.store(true, Ordering::Relaxed);
     }
 
     pub fn opened(&self) -> Instant {
@@ -248,7 +242,6 @@ impl<C> Sessions<C> {
             key: key.clone(),
             number: self.last_number.fetch_add(1, Ordering::Relaxed) + 1,
             opened: Instant::now(),
-            has_acknowledged: AtomicBool::new(false),
             state: Mutex::new(State {
                 epoch: next_epoch(FIRST_EPOCH),
                 connection: Arc::downgrade(requester.connection),

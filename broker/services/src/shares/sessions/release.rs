@@ -7,8 +7,6 @@ use crate::shares::dead_letters::Source;
 use crate::shares::{ShareError, SharePartition, Shares};
 use futures_util::future::join_all;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use tidelog_broker_cluster::rpc::Disposition;
 use tidelog_replication::tasks;
 use tokio::sync::MutexGuard;
 
@@ -33,11 +31,11 @@ impl ShareSession {
 
 /// How a session ended.
 #[derive(Clone, Copy)]
-enum EndReason {
-    /// The member closed it after it had processed records.
-    Closed,
-    /// Its connection broke, the member replaced it, or closed it without acknowledging anything. A
-    /// consumer does the last in a crash loop, where any of its records may be the cause.
+pub(in crate::shares) enum EndReason {
+    /// The member closed it. Unless the member says otherwise, its application may have failed on
+    /// the first unacknowledged record of each partition.
+    Closed { is_first_attempted: bool },
+    /// Its connection broke, or the member replaced it.
     Lost,
 }
 
@@ -49,11 +47,11 @@ impl Shares {
             .await;
     }
 
-    /// Ends a session at its member's request.
-    pub async fn close_session(self: &Arc<Self>, session: &ShareSession) {
-        let reason = match session.has_acknowledged.load(Ordering::Relaxed) {
-            true => EndReason::Closed,
-            false => EndReason::Lost,
+    /// Ends a session at its member's request. With `is_rest_unseen`, the member's application has
+    /// seen none of the records that are still acquired.
+    pub async fn close_session(self: &Arc<Self>, session: &ShareSession, is_rest_unseen: bool) {
+        let reason = EndReason::Closed {
+            is_first_attempted: !is_rest_unseen,
         };
         self.end_session(session, reason).await;
     }
@@ -98,19 +96,15 @@ impl Shares {
         // The release takes effect here, before it is committed.
         let mut releases: Vec<_> = queues
             .map(|queue| match reason {
-                EndReason::Closed => {
+                EndReason::Closed { is_first_attempted } => {
                     queue.skip_undeliverable();
-                    queue.close(session.member())
+                    queue.close(session.member(), is_first_attempted)
                 }
                 EndReason::Lost => queue.release(session.member()),
             })
             .collect();
-        let disposition = match reason {
-            EndReason::Closed => Disposition::Release,
-            EndReason::Lost => Disposition::Fail,
-        };
         let queued = acquired.partitions.iter().filter_map(queue_of);
-        releases.extend(queued.map(|queue| self.release_queued(session, queue, disposition)));
+        releases.extend(queued.map(|queue| self.release_queued(session, queue, reason)));
         acquired.partitions.clear();
         drop(acquired);
         // If this fails, another broker is the leader and lets the locks expire.

@@ -6,6 +6,7 @@
 
 mod clocks;
 mod conflicts;
+mod queue_settings;
 pub mod recovery;
 mod redundancy;
 mod write_faults;
@@ -34,6 +35,9 @@ pub async fn run(
     let image = cluster.metadata.load_full();
     // Slow with thousands of partitions.
     let mut findings = blocking(|| redundancy::check(cluster, &image, is_visible));
+    findings.extend(blocking(|| {
+        queue_settings::check(cluster, &image, is_visible)
+    }));
     let of_recovery = recovery::check(cluster, is_visible);
     let (of_brokers, of_recovery) = tokio::join!(ask_brokers(collector, &image), of_recovery);
     findings.extend(of_brokers.into_iter().chain(of_recovery));

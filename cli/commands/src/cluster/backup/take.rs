@@ -291,6 +291,12 @@ async fn groups(
     let listed = admin.list_groups().await?.into_iter();
     let listed = listed.map(|group| (group.group_id, group.kind.eq_ignore_ascii_case("share")));
     let mut is_share: BTreeMap<String, bool> = listed.collect();
+    // The description of a queue's group has the effective settings instead of these stored ones.
+    let mut ignored = BTreeMap::new();
+    if !declared.is_empty() {
+        let queues = admin.list_queues().await?.into_iter();
+        ignored.extend(queues.map(|queue| (queue.name, queue.ignored_settings)));
+    }
     is_share.extend(declared.into_iter().map(|group| (group, true)));
     let mut groups = Vec::new();
     for (group, is_share) in is_share {
@@ -310,8 +316,9 @@ async fn groups(
             .collect();
         let resource = ConfigResource::Group(group.clone());
         let configs = configs_from(admin, &resource, ConfigSource::Group).await;
-        let configs =
+        let mut configs =
             empty_if_rejected(configs).with_context(|| format!("settings of group {group:?}"))?;
+        configs.extend(ignored.remove(&group).unwrap_or_default());
         let mut queue = Vec::new();
         if is_share {
             let read = queues::read(admin, &group, topics).await;

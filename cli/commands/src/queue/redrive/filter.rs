@@ -85,6 +85,8 @@ mod tests {
             delivery_count: None,
             written_ms: 0,
             copy: None,
+            is_unsigned: false,
+            declared: None,
         };
         for (line, group, expected) in [
             ("", None, true),

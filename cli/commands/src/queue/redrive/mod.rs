@@ -11,15 +11,15 @@ use clap::Args;
 use filter::FilterOptions;
 use report::print;
 use tidelog_client::{Admin, ClientConfig};
-use tidelog_ops::dead_letters::{DeadLetterSet, Error};
-use tidelog_ops::queue::{DEAD_LETTER_TOPIC_CONFIG, dead_letter_topic};
+use tidelog_ops::dead_letters::{DeadLetterSet, Error, setup_commands};
+use tidelog_ops::queue::dead_letter_topic;
 
 #[derive(Debug, Args)]
 pub struct Redrive {
     /// Queue whose dead letters to redrive; if omitted, those of all queues in the --dead-letter-topic topic
     #[arg(required_unless_present = "dead_letter_topic")]
     group: Option<String>,
-    /// Dead-letter topic, if different from the one configured for the queue
+    /// Dead-letter topic or queue, if different from the one configured for the queue
     #[arg(long, alias = "letters", value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     #[command(flatten)]
@@ -31,7 +31,8 @@ pub struct Redrive {
     #[arg(long = "dry-run", alias = "validate-only", conflicts_with = "execute")]
     _dry_run: bool,
     /// Also redrive dead letters that could harm other records, such as copies into a compacted
-    /// topic, or into a topic that only their headers name
+    /// topic, or into a topic that only their headers name, and those of the named queue that no
+    /// broker has signed
     #[arg(long)]
     force: bool,
 }
@@ -64,7 +65,7 @@ impl Redrive {
                 .map_err(explain)?
         };
         print(&redriven, &topic, true, json)?;
-        let skipped: u64 = redriven.skipped.values().sum();
+        let skipped = redriven.skipped.values().sum::<u64>() + redriven.taken;
         if skipped > 0 {
             bail!("not all dead letters were redriven: {skipped} skipped");
         }
@@ -75,15 +76,26 @@ impl Redrive {
         let Some(group) = &self.group else {
             return Ok(self.dead_letter_topic.clone().unwrap_or_default());
         };
-        status::find(admin, group).await?;
+        let queue = status::describe(admin, group).await?;
         if let Some(dead_letters) = &self.dead_letter_topic {
             return Ok(dead_letters.clone());
         }
-        match dead_letter_topic(admin, group).await? {
-            Some(topic) => Ok(topic),
-            None => bail!(
-                "queue {group:?} has no dead-letter topic; set one with `tidelog group alter \
-                 {group} --config {DEAD_LETTER_TOPIC_CONFIG}=TOPIC`, or name an existing one with --dead-letter-topic"
+        let topics = match &queue.declared {
+            Some(declared) => declared.dead_letter_topics.clone(),
+            None => Vec::from_iter(dead_letter_topic(admin, group).await?),
+        };
+        match &topics[..] {
+            [topic] => Ok(topic.clone()),
+            [] => {
+                let [create, alter] = setup_commands(group, queue.declared.is_some());
+                bail!(
+                    "queue {group:?} has no dead-letter topic; set one with `{create}` and \
+                     `{alter}`, or name an existing one with --dead-letter-topic"
+                )
+            }
+            several => bail!(
+                "the dead letters of queue {group:?} can go to {}; choose one with --dead-letter-topic",
+                several.join(", ")
             ),
         }
     }

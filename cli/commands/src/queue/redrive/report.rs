@@ -62,7 +62,14 @@ pub fn print(report: &Report, dead_letter_topic: &str, executed: bool, json: boo
         let why = plain(&risk.explain(topic));
         eprintln!("tidelog: skipping {count} dead letters: {why}; --force redrives them anyway");
     }
-    let is_any_left = !report.deferred.is_empty() || !report.skipped.is_empty();
+    if report.taken > 0 {
+        eprintln!(
+            "tidelog: {} dead letters were not redriven, because a consumer of {dead_letter_topic} \
+             or another redrive holds them or has taken them",
+            report.taken
+        );
+    }
+    let is_any_left = report.taken > 0 || !report.deferred.is_empty() || !report.skipped.is_empty();
     if json || (report.rows.is_empty() && is_any_left) {
         return Ok(());
     }
@@ -80,6 +87,9 @@ pub fn print(report: &Report, dead_letter_topic: &str, executed: bool, json: boo
 
 fn summary(report: &Report, dead_letter_topic: &str, executed: bool) -> String {
     let redriven = report.redriven();
+    if executed && report.is_queued {
+        return format!("{redriven} redriven; the dead letters have left {dead_letter_topic}");
+    }
     if executed {
         return format!(
             "{redriven} redriven; the dead letters remain in {dead_letter_topic}, where the offsets of group \

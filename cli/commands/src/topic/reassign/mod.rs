@@ -119,6 +119,13 @@ impl Move {
             remaining = wait(admin, started.keys().cloned().collect(), limit).await?;
         }
         self.print(&started, &remaining, json)?;
+        if !self.cancel
+            && started
+                .values()
+                .any(|(from, to)| to.len() == 2 && from.len() != 2)
+        {
+            super::two_replicas::warn(admin).await;
+        }
         if !errors.is_empty() {
             bail!("{}", errors.join("; "));
         }

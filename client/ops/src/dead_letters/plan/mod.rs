@@ -2,7 +2,7 @@
 //! brokers support for its queue.
 
 use super::record::{DeadLetter, fingerprint};
-use crate::queue::dead_letter_topic;
+use crate::queue::{dead_letter_topic, declaration};
 use crate::reader::Reader;
 use crate::{SHARE, offsets};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -34,12 +34,17 @@ pub enum RedriveAction {
     Defer,
     /// The redrive could harm other records and is not forced. The dead letter stays pending.
     Skip(Risk),
+    /// A consumer of the dead-letter queue holds the dead letter, or has taken it meanwhile.
+    Taken,
 }
 
 impl RedriveAction {
     /// Whether later redrives skip the dead letter.
     pub fn is_final(self) -> bool {
-        !matches!(self, RedriveAction::Defer | RedriveAction::Skip(_))
+        !matches!(
+            self,
+            RedriveAction::Defer | RedriveAction::Skip(_) | RedriveAction::Taken
+        )
     }
 }
 
@@ -56,6 +61,9 @@ pub enum Risk {
     /// Nothing but the dead letter's headers, which any producer can forge, connects its topic with
     /// the topic that the copy would be written to.
     ForeignTarget,
+    /// No broker of this cluster has signed the dead letter. Even a forced redrive must name its
+    /// queue.
+    Unsigned,
 }
 
 impl Risk {
@@ -74,6 +82,10 @@ impl Risk {
                 "the record in topic {topic} is newer than its dead letter, so the topic may have \
                  been recreated"
             ),
+            Risk::Unsigned => format!(
+                "no broker of this cluster has signed their history, so they are old or forged, and \
+                 reach topic {topic} only in a forced redrive of their own queue"
+            ),
             Risk::ForeignTarget => format!(
                 "topic {topic} is not known to send its dead letters to this topic, so their \
                  headers may be forged"
@@ -89,6 +101,8 @@ enum QueueSupport {
     Redelivery(HashSet<TopicPartition>),
     /// The queue's brokers cannot redeliver individual records.
     NoRedelivery,
+    /// The queue is declared, and reads this topic.
+    Declared(String),
     Missing,
 }
 
@@ -251,11 +265,23 @@ impl Planner {
         let has_topic = self.topic(&dead_letter.topic_partition.topic).is_some();
         match queue {
             Some(None | Some(QueueSupport::Missing)) => RedriveAction::Defer,
+            _ if dead_letter.is_unsigned && dead_letter.group != self.selected_group => {
+                RedriveAction::Skip(Risk::Unsigned)
+            }
+            Some(Some(QueueSupport::Redelivery(_) | QueueSupport::NoRedelivery))
+                if dead_letter.declared.is_some() =>
+            {
+                RedriveAction::Defer
+            }
             _ if has_original && !self.force && self.may_be_another_record(dead_letter) => {
                 RedriveAction::Skip(Risk::NewerRecord)
             }
-            Some(Some(QueueSupport::Redelivery(_))) if has_original => RedriveAction::Redeliver,
-            Some(Some(QueueSupport::Redelivery(_))) => self.action_without_original(dead_letter),
+            Some(Some(QueueSupport::Redelivery(_) | QueueSupport::Declared(_))) if has_original => {
+                RedriveAction::Redeliver
+            }
+            Some(Some(QueueSupport::Redelivery(_) | QueueSupport::Declared(_))) => {
+                self.action_without_original(dead_letter)
+            }
             _ if has_topic && (has_original || dead_letter.copy.is_some()) => {
                 self.unless_risky(dead_letter, RedriveAction::CopyForAll)
             }
@@ -279,6 +305,9 @@ impl Planner {
             Some(QueueSupport::Redelivery(started)) if started.contains(&topic_partition) => {
                 self.unless_risky(dead_letter, RedriveAction::CopyForQueue)
             }
+            Some(QueueSupport::Declared(topic)) if **topic == *topic_partition.topic => {
+                self.unless_risky(dead_letter, RedriveAction::CopyForQueue)
+            }
             _ => RedriveAction::Defer,
         }
     }
@@ -291,6 +320,7 @@ impl Planner {
         let topic = self.topic(&self.topic_for(dead_letter));
         match topic.and_then(|topic| topic.is_compacted) {
             _ if self.force => action,
+            _ if dead_letter.is_unsigned => RedriveAction::Skip(Risk::Unsigned),
             _ if !self.is_own_target(dead_letter) => RedriveAction::Skip(Risk::ForeignTarget),
             Some(true) => RedriveAction::Skip(Risk::Compacted),
             None if has_key => RedriveAction::Skip(Risk::UnknownCleanupPolicy),
@@ -301,6 +331,8 @@ impl Planner {
     fn is_own_target(&self, dead_letter: &DeadLetter) -> bool {
         let topic = &*dead_letter.topic_partition.topic;
         match &dead_letter.group {
+            // The broker has looked the topic up by the signed name of the queue.
+            Some(_) if dead_letter.declared.is_some() => true,
             Some(group) => (self.sources.get(group)).is_some_and(|topics| topics.contains(topic)),
             None => self.dead_letter_topic.strip_suffix(".dlq") == Some(topic),
         }
@@ -331,6 +363,9 @@ impl Planner {
             .get(&dead_letter.topic_partition)
             .and_then(Option::as_ref);
         dead_letter.group.is_some()
+            && dead_letter
+                .declared
+                .is_none_or(|declared| declared.prefers_original)
             && (dead_letter.topic_id.is_none() || dead_letter.topic_id == id)
             && retained.is_some_and(|retained| retained.contains(&dead_letter.offset))
     }
@@ -413,6 +448,19 @@ async fn describe_topic(admin: &Admin, info: &TopicInfo) -> Result<Topic> {
 
 /// Also returns the topics that the queue has started in.
 async fn describe_queue(admin: &Admin, group: &str) -> Result<(QueueSupport, HashSet<String>)> {
+    // A forged dead letter can name anything.
+    if group.is_empty() {
+        return Ok((QueueSupport::Missing, HashSet::new()));
+    }
+    if let Some(queue) = declaration(admin, group)
+        .await
+        .filter(|queue| !queue.is_temporary)
+    {
+        return Ok((
+            QueueSupport::Declared(queue.topic.clone()),
+            [queue.topic].into(),
+        ));
+    }
     if admin.describe_group(group).await?.kind != SHARE {
         return Ok((QueueSupport::Missing, HashSet::new()));
     }

@@ -18,6 +18,8 @@ fn dead_letter(group: Option<&str>, offset: i64, has_copy: bool) -> DeadLetter {
         delivery_count: None,
         written_ms: 100,
         copy: has_copy.then_some(copy),
+        is_unsigned: false,
+        declared: None,
     }
 }
 
@@ -196,4 +198,29 @@ fn headers_alone_never_choose_the_topic_of_a_copy() {
         planner.action(&dead_letter(None, 9, true)),
         RedriveAction::CopyForAll
     );
+}
+
+#[test]
+fn an_unsigned_dead_letter_needs_the_name_of_its_queue_and_its_copy_needs_force() {
+    let (mut planner, skip) = (planner(Some(false)), RedriveAction::Skip(Risk::Unsigned));
+    for (is_named, force, actions) in [
+        (false, false, [skip, skip]),
+        (false, true, [skip, skip]),
+        (true, false, [RedriveAction::Redeliver, skip]),
+        (
+            true,
+            true,
+            [RedriveAction::Redeliver, RedriveAction::CopyForQueue],
+        ),
+    ] {
+        (planner.selected_group, planner.force) = (is_named.then(|| "able".to_owned()), force);
+        let unsigned = |offset| DeadLetter {
+            is_unsigned: true,
+            ..dead_letter(Some("able"), offset, true)
+        };
+        assert_eq!(
+            [10, 9].map(|offset| planner.action(&unsigned(offset))),
+            actions
+        );
+    }
 }

@@ -65,9 +65,9 @@ impl Forwarder for Mover {
 }
 
 impl Mover {
-    /// Returns the queue to which a message is moved. Any producer can forge a message's history,
-    /// so without a named destination, a message returns only to a queue whose redrive policy names
-    /// this dead-letter queue.
+    /// Returns the queue to which a message is moved. Any producer can write a history, so
+    /// without a named destination, a message returns only if a broker has signed it, and only to a
+    /// queue whose redrive policy names this dead-letter queue.
     async fn destination(&self, queue: &Queue, delivery: &Delivery) -> Result<String> {
         let forwarding = queue.settings.forwarding.as_deref();
         if let Some(name) = forwarding.and_then(named_destination) {
@@ -79,14 +79,15 @@ impl Mover {
             .first()
             .ok_or_else(Error::no_queue)?;
         let source = find_for_owner(&*self.0, queue, &death.queue).await?;
-        match redrive::is_source(&source, queue) {
+        match redrive::is_source(&source, queue) && !self.0.is_unsigned(&delivery.message) {
             true => Ok(death.queue.clone()),
             false => Err(Error::no_queue()),
         }
     }
 }
 
-fn copy(queue: &Queue, delivery: Delivery, destination: String) -> ForwardResult {
+fn copy(queue: &Queue, mut delivery: Delivery, destination: String) -> ForwardResult {
+    delivery.message.clear_origin();
     let position = [
         &queue.topic_id[..],
         &delivery.id.partition.to_be_bytes(),

@@ -2,6 +2,7 @@
 
 mod access;
 mod brokers;
+mod connections;
 mod group_list;
 mod groups;
 mod links;
@@ -26,6 +27,7 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(palette::routes())
         .merge(groups::routes())
         .merge(brokers::routes())
+        .merge(connections::routes())
         .merge(links::routes())
         .merge(login::routes())
         .merge(overview::routes())

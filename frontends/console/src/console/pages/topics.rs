@@ -1,5 +1,6 @@
 //! The paginated list of topics.
 
+use super::queues::declared::DeclaredQueues;
 use super::topic::{TopicSize, may_create};
 use crate::console::format::counted;
 use crate::console::pagination::ROWS;
@@ -93,6 +94,9 @@ struct Row {
     topic: TopicListing,
     totals: TopicSize,
     is_compacted: bool,
+    /// Whether the topic stores the records of a declared queue.
+    has_queue: bool,
+    subscriptions: usize,
 }
 
 #[derive(Template)]
@@ -118,13 +122,19 @@ impl Page {
     }
 }
 
-async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+/// The topics that the user may see, including the internal ones.
+pub fn visible(request: &PageRequest) -> Vec<TopicListing> {
     let mut topics = request.console.broker.topics(&request.user);
     if request.has_registry() {
         // Clients see an ordinary topic, but its contents belong to the Schemas section.
         let registry = topics.iter_mut().filter(|topic| topic.name == "_schemas");
         registry.for_each(|topic| topic.is_internal = true);
     }
+    topics
+}
+
+async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
+    let topics = visible(&request);
     let (topics, hidden) = query.filter(topics);
     let base = format!("{}&", query.with(&query.sort, query.has_internal()));
     let pagination = Pagination::new(topics.len(), query.page, base);
@@ -144,6 +154,7 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
         }
     };
     mark_compacted(&request, &mut rows).await;
+    mark_queues(&request, &mut rows);
     let page = Page {
         frame: request.frame(Section::Topics, "Topics"),
         rows,
@@ -155,6 +166,18 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
         pagination,
     };
     render(&request, &page)
+}
+
+fn mark_queues(request: &PageRequest, rows: &mut [Row]) {
+    let rows = rows.iter_mut().map(|row| (row.topic.name.clone(), row));
+    let mut rows: HashMap<String, &mut Row> = rows.collect();
+    for queue in DeclaredQueues::of(request).all() {
+        match (rows.get_mut(queue.topic()), &queue.definition.subscription) {
+            (Some(row), None) => row.has_queue = true,
+            (Some(row), Some(_)) => row.subscriptions += 1,
+            (None, _) => {}
+        }
+    }
 }
 
 /// Adds statistics to the rows. Topics are listed even if their statistics time out.
@@ -183,6 +206,8 @@ async fn with_stats(request: &PageRequest, topics: Vec<TopicListing>, limit: Dur
     let rows = topics.into_iter().map(|topic| Row {
         totals: totals.remove(&topic.name).unwrap_or_default(),
         is_compacted: false,
+        has_queue: false,
+        subscriptions: 0,
         topic,
     });
     rows.collect()

@@ -24,7 +24,12 @@ fn arb_topics() -> impl Strategy<Value = UsedTopics> {
         name,
         first_partitions,
     });
-    (by_topic(used), by_topic(text())).prop_map(|(used, forgetting)| UsedTopics {
+    let queue = any::<Option<(u64, u128)>>();
+    (by_topic(used), by_topic(text()), queue).prop_map(|(used, forgetting, queue)| UsedTopics {
+        queue: queue.map(|(id, topic)| crate::group::share::topics::OwningQueue {
+            id,
+            topic: uuid::Uuid::from_u128(topic),
+        }),
         used,
         deleting: forgetting,
     })
@@ -115,6 +120,7 @@ fn encoding_matches_kafka() {
         assigned_ms: 3,
     };
     let topics = UsedTopics {
+        queue: None,
         used: [(topic, used)].into(),
         deleting: [(topic, "u".to_owned())].into(),
     };

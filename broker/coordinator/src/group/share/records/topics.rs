@@ -1,8 +1,12 @@
 //! ShareGroupStatePartitionMetadataValue.
 
-use crate::group::share::topics::{UsedTopic, UsedTopics};
+use crate::group::share::topics::{OwningQueue, UsedTopic, UsedTopics};
 use crate::{Malformed, Reader, Writer};
 use uuid::Uuid;
+
+/// Tidelog's tagged field for [`UsedTopics::queue`], and its size.
+const QUEUE: u32 = 10_000;
+const QUEUE_BYTES: u32 = 24;
 
 pub fn encode(w: &mut Writer, v: &UsedTopics) {
     // Kafka initializes topics in two steps and lists those in progress here. Tidelog has no such
@@ -18,7 +22,11 @@ pub fn encode(w: &mut Writer, v: &UsedTopics) {
     w.array_of(true, &v.deleting, |w, (id, name)| {
         w.uuid(*id).string(true, name).no_tags();
     });
-    w.no_tags();
+    w.unsigned_varint(v.queue.is_some().into());
+    if let Some(queue) = v.queue {
+        w.unsigned_varint(QUEUE).unsigned_varint(QUEUE_BYTES);
+        w.i64(queue.id as i64).uuid(queue.topic);
+    }
 }
 
 fn used(r: &mut Reader<'_>) -> Result<(Uuid, UsedTopic), Malformed> {
@@ -44,7 +52,16 @@ pub fn decode(r: &mut Reader<'_>) -> Result<UsedTopics, Malformed> {
         r.skip_tagged()?;
         Ok(topic)
     })?;
+    let mut queue = None;
+    r.tagged(|tag, r| {
+        if tag == QUEUE {
+            let (id, topic) = (r.i64()? as u64, r.uuid()?);
+            queue = Some(OwningQueue { id, topic });
+        }
+        Ok(())
+    })?;
     Ok(UsedTopics {
+        queue,
         used: initializing.into_iter().chain(initialized).collect(),
         deleting: deleting.into_iter().collect(),
     })

@@ -10,6 +10,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::{Decodable as _, Encodable as _};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
@@ -54,11 +55,24 @@ pub async fn handle(
     }
 }
 
-fn invalid(message: impl Into<String>) -> ApiError {
+pub(super) fn client_in(context: &RequestContext, namespace: String) -> Client {
+    Client {
+        user: User {
+            name: context.session.principal.name().to_owned(),
+            address: context.session.peer,
+        },
+        namespace,
+        listener: context.session.listener.name.clone(),
+        connection: None,
+        account: context.connection.account.clone(),
+    }
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ResponseError::InvalidRequest, message)
 }
 
-fn rejection(error: Error) -> ApiError {
+pub(super) fn rejection(error: Error) -> ApiError {
     let code = match error {
         Error::NotFound { .. } => ResponseError::GroupIdNotFound,
         Error::Forbidden { .. } => ResponseError::TopicAuthorizationFailed,
@@ -89,16 +103,7 @@ async fn respond(
     let current = core.has_namespace(DEFAULT_NAMESPACE).await;
     current.map_err(rejection)?;
     let (namespace, name) = locate(&metadata.load_full().catalog, &request.name);
-    let client = &Client {
-        user: User {
-            name: context.session.principal.name().to_owned(),
-            address: context.session.peer,
-        },
-        namespace,
-        listener: context.session.listener.name.clone(),
-        connection: None,
-        account: context.connection.account.clone(),
-    };
+    let client = &client_in(context, namespace);
     let mut response = QueueResponse::default();
     match (request.action, is_read) {
         (DESCRIBE, true) => {
@@ -119,10 +124,32 @@ async fn respond(
             let deleted = core.delete_mqtt_session(client, &request.name).await;
             response.removed = deleted.map_err(rejection)?.into();
         }
-        (CREATE, false) => return create(core, client, name, &request).await,
+        (CREATE, false) => {
+            if metadata
+                .load()
+                .catalog
+                .queue(&client.namespace, &name)
+                .is_none()
+            {
+                let topic = request.topic.as_ref().unwrap_or(&request.name);
+                settings::check_effects(
+                    context,
+                    (&client.namespace, topic),
+                    QueueSettings::default(),
+                    &request.settings,
+                )?;
+            }
+            return create(core, client, name, &request).await;
+        }
         (ALTER, false) => {
             let queue = core.queue(client, &name).await.map_err(rejection)?;
             let settings = settings::changed(queue.definition.settings.clone(), &request.settings)?;
+            settings::check_effects(
+                context,
+                (&client.namespace, queue.topic()),
+                settings.clone(),
+                &request.settings,
+            )?;
             let altered = core.alter_queue(client, &name, settings).await;
             altered.map_err(rejection)?;
         }
@@ -143,6 +170,21 @@ async fn respond(
             response.removed = deleted.map_err(rejection)? as i64;
         }
         (action, _) => return Err(invalid(format!("unknown queue action {action}"))),
+    }
+    let image = metadata.load_full();
+    for described in response.queues.iter_mut().filter(|_| is_read) {
+        let Some(queue) = image.catalog.queue_of_group(&described.name) else {
+            continue;
+        };
+        described.ignored_settings = settings::ignored(context, &image, queue);
+        if request.action == DESCRIBE {
+            let is_visible = |topic: &String| {
+                context.is_authorized_unaudited(Operation::Describe, ResourceType::Topic, topic)
+            };
+            let targets = image.catalog.dead_letter_targets(queue);
+            let topics = targets.iter().map(|target| target.resource.clone());
+            described.dead_letter_topics = topics.filter(is_visible).map(text).collect();
+        }
     }
     Ok(response)
 }

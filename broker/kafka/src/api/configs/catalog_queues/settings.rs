@@ -1,10 +1,16 @@
 //! The settings of a queue, as names and texts.
 
+use crate::api::context::RequestContext;
 use crate::wire::text::text;
 use kafka_protocol::error::ResponseError;
 use std::str::FromStr;
+use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_messaging::catalog::{Overflow, QueueSettings};
+use tidelog_broker_metadata::config::validate::group_setting;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_services::shares::group_settings::{self, Superseded};
+use tidelog_broker_services::shares::ineffective;
+use tidelog_messaging::catalog::{Overflow, Queue, QueueSettings};
 use tidelog_proto_kafka::catalog_queues::QueueSetting;
 
 trait Field {
@@ -65,6 +71,11 @@ pub fn changed(
     for change in changes {
         let (name, value) = (change.name.as_str(), change.value.as_deref());
         let Some((_, field)) = all.iter_mut().find(|(other, _)| *other == name) else {
+            if group_setting(name).is_some() {
+                let remedy =
+                    Superseded::find(name).map_or("use `tidelog group alter`", |it| it.remedy);
+                return Err(invalid(format!("{name} is a setting of groups; {remedy}")));
+            }
             let known = known.join(", ");
             let message = format!("unknown queue setting {name:?}; the settings are {known}");
             return Err(invalid(message));
@@ -75,6 +86,51 @@ pub fn changed(
         }
     }
     Ok(settings)
+}
+
+/// Refuses the changes that would set something without an effect.
+pub fn check_effects(
+    context: &RequestContext,
+    (namespace, topic): (&str, &str),
+    settings: QueueSettings,
+    changes: &[QueueSetting],
+) -> Result<(), ApiError> {
+    let (cluster, mut settings) = (&context.broker.cluster, changed(settings, changes)?);
+    // A policy may supply what a setting needs.
+    for policy in cluster.metadata.load().catalog.policies_in(namespace) {
+        let offered = &policy.settings;
+        settings.retry_delay_ms = settings.retry_delay_ms.or(offered.retry_delay_ms);
+        settings.dead_letter_exchange = settings
+            .dead_letter_exchange
+            .or_else(|| offered.dead_letter_exchange.clone());
+    }
+    for (name, remedy) in ineffective::settings(cluster, topic, &settings) {
+        if changes.iter().any(|change| change.name.as_str() == name) {
+            let message = format!("{name} would have no effect; {remedy}");
+            return Err(ApiError::new(ResponseError::InvalidConfig, message));
+        }
+    }
+    Ok(())
+}
+
+/// The stored settings of the queue's share group that have no effect, if the user may see them.
+pub fn ignored(
+    context: &RequestContext,
+    image: &MetadataImage,
+    queue: &Queue,
+) -> Vec<QueueSetting> {
+    let mut all = group_settings::ignored(image, queue);
+    all.retain(|_| {
+        context.is_authorized_unaudited(
+            Operation::DescribeConfigs,
+            ResourceType::Group,
+            &queue.resource,
+        )
+    });
+    Vec::from_iter(all.into_iter().map(|(setting, value)| QueueSetting {
+        name: text(setting.name),
+        value: Some(text(value)),
+    }))
 }
 
 /// The settings that are on, including those that only an adapter sets.
@@ -125,6 +181,14 @@ mod tests {
         assert_eq!(listed(settings.clone()), set);
         let off = [change("delay.ms", None), change("ordered", Some("false"))];
         assert_eq!(changed(settings, &off).unwrap(), QueueSettings::default());
+    }
+
+    #[test]
+    fn the_reference_has_every_setting() {
+        let page = include_str!("../../../../../../docs/reference/queue-settings.md");
+        for (name, _) in fields(&mut QueueSettings::default()) {
+            assert!(page.contains(&format!("| `{name}` |")), "{name}");
+        }
     }
 
     #[test]

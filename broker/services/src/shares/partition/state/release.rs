@@ -34,16 +34,22 @@ impl State {
 
     /// Releases the records of a `member` that has closed its session.
     ///
-    /// Only the delivery of the first record counts: the member had merely prefetched the others.
-    /// The first may be the reason for the close, as when an exception leaves the poll loop, and must
-    /// reach the delivery limit eventually.
-    pub fn close(&mut self, member: &str, config: &SharePartitionConfig, now: Moment) -> ShareStep {
+    /// Only the delivery of the first record counts, and only if `is_first_attempted`: the member had
+    /// merely prefetched the others. The first may be the reason for the close, as when an exception
+    /// leaves the poll loop, and must reach the delivery limit eventually.
+    pub fn close(
+        &mut self,
+        member: &str,
+        is_first_attempted: bool,
+        config: &SharePartitionConfig,
+        now: Moment,
+    ) -> ShareStep {
         let mut locks = self.locks_where(|holder, _| holder == member);
-        let Some(((first, _), deliveries)) = locks.first_mut() else {
-            return ShareStep::default();
-        };
-        let mut builder = self.abandon(&[((*first, *first), *deliveries)], config, now);
-        *first += 1;
+        let mut builder = StepBuilder::default();
+        if is_first_attempted && let Some(((first, _), deliveries)) = locks.first_mut() {
+            builder = self.abandon(&[((*first, *first), *deliveries)], config, now);
+            *first += 1;
+        }
         for ((first, last), deliveries) in locks {
             if first <= last {
                 let available = ShareState::Available {

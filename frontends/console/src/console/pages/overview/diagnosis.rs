@@ -1,7 +1,7 @@
 //! Diagnoses cluster health from the brokers' own reports, as `/readyz` and `tidelog cluster
 //! status` do, and suggests remedies.
 
-use crate::console::format::counted;
+use crate::console::format::{self, counted};
 use crate::stats::Cluster;
 use std::collections::BTreeMap;
 use tidelog_client::TopicPartition;
@@ -19,7 +19,7 @@ pub enum Severity {
 pub struct Problem {
     pub severity: Severity,
     pub text: String,
-    /// The remedy; empty if the text includes it.
+    /// The remedy; empty if the text or the summary includes it.
     pub remedy: &'static str,
     /// The URL and label of a page with details.
     pub link: Option<(String, String)>,
@@ -31,10 +31,41 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
     found.extend(reported(cluster));
     found.extend(unreachable(cluster));
     found.extend(unresponsive(cluster));
-    found.extend(under_replicated(cluster));
+    if !is_total_outage(cluster) {
+        found.extend(under_replicated(cluster));
+    }
     found.extend(stuck(cluster));
     found.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     found
+}
+
+fn is_total_outage(cluster: &Cluster) -> bool {
+    cluster.has_lost_majority && cluster.without_majority == cluster.partitions
+}
+
+/// Whether a line of a broker's report only repeats the summary, or the list of unreachable brokers.
+fn is_repetition(cluster: &Cluster, line: &str) -> bool {
+    let mut unreachable = cluster.brokers.iter().filter(|b| b.error.is_some());
+    unreachable.any(|broker| line.starts_with(&format!("broker {}: ", broker.id)))
+        || cluster.has_lost_majority && line.starts_with("no majority of the metadata")
+        || is_total_outage(cluster) && line.starts_with("partitions ")
+}
+
+/// Some notes describe no outage. If their cause stops a partition, another note says so.
+fn severity_of(note: &str) -> Severity {
+    const BEGINNINGS: [&str; 6] = [
+        "the data disk is nearly full",
+        "the journal volume is",
+        "syncs of this broker hang",
+        "replicas are catching up",
+        "the cluster was restored from copies",
+        "data.dir holds",
+    ];
+    let is_rejected_process = note.ends_with("docs/guides/copies.md");
+    match is_rejected_process || BEGINNINGS.iter().any(|text| note.starts_with(text)) {
+        true => Severity::Warning,
+        false => Severity::Failure,
+    }
 }
 
 /// The problems that brokers report about themselves and their partitions, deduplicated.
@@ -54,8 +85,11 @@ fn reported(cluster: &Cluster) -> Vec<Problem> {
             Severity::Failure
         };
         let reasons = report.reasons.iter().map(|reason| (of_broker, &**reason));
-        let notes = report.notes.iter().map(|note| (Severity::Failure, &**note));
-        for one in reasons.chain(notes) {
+        let notes = report.notes.iter().map(|note| (severity_of(note), &**note));
+        for one in reasons
+            .chain(notes)
+            .filter(|(_, line)| !is_repetition(cluster, line))
+        {
             reported.entry(one).or_default().push(broker.id);
         }
     }
@@ -76,7 +110,7 @@ fn unreachable(cluster: &Cluster) -> impl Iterator<Item = Problem> {
         Some(Problem {
             severity: Severity::Warning,
             text: format!("Broker {} is unreachable: {problem}", broker.id),
-            remedy: "Restart it with its data directory; it catches up automatically.",
+            remedy: "",
             link: Some((
                 format!("/ui/brokers/{}", broker.id),
                 "Show broker".to_owned(),
@@ -110,15 +144,16 @@ fn under_replicated(cluster: &Cluster) -> Option<Problem> {
     }
     const NAMED_MAX: usize = 5;
     // List user topics before internal ones.
-    first.sort_by_key(|name| (name.starts_with("__"), name.clone()));
+    first.sort_by_key(|name| (name.starts_with('_'), name.clone()));
     let more = if count > NAMED_MAX { ", …" } else { "" };
     first.truncate(NAMED_MAX);
     let first = first.join(", ");
     Some(Problem {
         severity: Severity::Warning,
         text: format!(
-            "{}: {first}{more}",
-            counted(count as i64, "under-replicated partition")
+            "{} of {} in all: {first}{more}",
+            counted(count as i64, "under-replicated partition"),
+            format::count(cluster.partitions)
         ),
         remedy: "Replicas catch up when their brokers return.",
         link: None,
@@ -169,6 +204,7 @@ mod tests {
         });
         Cluster {
             brokers: brokers.collect(),
+            partitions: 9,
             ..Cluster::default()
         }
     }
@@ -198,6 +234,30 @@ mod tests {
             ),
         ];
         assert_eq!(texts(&cluster), all);
+    }
+
+    #[test]
+    fn a_note_is_a_failure_only_if_it_may_describe_an_outage() {
+        let severity = |note: &str| {
+            let report = BrokerReport {
+                notes: vec![note.to_owned()],
+                ..BrokerReport::default()
+            };
+            find(&cluster(vec![Some(report)]))[0].severity
+        };
+        for note in [
+            "the data disk is nearly full, so produce requests are rejected",
+            "the cluster was restored from copies, and is held",
+            "two processes have broker.id = 3; see docs/guides/copies.md",
+        ] {
+            assert_eq!(severity(note), Severity::Warning, "{note}");
+        }
+        for note in [
+            "partitions led by this broker that reject writes",
+            "unknown",
+        ] {
+            assert_eq!(severity(note), Severity::Failure, "{note}");
+        }
     }
 
     #[test]
@@ -252,7 +312,7 @@ mod tests {
             Some(under_replicated(1, "a")),
             Some(under_replicated(6, "b")),
         ]);
-        let text = "7 under-replicated partitions: a-0, b-0, …".to_owned();
+        let text = "7 under-replicated partitions of 9 in all: a-0, b-0, …".to_owned();
         assert_eq!(texts(&cluster), [(Severity::Warning, text)]);
     }
 }

@@ -2,6 +2,7 @@
 
 mod diagnosis;
 mod queues;
+mod summary;
 
 use super::brokers::charts;
 use super::queues::counts::Counts;
@@ -13,7 +14,7 @@ use askama::Template;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
-use diagnosis::{Problem, Severity};
+use diagnosis::Problem;
 use queues::Backlogs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +37,9 @@ struct Page {
     /// Set if there are no topics yet: the options for the example commands, with a leading space.
     getting_started: Option<String>,
     needs_login: bool,
+    /// The topics that the list of topics shows, and their partitions.
+    topics: usize,
+    partitions: usize,
     /// What an operator must know before production.
     findings: Vec<Finding>,
 }
@@ -71,8 +75,8 @@ struct ClusterOverview {
 
 async fn show(request: PageRequest) -> Result<Response> {
     let broker = &request.console.broker;
-    let topics = broker.topics(&request.user);
-    let has_topics = topics.iter().any(|topic| !topic.is_internal);
+    let mut topics = super::topics::visible(&request);
+    topics.retain(|topic| !topic.is_internal);
     let address = broker.address();
     let (cluster, findings, backlogs) = tokio::join!(
         broker.cluster(&request.user),
@@ -82,11 +86,13 @@ async fn show(request: PageRequest) -> Result<Response> {
     let page = Page {
         frame: request.frame(Section::Overview, "Overview"),
         overview: cluster.map(|cluster| ClusterOverview::of(cluster, backlogs)),
-        getting_started: (!has_topics).then(|| match &*address {
+        getting_started: topics.is_empty().then(|| match &*address {
             DEFAULT_ADDRESS => String::new(),
             address => format!(" --bootstrap {address}"),
         }),
         needs_login: broker.needs_login(request.user.address.ip()),
+        topics: topics.len(),
+        partitions: topics.iter().map(|topic| topic.partitions).sum(),
         findings,
     };
     render(&request, &page)
@@ -110,7 +116,7 @@ impl ClusterOverview {
             alive,
             reporting: reported.len(),
             stored_bytes: reported.iter().map(|reported| reported.stored_bytes).sum(),
-            charts: charts::main(&reported),
+            charts: charts::of_cluster(&cluster, &reported),
             busiest: busiest(&reported),
             most_lagging: most_lagging(&reported),
             cluster,
@@ -118,15 +124,8 @@ impl ClusterOverview {
     }
 
     /// The CSS class and text of the health summary.
-    fn summary(&self) -> (&'static str, &'static str) {
-        match self.problems.first().map(|problems| problems.severity) {
-            None => (
-                "good",
-                "The cluster is healthy: every partition has a leader and all replicas are in sync.",
-            ),
-            Some(Severity::Warning) => ("warn", "The cluster is available, with warnings:"),
-            Some(Severity::Failure) => ("bad", "Part of the cluster is unavailable:"),
-        }
+    fn summary(&self) -> (&'static str, String) {
+        summary::of(&self.cluster, &self.problems)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::console::{PageRequest, encoded};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidelog_ops::queue::{QueueDescription, load_queues_including};
+use tidelog_ops::queue::{QueueDescription, load_queues};
 use tidelog_ops::{SHARE, listing};
 use tokio::time::{Instant, timeout};
 
@@ -46,7 +46,7 @@ impl Backlogs {
         let mut is_complete = gap.is_none() && names.len() <= QUEUES_MAX;
         names.truncate(QUEUES_MAX);
         let mut queues = Vec::new();
-        for (_, queue) in load_queues_including(&admin, &names, &declared).await {
+        for (_, queue) in load_queues(&admin, &names, &declared).await {
             is_complete &= queue
                 .as_ref()
                 .is_ok_and(|queue| queue.partition_errors.is_empty());

@@ -32,7 +32,7 @@ impl Counts {
         Counts {
             depth: text(state, state.depth()),
             waiting: text(state, state.waiting()),
-            in_flight: sum(state, |queue| queue.in_flight.into()),
+            in_flight: text(state, state.in_flight().map(|sum| sum as i64)),
             retries: sum(state, |queue| queue.tried.into()),
             oldest,
         }

@@ -2,13 +2,18 @@
 //! and never know the consumers of other protocols.
 
 use crate::console::PageRequest;
+use futures_util::{StreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidelog_client::{GroupListing, Operation, ResourceType};
+use tidelog_client::{Admin, GroupListing, Operation, ResourceType};
 use tidelog_messaging::catalog::{Queue, QueueKind};
 use tidelog_messaging::{Client, Messaging, QueueCounts};
 use tidelog_ops::SHARE;
+use tidelog_ops::queue::{QueueDescription, declaration};
 use tokio::time::{Instant, timeout_at};
+
+/// The number of queues that a page describes concurrently.
+const CONCURRENT_QUEUES: usize = 32;
 
 /// The lasting queues that the user may describe.
 #[derive(Default)]
@@ -45,6 +50,26 @@ impl DeclaredQueues {
         self.by_group.get(group)
     }
 
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Queue>> {
+        self.by_group.values()
+    }
+
+    /// The queue and the subscriptions that read a topic, and that are deleted with it.
+    pub fn of_topic(&self, topic: &str) -> Vec<Arc<Queue>> {
+        self.all()
+            .filter(|queue| queue.topic() == topic)
+            .cloned()
+            .collect()
+    }
+
+    /// The names of [those queues](Self::of_topic), with the topic's own queue first.
+    pub fn names_of_topic(&self, topic: &str) -> Vec<String> {
+        let queues = self.of_topic(topic).into_iter();
+        let mut names: Vec<String> = queues.map(|queue| queue.resource.clone()).collect();
+        names.sort_by_key(|name| name != topic);
+        names
+    }
+
     pub fn names(&self) -> BTreeSet<String> {
         self.by_group.keys().cloned().collect()
     }
@@ -57,12 +82,37 @@ impl DeclaredQueues {
             listing.kind = SHARE.to_owned();
             listing
         }));
-        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        groups.dedup_by(|a, b| a.group_id == b.group_id);
+        // A consumer group can have the name of a queue.
+        groups.sort_by(|a, b| (&a.group_id, &a.kind).cmp(&(&b.group_id, &b.kind)));
+        groups.dedup_by(|a, b| a.group_id == b.group_id && a.kind == b.kind);
+    }
+
+    /// Describes queues, whether or not they are declared. Those that miss the deadline are `None`.
+    pub async fn describe(
+        &self,
+        admin: &Admin,
+        names: &[String],
+        deadline: Instant,
+    ) -> Vec<Option<QueueDescription>> {
+        let mut requests = Vec::new();
+        for name in names {
+            let request = async move {
+                let declared = match self.get(name) {
+                    Some(_) => declaration(admin, name).await,
+                    None => None,
+                };
+                QueueDescription::find(admin, name, declared).await.ok()?
+            };
+            requests.push(async move { timeout_at(deadline, request).await.ok()? });
+        }
+        stream::iter(requests)
+            .buffered(CONCURRENT_QUEUES)
+            .collect()
+            .await
     }
 
     /// `None` if the queue is not declared, or its leaders do not respond in time.
-    pub async fn counts(&self, group: &str, deadline: Instant) -> Option<QueueCounts> {
+    async fn counts(&self, group: &str, deadline: Instant) -> Option<QueueCounts> {
         let counted = self.core.as_ref()?.count(self.get(group)?, false);
         timeout_at(deadline, counted).await.ok()?.ok()
     }

@@ -4,7 +4,7 @@ use super::counts::{self, Counts};
 use super::dead_letters::pending;
 use super::{QueueHeader, Tab};
 use crate::console::chart::{Chart, Unit};
-use crate::console::format::{count, duration};
+use crate::console::format::{count, counted, duration};
 use crate::console::pages::groups::{by_topic, host_of, since};
 use crate::console::time::Moment;
 use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{QueueRecords, QueueStatus, ShareGroupProgress, TopicPartition};
-use tidelog_messaging::QueueCounts;
 use tidelog_ops::queue::{QueueDescription, waiting};
 use tokio::time::Instant;
 
@@ -75,7 +74,7 @@ impl Row {
 }
 
 /// A statistic: its label and value.
-type Stat = (&'static str, String);
+type Stat = (String, String);
 
 #[derive(Template)]
 #[template(path = "queue_overview.html")]
@@ -83,6 +82,8 @@ struct Page {
     frame: Frame,
     queue: QueueHeader,
     counts: Counts,
+    /// The current counts that are shown only while they are not zero.
+    occasional: Vec<Stat>,
     /// The number of dead letters that have not been redriven.
     dead_letters: String,
     /// The depth in the last hour, if the queue is among the deepest.
@@ -101,15 +102,14 @@ async fn show(
     Query(query): Query<PageQuery>,
 ) -> Result<Response> {
     let queue = QueueHeader::of(&request, &name, Tab::Overview).await?;
-    let admin = request.admin().await?;
     let (state, dead_letters, depth) = tokio::join!(
-        QueueDescription::of(&admin, queue.description.clone()),
+        queue.describe(&request),
         pending(&request, &name, Instant::now() + COUNT_TIMEOUT),
         request.console.broker.group_lag(&request.user, &name),
     );
     let state = state?;
     let (counts, outcomes) = (Counts::of(&state), outcomes(&state));
-    let errors = errors(&state);
+    let (errors, occasional) = (errors(&state), occasional(&state));
     let base = format!("/ui/queues/{}?", encoded(&name));
     let pagination = Pagination::new(state.partitions.len(), query.page, base);
     let shown = pagination.select(state.partitions).into_iter();
@@ -117,6 +117,7 @@ async fn show(
         frame: request.frame(Section::Queues, &name),
         queue,
         counts,
+        occasional,
         dead_letters,
         chart: depth.map(|depth| Chart::new("Depth", Unit::Count, &depth)),
         outcomes,
@@ -134,22 +135,24 @@ async fn show(
 
 fn outcomes(state: &QueueDescription) -> Vec<Stat> {
     type Count = fn(&QueueStatus) -> u64;
-    let outcomes: [(_, Count); 5] = [
+    let outcomes: [(_, Count); 4] = [
         ("Acknowledged", |queue| queue.acknowledged),
         ("Rejected", |queue| queue.rejected),
         ("Attempts exhausted", |queue| queue.exhausted),
         ("Dead letters written", |queue| queue.dead_letters),
-        ("Deleted unprocessed", |queue| queue.lost),
     ];
     let reported = outcomes
         .into_iter()
         .filter(|(_, of)| state.sum(of).is_some());
-    let sums = reported.map(|(name, of)| (name, counts::sum(state, of)));
-    sums.collect()
+    let sums = reported.map(|(name, of)| (name.to_owned(), counts::sum(state, of)));
+    let discarded = state.discarded().into_iter();
+    let discarded =
+        discarded.map(|(reason, n)| (format!("Discarded: {}", reason.replace('_', " ")), count(n)));
+    sums.chain(discarded).collect()
 }
 
 fn errors(state: &QueueDescription) -> BTreeSet<String> {
-    let due = state.sum(|queue| queue.dead.into()).unwrap_or(0);
+    let due = state.pending_dead_letters().unwrap_or(0);
     let errors = state.queues().filter_map(|queue| queue.trouble.as_ref());
     let dead = errors.map(|cause| {
         let due = count(due);
@@ -162,21 +165,15 @@ fn errors(state: &QueueDescription) -> BTreeSet<String> {
     dead.chain(silent).collect()
 }
 
-fn delayed(counts: &QueueCounts) -> String {
-    count(counts.delayed)
-}
-
-/// The dead letters that wait for their target and the discarded messages, if there are any.
-fn endings(counts: &QueueCounts) -> Vec<(String, String)> {
-    let waiting = (
-        "Dead letters waiting".to_owned(),
-        counts.waiting_dead_letters,
-    );
-    let discarded = (counts.discarded.iter())
-        .map(|(reason, n)| (format!("Discarded: {}", reason.name().replace('_', " ")), n));
-    let all = std::iter::once(waiting).chain(discarded);
-    let occurred = all.filter(|(_, number)| *number > 0);
-    occurred.map(|(label, n)| (label, count(n))).collect()
+fn occasional(state: &QueueDescription) -> Vec<Stat> {
+    let all = [
+        ("Not yet due", state.delayed()),
+        ("Dead letters waiting", state.pending_dead_letters()),
+    ];
+    let shown = all.into_iter().filter(|(_, number)| *number > Some(0));
+    shown
+        .filter_map(|(label, number)| Some((label.to_owned(), count(number?))))
+        .collect()
 }
 
 fn attempts(count: &u32) -> String {
@@ -210,6 +207,7 @@ mod tests {
         });
         QueueDescription {
             description: GroupDescription::default(),
+            declared: None,
             partitions: partitions.into(),
             partition_errors: Vec::new(),
         }

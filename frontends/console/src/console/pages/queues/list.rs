@@ -5,6 +5,7 @@ use super::dead_letters::pending;
 use super::declared::DeclaredQueues;
 use crate::console::format::counted;
 use crate::console::pages::group_list::{GroupList, Kind, ListQuery};
+use crate::console::pages::topic::may_create;
 use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
@@ -12,11 +13,10 @@ use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
 use futures_util::{StreamExt as _, stream};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_ops::queue::{QueueDescription, load_queues_including};
-use tokio::time::{Instant, timeout_at};
+use tidelog_ops::queue::QueueDescription;
+use tokio::time::Instant;
 
 /// The page waits at most this long for statistics.
 const STATS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,8 +32,6 @@ struct Row {
     /// `None` if the brokers did not respond in time.
     state: Option<QueueDescription>,
     dead_letters: String,
-    /// The consumers of protocols other than Kafka's.
-    consumers: usize,
 }
 
 impl Row {
@@ -50,6 +48,7 @@ struct Page {
     frame: Frame,
     list: GroupList,
     rows: Vec<Row>,
+    may_create: bool,
 }
 
 impl Page {
@@ -63,47 +62,24 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     let declared = DeclaredQueues::of(&request);
     let (list, groups) = GroupList::load(&admin, Kind::Queues, query, &declared).await?;
     let names: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
-    let (deadline, declared_names) = (Instant::now() + STATS_TIMEOUT, declared.names());
-    let counts = names
-        .iter()
-        .map(|name| count(&request, &declared, name, deadline));
+    let deadline = Instant::now() + STATS_TIMEOUT;
+    let counts = names.iter().map(|name| pending(&request, name, deadline));
     let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(CONCURRENT_COUNTS);
-    let (state, counts) = tokio::join!(
-        timeout_at(
-            deadline,
-            load_queues_including(&admin, &names, &declared_names)
-        ),
-        counts.collect::<Vec<(String, usize)>>()
+    let (states, counts) = tokio::join!(
+        declared.describe(&admin, &names, deadline),
+        counts.collect::<Vec<String>>()
     );
-    let state = state.unwrap_or_default().into_iter();
-    let state = state.filter_map(|(name, state)| Some((name, state.ok()?)));
-    let mut state: HashMap<String, QueueDescription> = state.collect();
-    let rows = names
-        .into_iter()
-        .zip(counts)
-        .map(|(name, (dead_letters, consumers))| Row {
-            consumers,
-            state: state.remove(&name),
-            dead_letters,
-            name,
-        });
+    let rows = names.into_iter().zip(states).zip(counts);
+    let rows = rows.map(|((name, state), dead_letters)| Row {
+        name,
+        state,
+        dead_letters,
+    });
     let page = Page {
         frame: request.frame(Section::Queues, "Queues"),
         list,
         rows: rows.collect(),
+        may_create: may_create(&request),
     };
     render(&request, &page)
-}
-
-/// The queue's dead letters, and its consumers of protocols other than Kafka's.
-async fn count(
-    request: &PageRequest,
-    declared: &DeclaredQueues,
-    name: &str,
-    deadline: Instant,
-) -> (String, usize) {
-    match declared.get(name) {
-        Some(_) => ("–".to_owned(), declared.consumers(name, deadline).await),
-        None => (pending(request, name, deadline).await, 0),
-    }
 }

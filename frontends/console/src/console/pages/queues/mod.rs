@@ -1,37 +1,46 @@
 //! Queues (share groups). [`list`] shows all of them. A queue's pages share the header
 //! [`QueueHeader`] and extend `queue.html`: its overview ([`detail`]), next records ([`peek`]), dead
-//! letters ([`dead_letters`]) and [`settings`].
+//! letters ([`dead_letters`]) and [`settings`]. [`create`], [`setting`], [`purge`] and [`delete`]
+//! preview a change, and then apply it.
 
+mod confirmation;
 pub mod counts;
+mod create;
 mod dead_letters;
 pub mod declared;
+mod delete;
 mod detail;
 mod list;
+mod own_settings;
 mod peek;
+mod purge;
 mod setting;
 mod settings;
 
-use super::groups::{GroupPermissions, describe, name_of};
+use super::groups::{GroupPermissions, describe};
 use crate::console::format::counted;
 use crate::console::{Console, PageError, PageRequest, Result, encoded};
 use axum::Router;
 use declared::DeclaredQueues;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::{ConsumerConfig, GroupDescription, ProducerConfig};
-use tidelog_messaging::QueueCounts;
+use tidelog_client::{
+    ConsumerConfig, DeclaredQueue, GroupDescription, Operation, ProducerConfig, ResourceType,
+};
 use tidelog_messaging::catalog::Queue;
-use tidelog_ops::queue::{DECLARED, without_members};
+use tidelog_ops::queue::{
+    DECLARED, QueueDescription, declaration, without_members, worker_name, workers,
+};
 use tidelog_ops::reader::ClientSettings;
 use tidelog_ops::{DEAD, SHARE};
-use tokio::time::Instant;
+use tokio::time::timeout;
 
 /// Maximum size of one request or response; brokers forward at most one mebibyte.
 const BYTES_MAX: usize = 512 << 10;
 /// Maximum bytes prefetched for one page.
 const PREFETCH_BYTES_MAX: usize = 2 << 20;
-/// A page waits at most this long for the counts of a declared queue.
-const COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A preview waits at most this long for counts, so that an unavailable queue can be deleted.
+const COUNTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -41,6 +50,9 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(dead_letters::routes())
         .merge(settings::routes())
         .merge(setting::routes())
+        .merge(create::routes())
+        .merge(purge::routes())
+        .merge(delete::routes())
 }
 
 /// The selected tab of a queue's pages.
@@ -68,8 +80,10 @@ pub struct QueueHeader {
     pub tab: Tab,
     pub may: GroupPermissions,
     pub declared: Option<Arc<Queue>>,
-    /// Only of a declared queue.
-    pub counts: Option<QueueCounts>,
+    /// What the cluster reports about a declared queue.
+    reported: Option<DeclaredQueue>,
+    /// The permissions that changes of a declared queue need, which are those on its topic.
+    pub may_declared: GroupPermissions,
 }
 
 impl QueueHeader {
@@ -77,21 +91,50 @@ impl QueueHeader {
     /// Fails if the queue does not exist or the user may not describe it.
     pub async fn of(request: &PageRequest, name: &str, tab: Tab) -> Result<QueueHeader> {
         let mut description = describe(request, name).await?;
-        let all = DeclaredQueues::of(request);
-        let declared = all.get(name).cloned();
-        if description.state == DEAD && declared.is_some() {
+        let declared = DeclaredQueues::of(request).get(name).cloned();
+        if description.state == DEAD || description.kind != SHARE {
+            if declared.is_none() {
+                return Err(PageError::NotFound(format!("queue {name}")));
+            }
             description = without_members(name);
         }
-        if description.state == DEAD || description.kind != SHARE {
-            return Err(PageError::NotFound(format!("queue {name}")));
-        }
+        let may = GroupPermissions::of(request, name);
+        let topic = declared.as_ref().map_or(name, |queue| queue.topic());
+        let may_declared = GroupPermissions {
+            read: may.read && request.may(Operation::Read, (ResourceType::Topic, topic)),
+            delete: request.may(Operation::Delete, (ResourceType::Topic, name)),
+            alter: request.may(Operation::AlterConfigs, (ResourceType::Topic, name)),
+        };
+        let admin = request.admin().await?;
+        let reported = match declared {
+            Some(_) => declaration(&admin, name).await,
+            None => None,
+        };
         Ok(QueueHeader {
             description,
             tab,
-            may: GroupPermissions::of(request, name),
+            may,
             declared,
-            counts: all.counts(name, Instant::now() + COUNTS_TIMEOUT).await,
+            reported,
+            may_declared,
         })
+    }
+
+    /// # Errors
+    /// Fails if the queue's coordinator cannot be reached.
+    pub async fn describe(&self, request: &PageRequest) -> Result<QueueDescription> {
+        let admin = request.admin().await?;
+        match QueueDescription::find(&admin, self.name(), self.reported.clone()).await? {
+            Some(queue) => Ok(queue),
+            // Without a metadata quorum, only this broker's copy of the catalog has the queue.
+            None => Ok(QueueDescription::of(&admin, self.description.clone()).await?),
+        }
+    }
+
+    /// The description for a preview; `None` unless every partition reports in time.
+    async fn describe_completely(&self, request: &PageRequest) -> Option<QueueDescription> {
+        let queue = timeout(COUNTS_TIMEOUT, self.describe(request)).await.ok()?;
+        queue.ok().filter(|queue| queue.partition_errors.is_empty())
     }
 
     /// Whether a coordinator knows the queue's share group.
@@ -99,20 +142,13 @@ impl QueueHeader {
         self.description.state != DECLARED
     }
 
-    /// The dead letters of a declared queue are in another queue, and its group's settings apply
-    /// only to Kafka consumers.
-    pub fn tabs(&self) -> Vec<(Tab, &'static str, &'static str)> {
-        let shown = Tab::ALL.into_iter().filter(|(tab, ..)| match tab {
-            Tab::Overview | Tab::Next => true,
-            Tab::DeadLetters => self.declared.is_none(),
-            Tab::Settings => self.has_group(),
-        });
-        shown.collect()
+    /// The consumers of protocols other than Kafka's.
+    pub fn consumers(&self) -> u64 {
+        self.worker_count() - self.description.members.len() as u64
     }
 
-    /// The consumers of protocols other than Kafka's.
-    pub fn consumers(&self) -> usize {
-        self.counts.map_or(0, |counts| counts.consumers as usize)
+    pub fn worker_count(&self) -> u64 {
+        workers(&self.description, self.reported.as_ref())
     }
 
     pub fn name(&self) -> &str {
@@ -120,7 +156,7 @@ impl QueueHeader {
     }
 
     pub fn url(&self) -> String {
-        format!("/ui/queues/{}", encoded(self.name()))
+        url(self.name())
     }
 
     /// The URL prefix of the actions shared with consumer groups.
@@ -134,15 +170,17 @@ impl QueueHeader {
     }
 
     pub fn workers(&self) -> String {
-        counted(self.description.members.len() + self.consumers(), "worker")
+        counted(self.worker_count(), "worker")
     }
 
-    /// The display name of a member.
-    pub fn member(&self, id: &str) -> String {
-        let mut members = self.description.members.iter();
-        let member = members.find(|member| member.member_id == id);
-        member.map_or_else(|| id.to_owned(), name_of)
+    /// The display name of a worker.
+    pub fn worker(&self, id: &str) -> String {
+        worker_name(&self.description, id)
     }
+}
+
+fn url(queue: &str) -> String {
+    format!("/ui/queues/{}", encoded(queue))
 }
 
 /// Any client can choose a group's name, so the name is quoted for the shell.

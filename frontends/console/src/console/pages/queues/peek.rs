@@ -5,7 +5,7 @@ use crate::console::format::counted;
 use crate::console::records::decode::Decoder;
 use crate::console::records::render::{Form, Part, Rendered, field};
 use crate::console::time::Moment;
-use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Path;
@@ -14,7 +14,6 @@ use axum::routing::get;
 use std::sync::Arc;
 use tidelog_client::{ConsumerRecord, Error};
 use tidelog_ops::peek;
-use tidelog_ops::queue::QueueDescription;
 use tidelog_ops::reader::Reader;
 
 const ROWS: usize = 50;
@@ -58,7 +57,12 @@ struct Page {
 async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
     let queue = QueueHeader::of(&request, &name, Tab::Next).await?;
     let admin = request.admin().await?;
-    let state = QueueDescription::of(&admin, queue.description.clone()).await?;
+    let state = queue.describe(&request).await?;
+    if state.partitions.is_empty() && state.partition_errors.is_empty() && state.depth() > Some(0) {
+        return Err(PageError::Failed(format!(
+            "The progress of queue {name} cannot be read."
+        )));
+    }
     let mut reader = Reader::new(&client_configs(&request)).await?;
     let mut rows: Vec<Row> = Vec::new();
     let keep = |records: Vec<ConsumerRecord>| {

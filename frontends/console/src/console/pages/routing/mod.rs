@@ -1,7 +1,6 @@
-//! Exchanges, bindings and the connections of messaging protocols. The Kafka protocol has none of
-//! them, so these pages ask the messaging core, which applies the user's ACLs.
+//! Exchanges and bindings. The Kafka protocol has neither, so these pages ask the messaging core,
+//! which applies the user's ACLs.
 
-mod connections;
 mod exchanges;
 mod picture;
 
@@ -15,7 +14,6 @@ pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/ui/exchanges", get(exchanges::list))
         .route("/ui/exchange", get(exchanges::show))
-        .route("/ui/connections", get(connections::list))
 }
 
 fn core(request: &PageRequest) -> Result<&dyn Messaging> {

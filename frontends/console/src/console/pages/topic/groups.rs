@@ -1,7 +1,8 @@
-//! The groups that consume a topic, and their lag.
+//! The groups and queues that consume a topic, and their lag.
 
 use super::{Tab, TopicHeader};
 use crate::console::format::{count, counted};
+use crate::console::pages::queues::declared::DeclaredQueues;
 use crate::console::{Console, Frame, PageRequest, Pagination, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
@@ -12,9 +13,15 @@ use serde::Deserialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 use tidelog_client::{Admin, PartitionContents, TopicReader};
 use tidelog_ops::lag;
 use tidelog_ops::listing::{self, Gap};
+use tidelog_ops::queue::QueueDescription;
+use tokio::time::Instant;
+
+/// The page waits at most this long for the counts of queues.
+const COUNTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics/{topic}/groups", get(show))
@@ -27,7 +34,12 @@ struct PageQuery {
 }
 
 struct Row {
-    reader: TopicReader,
+    name: String,
+    is_queue: bool,
+    /// A consumer group's state, or a queue's workers.
+    state: String,
+    /// The number of partitions in which the group has an offset.
+    partitions: usize,
     /// The group's lag in records; `None` if unknown.
     lag: Option<i64>,
 }
@@ -56,16 +68,30 @@ async fn show(
         Err(error) => (Vec::new(), Some(error.to_string())),
     };
     let assigned = assignments(&admin, &readers, &name).await;
-    let rows = readers.into_iter().map(|reader| Row {
-        lag: match reader.group.kind == SHARE {
-            true => reader.waiting.filter(|_| topic.totals.leaderless == 0),
-            false => assigned
-                .get(&reader.group.group_id)
-                .and_then(|assigned| lag(&reader.next, assigned, |index| topic.contents_of(index))),
-        },
-        reader,
-    });
-    let mut rows: Vec<Row> = rows.collect();
+    let declared = DeclaredQueues::of(&request);
+    let mut queues = BTreeSet::from_iter(declared.names_of_topic(&name));
+    let mut rows = Vec::new();
+    for TopicReader { group, next, .. } in readers {
+        if group.kind == SHARE {
+            queues.insert(group.group_id);
+            continue;
+        }
+        let assigned = assigned.get(&group.group_id);
+        rows.push(Row {
+            lag: assigned
+                .and_then(|assigned| lag(&next, assigned, |index| topic.contents_of(index))),
+            name: group.group_id,
+            is_queue: false,
+            state: group.state,
+            partitions: next.len(),
+        });
+    }
+    let queues = Vec::from_iter(queues);
+    let states = declared
+        .describe(&admin, &queues, Instant::now() + COUNTS_TIMEOUT)
+        .await;
+    let queues = queues.into_iter().zip(states);
+    rows.extend(queues.map(|(queue, state)| Row::of_queue(queue, state.as_ref(), &name)));
     // Highest lag first.
     rows.sort_by_key(|row| Reverse(row.lag));
     let pagination = Pagination::new(rows.len(), query.page, format!("{}/groups?", topic.url()));
@@ -84,13 +110,27 @@ async fn show(
 const SHARE: &str = "share";
 
 impl Row {
-    fn is_queue(&self) -> bool {
-        self.reader.group.kind == SHARE
+    fn of_queue(name: String, state: Option<&QueueDescription>, topic: &str) -> Row {
+        let partitions = state.iter().flat_map(|queue| &queue.partitions);
+        let partitions = partitions.filter(|(partition, _)| *partition.topic == *topic);
+        let lags: Vec<i64> = partitions
+            .filter_map(|(_, progress)| progress.lag)
+            .collect();
+        let is_complete = state.is_some_and(|queue| queue.partition_errors.is_empty());
+        Row {
+            name,
+            is_queue: true,
+            state: state.map_or("unknown".to_owned(), |queue| {
+                counted(queue.workers(), "worker")
+            }),
+            partitions: lags.len(),
+            lag: (is_complete && !lags.is_empty()).then(|| lags.iter().sum()),
+        }
     }
 
     fn url(&self) -> String {
-        let part = if self.is_queue() { "queues" } else { "groups" };
-        format!("/ui/{part}/{}", encoded(&self.reader.group.group_id))
+        let part = if self.is_queue { "queues" } else { "groups" };
+        format!("/ui/{part}/{}", encoded(&self.name))
     }
 }
 

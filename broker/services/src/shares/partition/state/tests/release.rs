@@ -29,7 +29,7 @@ fn a_record_that_makes_its_consumer_close_reaches_the_limit_alone() {
     fixture.append(10, true);
     for delivery in 1..=5 {
         assert_eq!(acquire(&mut fixture, "ann")[0].2, delivery);
-        let step = fixture.state.close("ann", &DEFAULT, fixture.now);
+        let step = fixture.state.close("ann", true, &DEFAULT, fixture.now);
         fixture.apply(step);
     }
     assert_eq!(fixture.state.progress().totals.exhausted, 1);

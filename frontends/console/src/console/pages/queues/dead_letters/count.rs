@@ -5,8 +5,7 @@ use crate::console::PageRequest;
 use crate::console::format::at_least;
 use crate::console::pages::queues::client_configs;
 use crate::console::pages::queues::counts::UNKNOWN;
-use tidelog_ops::dead_letters::{DeadLetterFilter, DeadLetterSet, Error};
-use tidelog_ops::queue::dead_letter_topic;
+use tidelog_ops::dead_letters::{DeadLetterFilter, DeadLetterSet, Error, topics_of};
 use tokio::time::{Instant, timeout_at};
 
 /// Counting reads the dead letters, so it stops here.
@@ -25,7 +24,9 @@ pub async fn pending(request: &PageRequest, queue: &str, deadline: Instant) -> S
 /// Returns whether all dead letters were read; `None` after an error.
 async fn scan(request: &PageRequest, queue: &str, count: &mut usize) -> Option<bool> {
     let admin = request.admin().await.ok()?;
-    let Some(topic) = dead_letter_topic(&admin, queue).await.ok()? else {
+    let topics = topics_of(&admin, queue).await.ok()?;
+    // An exchange may copy a dead letter to several topics, so only the first is counted.
+    let Some(topic) = topics.first() else {
         return Some(true);
     };
     let is_of_queue = matcher(Some(queue.to_owned()), "");
@@ -37,7 +38,7 @@ async fn scan(request: &PageRequest, queue: &str, count: &mut usize) -> Option<b
         max: Some(COUNT_MAX),
     };
     let dead_letters =
-        match DeadLetterSet::find(&admin, client_configs(request), &topic, filter).await {
+        match DeadLetterSet::find(&admin, client_configs(request), topic, filter).await {
             Err(Error::Cluster(tidelog_client::Error::UnknownTopic { .. })) => return Some(true),
             found => found.ok()?,
         };
@@ -45,5 +46,5 @@ async fn scan(request: &PageRequest, queue: &str, count: &mut usize) -> Option<b
     while let Some(portion) = scan.next().await.ok()? {
         *count += portion.letters.len();
     }
-    Some(scan.resume_position().is_none())
+    Some(scan.resume_position().is_none() && topics.len() == 1)
 }

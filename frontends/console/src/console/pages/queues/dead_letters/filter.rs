@@ -107,6 +107,8 @@ mod tests {
             delivery_count: None,
             written_ms: 0,
             copy: None,
+            is_unsigned: false,
+            declared: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Lists a queue's dead letters that have not been redriven, oldest first within each partition.
 
 use super::filter::{matcher, parse_position, ranges_from};
-use super::{Source, error_message};
+use super::{QueuePath, Source, error_message};
 use crate::console::pages::queues::{QueueHeader, Tab, client_configs};
 use crate::console::records::decode::Decoder;
 use crate::console::records::render::{Form, Part, Rendered, field};
@@ -16,7 +16,9 @@ use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::Admin;
-use tidelog_ops::dead_letters::{DeadLetter, DeadLetterFilter, DeadLetterSet, Error};
+use tidelog_ops::dead_letters::{
+    DeadLetter, DeadLetterFilter, DeadLetterSet, Error, setup_commands,
+};
 use tidelog_ops::reader::ClientSettings;
 use tokio::time::Instant;
 
@@ -25,7 +27,9 @@ const ROWS: u64 = 50;
 const SCAN_TIME_LIMIT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
-    Router::new().route("/ui/queues/{queue}/letters", get(show))
+    Router::new()
+        .route("/ui/queues/{queue}/letters", get(show))
+        .route("/ui/queues/{queue}/letters/in/{topic}", get(show))
 }
 
 #[derive(Default, Deserialize)]
@@ -98,13 +102,19 @@ struct Page {
     list: List,
 }
 
+impl Page {
+    fn setup(&self) -> String {
+        setup_commands(self.queue.name(), self.queue.declared.is_some()).join("\n")
+    }
+}
+
 async fn show(
     request: PageRequest,
-    Path(name): Path<String>,
+    Path(path): Path<QueuePath>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response> {
-    let queue = QueueHeader::of(&request, &name, Tab::DeadLetters).await?;
-    let source = Source::of_queue(&request, &queue).await?;
+    let queue = QueueHeader::of(&request, &path.queue, Tab::DeadLetters).await?;
+    let source = Source::of_queue(&request, &queue, path.topic).await?;
     let frame = request.frame(source.section(), source.title());
     let list = list(&request, source, query).await?;
     render(&request, &Page { frame, queue, list })

@@ -13,9 +13,9 @@ pub use count::pending;
 use super::QueueHeader;
 use crate::console::{Console, PageRequest, Result, Section, encoded};
 use axum::Router;
+use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_ops::dead_letters::Error;
-use tidelog_ops::queue::dead_letter_topic;
+use tidelog_ops::dead_letters::{Error, topics_of};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -32,16 +32,37 @@ pub struct Source {
     pub queue: Option<String>,
     /// The URL of the page that lists them.
     pub url: String,
+    /// The other topics that the queue's dead letters can reach, with the URLs of their pages.
+    pub others: Vec<(String, String)>,
+}
+
+/// The parameters in the path of a queue's dead letters.
+#[derive(Deserialize)]
+pub struct QueuePath {
+    queue: String,
+    /// One of the queue's dead-letter topics. The default is the first.
+    topic: Option<String>,
 }
 
 impl Source {
     /// # Errors
-    /// Fails if the queue's dead-letter topic cannot be looked up.
-    pub async fn of_queue(request: &PageRequest, queue: &QueueHeader) -> Result<Source> {
+    /// Fails if the queue's dead-letter topics cannot be looked up.
+    pub async fn of_queue(
+        request: &PageRequest,
+        queue: &QueueHeader,
+        chosen: Option<String>,
+    ) -> Result<Source> {
         let admin = request.admin().await?;
+        let mut topics = topics_of(&admin, queue.name()).await?;
+        let base = format!("{}/letters", queue.url());
+        let url_of = |topic: &String| format!("{base}/in/{}", encoded(topic));
+        let url = chosen.as_ref().map_or_else(|| base.clone(), url_of);
+        let topic = chosen.or_else(|| topics.first().cloned());
+        topics.retain(|other| Some(other) != topic.as_ref());
         Ok(Source {
-            topic: dead_letter_topic(&admin, queue.name()).await?,
-            url: format!("{}/letters", queue.url()),
+            others: topics.iter().map(|it| (it.clone(), url_of(it))).collect(),
+            topic,
+            url,
             queue: Some(queue.name().to_owned()),
         })
     }
@@ -50,6 +71,7 @@ impl Source {
         Source {
             topic: Some(name.to_owned()),
             queue: None,
+            others: Vec::new(),
             url: format!("/ui/topics/{}/letters", encoded(name)),
         }
     }

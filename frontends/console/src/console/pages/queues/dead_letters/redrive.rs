@@ -1,7 +1,7 @@
 //! Redrives dead letters after previewing their number and outcome.
 
 use super::filter::{REDRIVE_MAX, Selection};
-use super::{Source, error_message};
+use super::{QueuePath, Source, error_message};
 use crate::console::format::{count, counted};
 use crate::console::pages::queues::{QueueHeader, Tab, client_configs};
 use crate::console::{Console, Frame, PageError, PageRequest, Result, render};
@@ -17,6 +17,10 @@ use tidelog_ops::dead_letters::{DeadLetterSet, Error, Report};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
+        .route(
+            "/ui/queues/{queue}/letters/in/{topic}/back",
+            get(preview_queue).post(redrive_queue),
+        )
         .route(
             "/ui/queues/{queue}/letters/back",
             get(preview_queue).post(redrive_queue),
@@ -51,17 +55,17 @@ impl Page {
     }
 }
 
-async fn queue_source(request: &PageRequest, name: &str) -> Result<Source> {
-    let queue = QueueHeader::of(request, name, Tab::DeadLetters).await?;
-    Source::of_queue(request, &queue).await
+async fn queue_source(request: &PageRequest, path: QueuePath) -> Result<Source> {
+    let queue = QueueHeader::of(request, &path.queue, Tab::DeadLetters).await?;
+    Source::of_queue(request, &queue, path.topic).await
 }
 
 async fn preview_queue(
     request: PageRequest,
-    Path(name): Path<String>,
+    Path(path): Path<QueuePath>,
     Query(fields): Query<FormFields>,
 ) -> Result<Response> {
-    let source = queue_source(&request, &name).await?;
+    let source = queue_source(&request, path).await?;
     preview(request, source, fields).await
 }
 
@@ -75,10 +79,10 @@ async fn preview_topic(
 
 async fn redrive_queue(
     request: PageRequest,
-    Path(name): Path<String>,
+    Path(path): Path<QueuePath>,
     Form(fields): Form<FormFields>,
 ) -> Result<Response> {
-    let source = queue_source(&request, &name).await?;
+    let source = queue_source(&request, path).await?;
     redrive(request, source, &fields).await
 }
 
@@ -151,6 +155,7 @@ async fn find(
     let mut dead_letters =
         DeadLetterSet::find(admin, client_configs(request), topic, choice).await?;
     dead_letters.force(selection.force);
+    dead_letters.trust_queue(source.queue.clone());
     Ok(dead_letters)
 }
 
@@ -160,6 +165,7 @@ fn is_capped(report: &Report) -> bool {
         .skipped
         .values()
         .chain(report.deferred.values())
+        .chain([&report.taken])
         .sum();
     report.total() + left >= REDRIVE_MAX
 }
@@ -175,6 +181,7 @@ fn summary(report: &Report) -> String {
         .skipped
         .values()
         .chain(report.deferred.values())
+        .chain([&report.taken])
         .sum();
     if is_capped(report) {
         text += " More may remain.";

@@ -2,11 +2,27 @@
 //! the log. Only the group that dead-lettered them receives them, since other groups have seen the
 //! originals.
 
-use tidelog_storage::batch::{BatchHeader, for_each_record};
+use bytes::{Bytes, BytesMut};
+use tidelog_storage::batch::{ATTRIBUTE_FOR_ONE_GROUP, BatchBuilder, BatchHeader, for_each_record};
 
 /// Names the target group. All records of a batch for which [`BatchHeader::is_for_one_group`] holds
 /// have the same target.
 pub const GROUP_HEADER: &[u8] = b"__dlq.redrive.group";
+/// The same for a declared queue. Unlike the other header, it is no property of the message.
+pub const QUEUE_HEADER: &[u8] = b"tl.redrive-group";
+
+/// Finishes a batch, and marks it if its records are copies for one group.
+pub fn finish(builder: BatchBuilder, is_for_one_group: bool) -> Bytes {
+    let batch = builder.finish();
+    if !is_for_one_group {
+        return batch;
+    }
+    let mut header = BatchHeader::parse(&batch).expect("the broker has built the batch");
+    header.attributes |= ATTRIBUTE_FOR_ONE_GROUP;
+    let mut marked = BytesMut::from(batch);
+    header.write_to(&mut marked);
+    marked.freeze()
+}
 
 /// Whether `group` must skip the records of `batch`. Ordinary batches are recognized by their
 /// header alone.
@@ -18,7 +34,9 @@ pub fn is_for_other_group(header: &BatchHeader, batch: &[u8], group: &str) -> bo
     // A batch that names no group or cannot be decoded is delivered to all groups.
     let _ = for_each_record(batch, |record| {
         let headers = record.headers().unwrap_or_default();
-        let named = headers.iter().rfind(|(name, _)| *name == GROUP_HEADER);
+        let named = headers
+            .iter()
+            .rfind(|(name, _)| [GROUP_HEADER, QUEUE_HEADER].contains(name));
         is_for_other_group = named.is_some_and(|(_, value)| *value != Some(group.as_bytes()));
         false
     });
@@ -28,7 +46,7 @@ pub fn is_for_other_group(header: &BatchHeader, batch: &[u8], group: &str) -> bo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_storage::batch::{BatchBuilder, set_max_timestamp, validate_produced};
+    use tidelog_storage::batch::{set_max_timestamp, validate_produced};
 
     /// A batch with `group` in its record headers, as the CLI writes it.
     fn copy_for(group: Option<&str>, marked: bool) -> Vec<u8> {

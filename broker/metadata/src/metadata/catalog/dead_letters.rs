@@ -1,0 +1,59 @@
+//! Finds where the dead letters of a queue can be.
+
+use super::Catalog;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tidelog_messaging::Message;
+use tidelog_messaging::catalog::{ExchangeKind, Queue};
+use tidelog_messaging::routing::{Origin, Target};
+
+impl Catalog {
+    /// Returns the queues and streams with a topic that the dead letters of `source` can reach by
+    /// the current bindings. If the route depends on the message, these are all bound ones.
+    pub fn dead_letter_targets(&self, source: &Queue) -> Vec<Arc<Queue>> {
+        let settings = &source.settings;
+        let Some(exchange) = settings.dead_letter_exchange.as_deref() else {
+            return Vec::new();
+        };
+        let topic = settings.dead_letter_topic.as_ref();
+        let namespace = topic.map_or(&source.definition.namespace, |topic| &topic.namespace);
+        let (mut targets, is_routed_by_key) = self.bound_queues(namespace, exchange);
+        if is_routed_by_key && let Some(key) = settings.dead_letter_routing_key.as_deref() {
+            let from = (&**namespace, (exchange, Origin::Publisher));
+            let routed = self.route(from, (&[key], &Message::default()), usize::MAX);
+            targets = routed.unwrap_or_default();
+        }
+        targets.retain(|target| !target.definition.is_temporary && target.id != source.id);
+        targets.sort_by(|a, b| a.resource.cmp(&b.resource));
+        targets
+    }
+
+    /// Returns the queues behind an exchange, and whether the routing key alone chooses among them.
+    fn bound_queues(&self, namespace: &str, exchange: &str) -> (Vec<Arc<Queue>>, bool) {
+        let Some(namespace) = self.namespaces.get(namespace) else {
+            return (Vec::new(), false);
+        };
+        let (mut pending, mut visited) = (vec![exchange], BTreeSet::new());
+        let (mut ids, mut is_routed_by_key) = (BTreeSet::new(), true);
+        while let Some(name) = pending.pop() {
+            let entry = namespace.exchanges.get(name);
+            let Some(entry) = entry.filter(|_| visited.insert(name)) else {
+                continue;
+            };
+            is_routed_by_key &= !entry.exchange.is_logged
+                && !matches!(
+                    entry.exchange.kind,
+                    ExchangeKind::Headers | ExchangeKind::Hash
+                );
+            pending.extend(entry.alternate.as_deref());
+            for binding in namespace.bindings_from(name) {
+                match &binding.target {
+                    Target::Queue(id) => ids.extend([*id]),
+                    Target::Exchange(next) => pending.push(next),
+                }
+            }
+        }
+        let queues = ids.into_iter().filter_map(|id| self.queue_by_id(id));
+        (queues.cloned().collect(), is_routed_by_key)
+    }
+}
