@@ -10,6 +10,8 @@ use tidelog_values::clock::now_ms;
 
 /// The header that names the queue to which a copy is addressed.
 const REDRIVE_GROUP_HEADER: &str = "__dlq.redrive.group";
+/// The same for a declared queue.
+const REDRIVE_QUEUE_HEADER: &str = "tl.redrive-group";
 
 /// Reads up to `count` records, one partition at a time, since partitions have no order among them.
 /// Passes each partition's records to `show`.
@@ -86,7 +88,8 @@ impl<'a> Partitions<'a> {
 /// A copy that was redriven for one queue is not delivered to others.
 fn is_for(record: &ConsumerRecord, group: &str) -> bool {
     let last = record.headers.last();
-    let of = last.filter(|header| header.key == REDRIVE_GROUP_HEADER);
+    let of =
+        last.filter(|header| [REDRIVE_GROUP_HEADER, REDRIVE_QUEUE_HEADER].contains(&&*header.key));
     of.is_none_or(|header| header.value.as_deref() == Some(group.as_bytes()))
 }
 

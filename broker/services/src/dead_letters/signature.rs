@@ -141,9 +141,12 @@ impl SigningKey {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
     use tidelog_messaging::Value;
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
         #[test]
         fn a_signature_survives_storage_and_no_change(
             body: Vec<u8>, key: Option<Vec<u8>>, name in "(tl\\.)?[a-z]{0,9}", number: i64,

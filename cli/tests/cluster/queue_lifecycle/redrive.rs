@@ -28,6 +28,9 @@ pub async fn only_the_failed_subscription_gets_a_message_again(site: &Site) -> R
             "1 redriven; the dead letters remain",
         )?;
     }
+    same(site.run("queue peek news")?, "a\n")?;
+    site.run("queue delete log")?;
+    site.fails("queue redrive eu", "leads to no queue")?;
     same(
         site.run("queue send news b; queue take news -n 2")?,
         "a\nb\n",

@@ -84,8 +84,17 @@ impl Redrive {
             Some(declared) => declared.dead_letter_topics.clone(),
             None => Vec::from_iter(dead_letter_topic(admin, group).await?),
         };
+        let has_exchange = queue
+            .declared
+            .as_ref()
+            .is_some_and(|it| it.settings.contains_key("dead.letter.exchange"));
         match &topics[..] {
             [topic] => Ok(topic.clone()),
+            [] if has_exchange => bail!(
+                "the dead.letter.exchange of queue {group:?} leads to no queue that you may \
+                 describe, or the cluster is below metadata.version 9; check that the target \
+                 exists and is bound, or name it with --dead-letter-topic"
+            ),
             [] => {
                 let [create, alter] = setup_commands(group, queue.declared.is_some());
                 bail!(
