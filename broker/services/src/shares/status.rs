@@ -10,6 +10,9 @@ use tidelog_broker_queues::named_backlog;
 use tidelog_storage::log::{QueuedPhase, ShareProgress, ShareState};
 use tidelog_values::clock::now_ms;
 
+/// The most ranges of undelivered records in a status.
+const GAPS_MAX: usize = 100;
+
 impl Shares {
     /// Returns `None` if the group is not initialized in the partition.
     ///
@@ -38,6 +41,9 @@ impl Shares {
         for range in &mut status.ranges {
             restore_details(range, &progress);
         }
+        let gaps = passed_over(&progress, status.start);
+        status.ranges.extend(gaps);
+        status.ranges.sort_by_key(|range| range.first);
         if let Some((cursor, leases)) = named_backlog(&progress.named) {
             status.next = cursor.max(start).min(end);
             status.in_flight = leases;
@@ -45,6 +51,23 @@ impl Shares {
         }
         Ok(Some(status))
     }
+}
+
+/// The first ranges from `next` on that were never delivered, although later records were delivered
+/// or finished. Filters, priorities and redrives leave such gaps, which a plain share group lacks.
+fn passed_over(progress: &ShareProgress, mut next: i64) -> Vec<OffsetRange> {
+    let gaps = progress.state_batches().filter_map(|batch| {
+        let first = next;
+        next = next.max(batch.last + 1);
+        (first < batch.first).then_some(OffsetRange {
+            first,
+            last: batch.first - 1,
+            deliveries: 0,
+            member: None,
+            until_ms: None,
+        })
+    });
+    gaps.take(GAPS_MAX).collect()
 }
 
 /// Replaces a share group's lock or backoff with the time that the queue has set for the range's

@@ -32,6 +32,10 @@ pub async fn create(queue: &Queue<'_>) -> Result<()> {
     let page = preview(fields, "produced to @ from now on").await?;
     queue.submit(&page, "", &["Created queue @-some."]).await?;
     queue.prints("queue describe @-some", "subscribes to @ filter size=1")?;
+    // The filter finishes the second record, which must not hide the first.
+    queue.run("produce @ small --header size=1")?;
+    queue.produce("other").await?;
+    same(queue.run("queue peek @-some")?, "small\n")?;
     let settings = "key=@-new setting delay.ms=60000 setting delivery.limit=3";
     queue.prints("queue describe @-some", settings)?;
     queue
