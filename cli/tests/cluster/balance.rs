@@ -198,6 +198,7 @@ async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Resu
 
 /// With balancing disabled, nothing moves until requested, and then only at the throttled rate.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full"]
 async fn balancing_can_be_disabled_and_respects_the_throttle() -> Result<()> {
     const RATE: u64 = 1 << 20;
     const WRITTEN: usize = 6 << 20;
