@@ -3,6 +3,7 @@
 //! originals.
 
 use bytes::{Bytes, BytesMut};
+use tidelog_messaging::catalog::Queue;
 use tidelog_storage::batch::{ATTRIBUTE_FOR_ONE_GROUP, BatchBuilder, BatchHeader, for_each_record};
 
 /// Names the target group. All records of a batch for which [`BatchHeader::is_for_one_group`] holds
@@ -10,6 +11,17 @@ use tidelog_storage::batch::{ATTRIBUTE_FOR_ONE_GROUP, BatchBuilder, BatchHeader,
 pub const GROUP_HEADER: &[u8] = b"__dlq.redrive.group";
 /// The same for a declared queue. Unlike the other header, it is no property of the message.
 pub const QUEUE_HEADER: &[u8] = b"tl.redrive-group";
+
+/// The attribute of a subscription that only saves the progress of another queue.
+pub const SNAPSHOT: &str = "snapshot";
+const PUBSUB_SNAPSHOT: &str = "pubsub.snapshots";
+
+/// Returns the group whose copies `queue` receives. A snapshot has none, and leaves all copies
+/// unfinished, because a seek to it would otherwise skip them.
+pub(crate) fn group_of(queue: &Queue) -> Option<String> {
+    let has = |attribute| queue.definition.attribute(attribute).is_some();
+    (!has(SNAPSHOT) && !has(PUBSUB_SNAPSHOT)).then(|| queue.resource.clone())
+}
 
 /// Finishes a batch, and marks it if its records are copies for one group.
 pub fn finish(builder: BatchBuilder, is_for_one_group: bool) -> Bytes {

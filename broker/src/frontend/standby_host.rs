@@ -189,7 +189,7 @@ impl StandbyHost for FrontEnd {
             let name = format!("{}-{}", progress.topic, progress.partition);
             let replica = led_replica(cluster, &image, queue, progress.partition);
             let replica = replica.ok_or_else(|| transient(format!("{name} has a new leader")))?;
-            let imported = copies::import(&replica.partition, queue, &state).await;
+            let imported = copies::import(&image, &replica.partition, queue, &state).await;
             imported.map_err(|reason| transient(format!("{name}: {reason}")))
         })
     }

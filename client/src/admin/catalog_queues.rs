@@ -290,8 +290,13 @@ impl Admin {
             let message = format!("queue {snapshot:?} exists already");
             return Err(failure(ErrorCode::TOPIC_ALREADY_EXISTS, message));
         }
-        let settings = QueueSettings::default();
-        let (created, _) = (self.create_subscription(snapshot, &topic, None, &settings)).await?;
+        let creation = QueueRequest {
+            topic: Some(text(&topic)),
+            seek_queue: Some(text(name)),
+            ..request(CREATE, snapshot)
+        };
+        let response = self.call_catalog("create snapshot", &creation).await?;
+        let created = response.queues.first().map(declared).unwrap_or_default();
         let position = QueuePosition::Queue(name.to_owned());
         let moved = self.seek_queue(&created.name, &position).await;
         if moved.is_err() {

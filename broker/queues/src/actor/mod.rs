@@ -223,7 +223,7 @@ impl Actor {
         } = replica;
         let (version, now_ms) = (progress.version, now_ms());
         let mut source = LogSource::new(queues.cluster.clone(), partition.clone());
-        source.group = Some(queue.resource.clone());
+        source.group = crate::redriven::group_of(&queue);
         let mut engine = Engine::new(queue.clone(), source, progress, now_ms);
         follow_version(&mut engine, &queues);
         engine.budget = Budget::within(queues.indexed.clone());

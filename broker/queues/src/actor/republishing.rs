@@ -39,6 +39,7 @@ impl Actor {
         // complete before the retry.
         self.complete_batches().await;
         self.engine.retry_dead_letters();
+        self.engine.is_flushing = true;
         let (mut left, mut deadline) = (self.engine.in_transit(), Instant::now() + PATIENCE);
         while left > 0 && self.end.is_none() && Instant::now() < deadline {
             self.engine.begin_republishing_iteration(now_ms());
@@ -49,6 +50,7 @@ impl Actor {
                 deadline = Instant::now() + PATIENCE;
             }
         }
+        self.engine.is_flushing = false;
         self.effects.replies = held;
         left == 0
     }

@@ -11,7 +11,9 @@ use super::engine::SUBSCRIBER;
 use super::named::ACK_RECORD;
 use bytes::Bytes;
 use tidelog_broker_cluster::rpc::CountsRecord;
-use tidelog_messaging::catalog::Queue;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_GROUPS;
+use tidelog_messaging::catalog::{Queue, Storage};
 use tidelog_replication::Partition;
 use tidelog_storage::log::{
     LogMode, NamedRecord, QueueInfo, QueuedPhase, SessionRecord, ShareChange, ShareProgress,
@@ -164,7 +166,12 @@ fn increase(from: ShareTotals, to: ShareTotals) -> ShareTotals {
 ///
 /// # Errors
 /// Returns the reason why the caller must try again.
-pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Result<(), String> {
+pub async fn import(
+    image: &MetadataImage,
+    partition: &Partition,
+    queue: &Queue,
+    state: &[u8],
+) -> Result<(), String> {
     let (log, group) = (partition.log(), queue.resource.clone());
     // The progress is read before the mode. A queue that opens after a failover has then changed
     // the version, which fences the import.
@@ -209,10 +216,16 @@ pub async fn import(partition: &Partition, queue: &Queue, state: &[u8]) -> Resul
             ShareProgress::begin(propose(begin).await?, start)
         }
     };
+    // As on the source, progress in a topic that outlives the queue says whose it is.
+    let is_marked = image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS && queue.has_share_group();
+    let owner = match queue.storage {
+        Storage::Adopted if is_marked => queue.id.0,
+        _ => subscription_id(queue),
+    };
     let advance = ShareChange::Advance {
         group,
         follows: current.version,
-        step: replacement(&current, step, subscription_id(queue)),
+        step: replacement(&current, step, owner),
     };
     propose(advance).await.map(drop)
 }

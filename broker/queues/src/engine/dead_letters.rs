@@ -14,6 +14,9 @@ use tidelog_storage::log::{DeadReason, QueuedPhase, QueuedState, ShareState};
 
 /// The size limit of a forwarded batch. The last message of a batch may exceed it.
 const BATCH_BYTES: usize = 4 << 20;
+/// A flush gives up if no batch ends in time. Its batches are small, so that it does not take a busy
+/// broker for an unavailable target.
+const FLUSH_BATCH_MAX: usize = 128;
 
 /// A message to republish. With a reason it is a dead letter, and without one it is a due message
 /// of a logged exchange.
@@ -194,7 +197,10 @@ impl<S: Source> Engine<S> {
         }
         while !self.is_unreadable {
             let (lane, size) = self.outbox.due(self.now_ms)?;
-            let messages = self.read_batch(&lane, size);
+            let messages = match self.is_flushing {
+                true => self.read_batch(&lane, size.min(FLUSH_BATCH_MAX)),
+                false => self.read_batch(&lane, size),
+            };
             if !messages.is_empty() {
                 let blocked = match lane {
                     None => self.outbox.blocked_targets(),

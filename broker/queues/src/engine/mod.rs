@@ -88,6 +88,8 @@ pub struct Engine<S> {
     clock_jump_ms: i64,
     /// Whether the timestamps of the records are the times of their appends.
     pub has_append_time: bool,
+    /// Whether the queue waits for its dead letters to leave, and serves no client meanwhile.
+    pub is_flushing: bool,
     /// The scan position. Each earlier message is finished, or is in the index or in the outbox.
     scan: i64,
     /// The last stable offset at the start of the iteration.
@@ -178,6 +180,7 @@ impl<S: Source> Engine<S> {
             has_version_9: true,
             clock_jump_ms: 0,
             has_append_time: true,
+            is_flushing: false,
             budget: Budget::default(),
             queue,
             source,

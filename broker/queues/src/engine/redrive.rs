@@ -41,7 +41,14 @@ impl<S: Source> Engine<S> {
 
     /// Makes finished messages ready again, with new delivery counts. Returns the offsets that the
     /// queue cannot deliver, or `None` if the call must be repeated.
-    pub fn redeliver(&mut self, offsets: &[i64]) -> Option<Vec<i64>> {
+    ///
+    /// A record past half of the topic's `retention_ms` counts as missing, because its dead letter
+    /// is removed, and retention could then delete the only copy.
+    pub fn redeliver(&mut self, offsets: &[i64], retention_ms: i64) -> Option<Vec<i64>> {
+        let oldest_ms = match retention_ms {
+            ..0 => i64::MIN,
+            _ => self.now_ms.saturating_sub(retention_ms / 2),
+        };
         let mut leaving = Vec::from_iter(self.outbox.offsets());
         leaving.sort_unstable_by_key(|span| *span.start());
         let (stored, mut missing) = (self.source.bounds().0..self.end, Vec::new());
@@ -57,7 +64,7 @@ impl<S: Source> Engine<S> {
             }
             let record = self
                 .read_record(offset)
-                .filter(|record| self.passes_filter(record));
+                .filter(|record| record.timestamp_ms >= oldest_ms && self.passes_filter(record));
             if self.is_behind() {
                 return None;
             }

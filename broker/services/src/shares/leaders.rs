@@ -183,9 +183,10 @@ async fn handle_partition(
         }
         Some(QueueOperation::Redeliver(Offsets { offsets })) => {
             if let Some(queue) = shares.queue_of(group, (topic.id, index)) {
-                let missing = shares
-                    .catalog_queues
-                    .change(queue, move |engine| engine.redeliver(&offsets));
+                let retention_ms = shares.cluster.settings().topic(&topic).retention_ms;
+                let missing = shares.catalog_queues.change(queue, move |engine| {
+                    engine.redeliver(&offsets, retention_ms)
+                });
                 result.missing_offsets = missing.await.flatten().ok_or(ShareError::Lost)?;
             } else {
                 let queue = shares.open(&topic, index, group).await?;

@@ -450,3 +450,18 @@ async fn the_state_is_missing_until_its_first_copy() -> Result<()> {
     missing::wait_for_metric(&west, "tidelog_link_missing{link=\"l\"} 1").await?;
     same(missing_in(&report(&west, "link describe l")?.1), ["state "])
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_queue_leaves_no_progress_on_the_standby() -> Result<()> {
+    let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
+    run(&east, "topic create jobs -p 1")?;
+    run(&east, "queue create jobs")?;
+    run(&east, "queue send jobs 1 2")?;
+    run(&east, "queue take jobs")?;
+    run(&west, "link create l --source c0 --everything")?;
+    wait_until_complete(&west).await?;
+    run(&east, "queue delete jobs")?;
+    run(&west, "link promote l")?;
+    run(&west, "queue create jobs")?;
+    same(run(&west, "queue take jobs")?, "1\n")
+}

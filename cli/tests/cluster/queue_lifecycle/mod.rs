@@ -69,6 +69,8 @@ async fn a_queue_loses_no_job_from_its_declaration_to_its_deletion() -> Result<(
     redrive::only_the_failed_subscription_gets_a_message_again(&site).await?;
     redrive::a_forged_history_moves_nothing(&site).await?;
     redrive::a_full_queue_leaves_the_rest_behind_its_exchange(&site).await?;
+    redrive::copies_for_others_do_not_fill_a_queue(&site).await?;
+    redrive::a_snapshot_keeps_a_redriven_copy(&site).await?;
     deletion::a_worker_that_outlives_its_queue_repeats_no_job(&site).await?;
     deletion::the_group_goes_although_its_coordinator_dies(&mut site).await
 }

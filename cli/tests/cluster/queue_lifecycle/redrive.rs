@@ -136,3 +136,28 @@ pub async fn a_full_queue_leaves_the_rest_behind_its_exchange(site: &Site) -> Re
     done.has(&["Redrove 1 record."])?;
     site.until_ready("audit", 3).await
 }
+
+pub async fn copies_for_others_do_not_fill_a_queue(site: &Site) -> Result<()> {
+    site.run(
+        "queue create short -c max.length=2; queue create tap-dead;
+         queue create tap --topic short -c dead.letter.exchange= -c dead.letter.routing.key=tap-dead;
+         queue send short a b; queue take tap -n 2 --reject",
+    )?;
+    site.until_ready("tap", 0).await?;
+    site.run("queue redrive tap --execute")?;
+    site.until_ready("short", 2).await?;
+    same(site.run("queue take short -n 2")?, "a\nb\n")
+}
+
+pub async fn a_snapshot_keeps_a_redriven_copy(site: &Site) -> Result<()> {
+    site.run(
+        "queue create saved-dead;
+         queue create saved -c dead.letter.exchange= -c dead.letter.routing.key=saved-dead;
+         queue send saved a; queue take saved --reject",
+    )?;
+    site.until_ready("saved", 0).await?;
+    site.run("queue redrive saved --execute; queue send saved b; queue snapshot saved before")?;
+    site.until_ready("before", 2).await?;
+    site.run("queue seek saved --to-snapshot before")?;
+    same(site.run("queue take saved -n 2")?, "a\nb\n")
+}

@@ -27,7 +27,7 @@ proptest! {
                         assert_eq!(taken.len() == 1, unfinished.remove(&offset));
                         engine.settle_all(&request.holder, Disposition::Accept);
                     } else {
-                        assert_eq!(engine.redeliver(&[offset, MESSAGES]), Some(vec![MESSAGES]));
+                        assert_eq!(engine.redeliver(&[offset, MESSAGES], -1), Some(vec![MESSAGES]));
                         unfinished.insert(offset);
                     }
                 }
@@ -39,4 +39,17 @@ proptest! {
         let delivered = Vec::from_iter(std::iter::from_fn(|| leader.receive()));
         prop_assert_eq!(delivered, Vec::from_iter(unfinished.into_iter().map(|at| (at, 1))));
     }
+}
+
+#[test]
+fn a_record_that_retention_deletes_soon_is_not_redelivered() {
+    let mut leader = Leader::new(QueueSettings::default());
+    leader.publish(&Message::default());
+    assert_eq!(leader.receive(), Some((0, 1)));
+    leader.iteration(|engine| engine.settle(0, Disposition::Accept));
+    leader.now_ms += 600;
+    leader.iteration(|engine| {
+        assert_eq!(engine.redeliver(&[0], 1000), Some(vec![0]));
+        assert_eq!(engine.redeliver(&[0], 2000), Some(vec![]));
+    });
 }

@@ -15,12 +15,13 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
 use tidelog_broker_metadata::topic_name::check_topic_name;
+use tidelog_broker_queues::redriven::SNAPSHOT;
 use tidelog_messaging::catalog::{
     DEFAULT_NAMESPACE, Queue, QueueDefinition, QueueKind, QueueSettings, Subscription,
     namespace_prefix,
 };
 use tidelog_messaging::filter::Filter;
-use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, User};
+use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, User, Value};
 use tidelog_proto_kafka::catalog_queues::{
     ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
     LIST_PAUSED, PAUSE, PURGE, QueueDiscards, QueueRequest, QueueResponse, QueueSetting, SEEK, TAG,
@@ -247,8 +248,11 @@ async fn create(
     let settings = settings::changed(QueueSettings::default(), &request.settings)?;
     let partitions = u32::try_from(request.partitions);
     let subscription = subscription(request)?;
+    // A client names the queue whose progress it is about to save.
+    let is_snapshot = subscription.is_some() && request.seek_queue.is_some();
     let definition = QueueDefinition {
         name,
+        attributes: Vec::from_iter(is_snapshot.then(|| (SNAPSHOT.to_owned(), Value::Bool(true)))),
         subscription: subscription.clone(),
         partitions: partitions.map_err(|_| invalid("the number of partitions is negative"))?,
         settings: settings.clone(),
