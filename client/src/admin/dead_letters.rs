@@ -10,6 +10,9 @@ use tidelog_proto_kafka::dead_letters::{DeadLetterRequest, DeadLetterResponse, O
 #[doc(hidden)]
 impl Admin {
     /// Inspects the records at these ascending offsets. Returns `None` if the leader cannot do that.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn inspect_dead_letters(
         &self,
@@ -24,6 +27,9 @@ impl Admin {
     }
 
     /// Returns the dead letters at these ascending offsets to a declared queue.
+    ///
+    /// # Cancel safety
+    /// This method is not cancel safe. If it is cancelled, some dead letters may have been returned.
     #[boxed]
     pub async fn redrive_dead_letters(
         &self,

@@ -42,7 +42,8 @@ async fn a_restored_topic_has_its_subscriptions_and_a_paused_webhook() -> Result
     assert_eq!(restore(" --skip-queues")?["queues"], 0);
     assert_eq!(rest.get("/webhooks").await?, json!([]));
 
-    // A queue that has taken the name keeps it.
+    // A queue that has taken the name keeps it. The restored progress would prevent its declaration.
+    run(cluster, "group delete eu")?;
     run(cluster, "queue create eu --topic events.dlq")?;
     assert_eq!(restore("")?["missing"], json!(["queue \"eu\""]));
     Ok(())
