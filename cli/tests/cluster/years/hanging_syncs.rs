@@ -88,7 +88,8 @@ async fn a_leader_whose_syncs_hang_hands_over_and_bounds_its_memory() -> Result<
     ensure!(status["disks"][0]["brokers"] == json!([id]), "{status}");
 
     // A broker that was the controller cannot follow the next one, and must not pretend to.
-    topics::create_without_waiting(&connect(&cluster.bootstrap()).await?, "new", 1, 2).await?;
+    let healthy = cluster.broker(id % 3 + 1).kafka.to_string();
+    topics::create_without_waiting(&connect(&healthy).await?, "new", 1, 2).await?;
     wait::until("current metadata or none", RECOVERY_TIMEOUT, async || {
         Ok(match topics::metadata(&cluster, id, "new").await {
             Ok(metadata) => (metadata.topics[0].partitions.len() == 1).then_some(()),
