@@ -61,6 +61,7 @@ pub use registry::disks::{DiskUse, WriteFault};
 pub use remote_reader::RemoteReader;
 pub use slices::detach_if_small;
 pub use tidelog_storage::ids::GroupId;
+pub use transport::relay::{RelayConfig, RelayMetrics, RelayStore};
 pub use transport::roster::{Incarnation, Roster, write_json};
 pub use transport::throttle::Throttle as RateLimiter;
 pub use transport::{Admission, Application, Conflict, Halt, RpcHandler};

@@ -24,6 +24,12 @@ FAULTS = [
         "self.on_leader_durable(now, end);",
     ),
     Fault(
+        "heartbeat-depends-on-relayed-appends",
+        "raft/leader.rs",
+        "ProgressState::Replicate => follower.delivered_end(),",
+        "ProgressState::Replicate => follower.next,",
+    ),
+    Fault(
         "vote-before-durable",
         "raft/election.rs",
         "self.once_written(now, AfterWrite::Response(from, response), out);",

@@ -75,6 +75,11 @@ impl Settings {
         own.unwrap_or(&self.defaults.topic).clone()
     }
 
+    /// Whether any topic has `remote.replication.enable`.
+    pub fn has_relayed_topic(&self) -> bool {
+        self.topics.values().any(|config| config.is_relayed)
+    }
+
     /// The settings of a group of any type, whether or not it exists.
     pub fn group(&self, id: &str) -> Arc<GroupValues> {
         let own = self.groups.get(id);

@@ -195,7 +195,7 @@ pub const GAUGES: [Metric; 32] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 20] = [
+pub const COUNTERS: [Metric; 26] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -253,6 +253,36 @@ pub const COUNTERS: [Metric; 20] = [
     ("peer_bytes_out", "Bytes to other brokers", |sources| {
         sources.node.peer_bytes_out
     }),
+    (
+        "cross_rack_peer_bytes_in",
+        "Bytes from brokers in other racks",
+        |sources| sources.node.cross_rack_bytes_in,
+    ),
+    (
+        "cross_rack_fetched_bytes",
+        "Bytes of records that consumers have fetched whose client.rack is not this broker's rack",
+        |sources| load(&sources.broker.metrics.counters.cross_rack_bytes_read),
+    ),
+    (
+        "remote_replication_bytes",
+        "Bytes that followers have received from this broker through remote storage",
+        |sources| sources.node.relay.relayed_bytes,
+    ),
+    (
+        "remote_replication_direct_bytes",
+        "Bytes that were meant for remote storage, and that followers have received directly",
+        |sources| sources.node.relay.direct_bytes,
+    ),
+    (
+        "remote_replication_uploads",
+        "Objects uploaded for replication",
+        |sources| sources.node.relay.uploads,
+    ),
+    (
+        "remote_replication_failures",
+        "Failed attempts to reach a follower through remote storage",
+        |sources| sources.node.relay.failures,
+    ),
     (
         "journal_busy_ms",
         "Milliseconds that the journal has spent writing; a rate of 1000 is always busy",

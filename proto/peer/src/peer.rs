@@ -18,7 +18,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -82,6 +82,12 @@ pub mod message {
         RecoveryQuery(super::RecoveryQuery),
         #[prost(message, tag = "30")]
         RecoveryReply(super::RecoveryReply),
+        #[prost(message, tag = "31")]
+        Preload(super::Preload),
+        #[prost(message, tag = "32")]
+        PreloadReply(super::PreloadReply),
+        #[prost(message, tag = "33")]
+        Relayed(super::Relayed),
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
@@ -371,6 +377,46 @@ pub struct AppendRequest {
     pub commit: ::core::option::Option<LogId>,
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
+}
+/// Asks the receiver to download a section of an object (replication/src/transport/relay/), and to
+/// keep it for a `Relayed` message of this connection. It needs metadata.version 9.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Preload {
+    /// Rises with each object of the sender.
+    #[prost(uint64, tag = "1")]
+    pub object: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// The CRC-32 of the section.
+    #[prost(fixed32, tag = "5")]
+    pub checksum: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreloadReply {}
+/// The appends whose bodies are in a preloaded section. It releases that section and all earlier ones.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Relayed {
+    #[prost(uint64, tag = "1")]
+    pub object: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub appends: ::prost::alloc::vec::Vec<RelayedAppend>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RelayedAppend {
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    #[prost(uint64, tag = "2")]
+    pub request: u64,
+    /// The entries that have a `size` lack their bodies.
+    #[prost(message, optional, tag = "3")]
+    pub append: ::core::option::Option<AppendRequest>,
+    /// Where those bodies begin in the section.
+    #[prost(uint64, tag = "4")]
+    pub position: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {

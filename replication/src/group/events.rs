@@ -7,7 +7,8 @@
 use super::engine::Input;
 use super::log_store::{GroupLog, MESSAGE_BYTES_MAX};
 use super::messages::{
-    InstallSnapshot, LeaderTransfer, request_to_wire, response_to_wire, snapshot_to_wire,
+    InstallSnapshot, LeaderTransfer, append_to_wire, request_to_wire, response_to_wire,
+    snapshot_to_wire,
 };
 use super::proposals::Proposer;
 use super::state_machine::{GroupMachine, Machine, Manifest, leader_epoch};
@@ -18,7 +19,7 @@ use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::raft::conflict::Conflict;
 use crate::raft::types::*;
-use crate::raft::{LEASE, Raft, RaftIo, Request, Response, SendResult};
+use crate::raft::{Append, LEASE, Raft, RaftIo, Request, Response, SendResult};
 use crate::transport::ReplyTo;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -437,6 +438,28 @@ impl RaftIo<ReplyTo> for GroupIo<'_> {
             }
         });
         SendResult::Throttled
+    }
+
+    fn has_relay(&self, to: BrokerId) -> bool {
+        self.group.relays_to(to)
+    }
+
+    fn relay(&mut self, to: BrokerId, request: u64, append: Append) -> SendResult {
+        let transport = &self.group.context.transport;
+        let Some((relay, peer)) = transport.relay.get().zip(transport.peer(to)) else {
+            return SendResult::Disconnected;
+        };
+        let sent = relay.send(&peer, self.group.id.0, request, append_to_wire(append).0);
+        if sent == SendResult::QueueFull {
+            self.schedule(Delay::Short, TimerEvent::Retry(to));
+        }
+        sent
+    }
+
+    fn flush_relay(&mut self, to: BrokerId) {
+        if let Some(relay) = self.group.context.transport.relay.get() {
+            relay.flush(to, self.group.id.0);
+        }
     }
 
     fn send_snapshot(

@@ -22,7 +22,10 @@ pub struct LeaderTransfer {
 /// Returns the message and the number of batch bytes in it.
 pub fn request_to_wire(request: Request) -> (Body, usize) {
     match request {
-        Request::Append { append, .. } => append_to_wire(append),
+        Request::Append { append, .. } => {
+            let (append, bytes) = append_to_wire(append);
+            (Body::Append(append), bytes)
+        }
         Request::Vote(request) => {
             let vote = Body::Vote(wire::VoteRequest {
                 vote: Some(vote_to_proto(&request.vote)),
@@ -43,7 +46,7 @@ pub fn request_to_wire(request: Request) -> (Body, usize) {
     }
 }
 
-fn append_to_wire(append: Append) -> (Body, usize) {
+pub fn append_to_wire(append: Append) -> (wire::AppendRequest, usize) {
     let mut bytes = 0;
     let entry = |entry: &RaftEntry| {
         let record = entry_to_record(entry);
@@ -57,13 +60,13 @@ fn append_to_wire(append: Append) -> (Body, usize) {
         }
     };
     let entries = append.entries.iter().map(entry).collect();
-    let body = Body::Append(wire::AppendRequest {
+    let request = wire::AppendRequest {
         vote: Some(vote_to_proto(&append.vote)),
         prev: append.prev.as_ref().map(log_id_to_proto),
         commit: append.commit.as_ref().map(log_id_to_proto),
         entries,
-    });
-    (body, bytes)
+    };
+    (request, bytes)
 }
 
 pub fn append_from_wire(append: wire::AppendRequest) -> Result<Append, Malformed> {

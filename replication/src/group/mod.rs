@@ -3,7 +3,8 @@
 //! - Engines: [`engine`] is the interface to both Raft implementations. [`events`] drives the core
 //!   for a partition, and `metadata_raft` drives openraft for the metadata group.
 //! - Execution: [`workers`] runs longer work, and [`timers`] delayed actions. [`messages`] converts
-//!   Raft messages to and from the wire format.
+//!   Raft messages to and from the wire format. `relay` chooses the followers that get their batches
+//!   through remote storage.
 //! - Log: [`log_store`] holds the entries, [`log_bytes`] counts their memory, and [`checkpoint`]
 //!   lets the journal release them. [`speculative_writes`] decides which batches bypass the
 //!   journal. [`snapshot`] installs a snapshot from the leader.
@@ -30,6 +31,7 @@ pub mod messages;
 mod metadata_raft;
 pub mod offset_prediction;
 pub mod proposals;
+mod relay;
 pub mod snapshot;
 pub mod speculative_writes;
 pub mod state_machine;
@@ -112,6 +114,8 @@ pub struct RaftGroup {
     failed: AtomicBool,
     /// The replica has failed because its committed entries differ from its leader's.
     diverged: AtomicBool,
+    /// The topic has `remote.replication.enable`.
+    is_relayed: AtomicBool,
 }
 
 /// A leader and its epoch, packed into one integer.
@@ -176,6 +180,7 @@ impl RaftGroup {
             round: Mutex::default(),
             failed: AtomicBool::new(false),
             diverged: AtomicBool::new(false),
+            is_relayed: AtomicBool::new(false),
         })
     }
 

@@ -231,7 +231,7 @@ pub fn is_caught_up(group: &RaftGroup, replica: BrokerId) -> bool {
     /// Maximum lag of a transferee, in entries. It receives the missing entries during the
     /// transfer.
     const LAG_MAX: u64 = 64;
-    lags_at_most(group, replica, LAG_MAX)
+    lags_at_most(group, replica, LAG_MAX) || group.waits_only_for_relay(replica)
 }
 
 /// Whether a member is known to have the leader's log up to `index`.

@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::group::RaftGroup;
+use crate::transport::relay::RelayMetrics;
 use std::sync::atomic::Ordering;
 use tidelog_storage::journal::JournalMetrics;
 
@@ -24,6 +25,9 @@ pub struct NodeMetrics {
     pub conflicts: u64,
     pub peer_bytes_out: u64,
     pub peer_bytes_in: u64,
+    /// The part of `peer_bytes_in` that came from other racks.
+    pub cross_rack_bytes_in: u64,
+    pub relay: RelayMetrics,
     /// Raft log entries held in memory.
     pub log_bytes: u64,
     pub disk_free_bytes: u64,
@@ -78,6 +82,8 @@ impl Node {
             elections: self.shared.elections.load(Ordering::Relaxed),
             peer_bytes_out: transport.bytes_out.load(Ordering::Relaxed),
             peer_bytes_in: transport.bytes_in.load(Ordering::Relaxed),
+            cross_rack_bytes_in: transport.cross_rack_bytes_in.load(Ordering::Relaxed),
+            relay: (transport.relay.get().map(|relay| relay.metrics())).unwrap_or_default(),
             log_bytes: self.shared.log_bytes.get(),
             disk_free_bytes: self.disk.free_bytes(),
         }

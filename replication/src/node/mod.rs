@@ -10,7 +10,7 @@
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
 //! `confirm` confirms leadership. `metadata_group` runs group 0. `in_sync`, `quorum` and `metrics`
-//! report status.
+//! report status. `relay` sets up the replication through remote storage.
 
 pub mod admission;
 mod confirm;
@@ -27,6 +27,7 @@ pub mod metadata_group;
 mod metrics;
 pub mod quorum;
 mod recovery;
+mod relay;
 mod replicas;
 pub mod rpc;
 mod start;

@@ -162,7 +162,8 @@ impl<A> Raft<A> {
             return;
         };
         leader.is_transferring = true;
-        for follower in &leader.followers {
+        for follower in &mut leader.followers {
+            follower.flush_relay(out);
             out.send(follower.id, 0, Request::TransferLeader { from, to, last });
         }
     }
@@ -198,6 +199,7 @@ impl<A> Raft<A> {
                 false => out.read(from),
             };
             let Some(entries) = entries else {
+                follower.flush_relay(out);
                 match out.send_snapshot(follower.id, request, self.vote) {
                     Ok(last) => {
                         follower.become_probe(from);
@@ -217,7 +219,14 @@ impl<A> Raft<A> {
                 entries,
             };
             let is_learner = !members.is_voter(follower.id);
-            match out.send(follower.id, request, Request::Append { append, is_learner }) {
+            let is_steady = follower.state == ProgressState::Replicate && !leader.is_transferring;
+            let sent = if is_steady && !is_learner && out.has_relay(follower.id) {
+                out.relay(follower.id, request, append)
+            } else {
+                follower.flush_relay(out);
+                out.send(follower.id, request, Request::Append { append, is_learner })
+            };
+            match sent {
                 SendResult::Disconnected => {
                     follower.state = ProgressState::Disconnected;
                     return;
@@ -227,9 +236,12 @@ impl<A> Raft<A> {
                     return;
                 }
                 SendResult::Throttled => follower.is_paused = true,
+                SendResult::Relayed => follower.relayed_end = until,
                 SendResult::Sent => {}
             }
-            follower.on_commit_sent(self.committed, until);
+            if sent != SendResult::Relayed {
+                follower.on_commit_sent(self.committed, until);
+            }
             follower.next = until;
             follower.on_sent(request, (from, until), now);
             if Defect::ApplyBeforeCommit.is_on() {
@@ -384,13 +396,13 @@ impl<A> Raft<A> {
             }
             let append = Append {
                 vote,
-                prev: self.terms.before(follower.next),
+                prev: self.terms.before(follower.delivered_end()),
                 commit,
                 entries: Vec::new(),
             };
             let is_learner = false;
             out.send(follower.id, 0, Request::Append { append, is_learner });
-            follower.on_commit_sent(committed, follower.next);
+            follower.on_commit_notified(committed);
         }
     }
 
@@ -398,15 +410,17 @@ impl<A> Raft<A> {
     pub fn send_heartbeats(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
         let commit = self.terms.before(self.committed);
         for at in 0..self.followers().len() {
-            let follower = &self.followers()[at];
-            if follower.can_send(self.end()) {
-                // The missing entries serve as the heartbeat.
+            if self.followers()[at].can_send(self.end()) {
+                // The missing entries serve as the heartbeat, unless they have to wait.
                 self.send(now, at, out);
-                continue;
+                if !self.followers()[at].is_relayed() {
+                    continue;
+                }
             }
+            let follower = &self.followers()[at];
             let from = match follower.state {
                 ProgressState::Disconnected => continue,
-                ProgressState::Replicate => follower.next,
+                ProgressState::Replicate => follower.delivered_end(),
                 ProgressState::Probe | ProgressState::Snapshot => follower.matched,
             };
             let prev = self.terms.before(from);
@@ -473,7 +487,11 @@ impl<A> Raft<A> {
     pub fn sent_to_all(&self) -> u64 {
         let live =
             |f: &&Progress| matches!(f.state, ProgressState::Probe | ProgressState::Replicate);
-        let sent = self.followers().iter().filter(live).map(|f| f.next);
+        let sent = self
+            .followers()
+            .iter()
+            .filter(live)
+            .map(Progress::delivered_end);
         sent.min().unwrap_or(u64::MAX)
     }
 

@@ -68,6 +68,8 @@ pub enum Request {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendResult {
     Sent,
+    /// Waits in the relay; see [`RaftIo::relay`].
+    Relayed,
     /// Sent, but no more may be sent until [`Raft::resume`].
     Throttled,
     /// Not sent, and none may be sent until [`Raft::resume`].
@@ -109,6 +111,13 @@ pub trait RaftIo<A> {
     fn read(&mut self, from: u64) -> Option<Vec<RaftEntry>>;
     /// Sends a message. The response carries the id `request`; with id 0 there is no response.
     fn send(&mut self, to: BrokerId, request: u64, message: Request) -> SendResult;
+    /// Whether the appends for this follower should go to [`RaftIo::relay`].
+    fn has_relay(&self, to: BrokerId) -> bool;
+    /// Like `send`, on a slow path. The appends of these calls keep their order, but other messages
+    /// overtake those for which the result is [`SendResult::Relayed`].
+    fn relay(&mut self, to: BrokerId, request: u64, append: Append) -> SendResult;
+    /// Sends the appends that wait in the relay at once, so that no later message overtakes them.
+    fn flush_relay(&mut self, to: BrokerId);
     /// Sends a snapshot of the applied state and returns its last entry, or the reason why it was
     /// not sent.
     fn send_snapshot(

@@ -1,5 +1,6 @@
 //! The leader's view of another replica's progress.
 
+use super::RaftIo;
 use super::types::LogId;
 use crate::ids::BrokerId;
 use std::collections::VecDeque;
@@ -7,6 +8,8 @@ use tokio::time::Instant;
 
 /// Maximum in-flight append requests to one follower.
 const IN_FLIGHT_MAX: usize = 32;
+/// The same through the relay, which takes hundreds of times as long, and has a limit in bytes.
+const RELAYED_IN_FLIGHT_MAX: usize = 4096;
 
 /// The replication progress of a follower or learner.
 #[derive(Debug, Clone)]
@@ -18,6 +21,8 @@ pub struct Progress {
     pub acked_at: Option<Instant>,
     /// Index of the next entry to send.
     pub(super) next: u64,
+    /// The end of the last append that was given to the relay; 0 once the relay has been flushed.
+    pub(super) relayed_end: u64,
     pub(super) state: ProgressState,
     /// Nothing is sent until [`Raft::resume`](super::Raft::resume).
     pub(super) is_paused: bool,
@@ -25,6 +30,8 @@ pub struct Progress {
     pub(super) has_readers: bool,
     /// Since when the follower has not been sent the current commit index.
     pub(super) commit_unsent_since: Option<Instant>,
+    /// The last commit notification did not cover the committed entries that were in the relay.
+    pub(super) is_commit_partial: bool,
     /// Number of consecutive rejections.
     rejections: u32,
     pub(super) in_flight: VecDeque<InFlightRequest>,
@@ -57,10 +64,12 @@ impl Progress {
             matched: 0,
             acked_at: None,
             next,
+            relayed_end: 0,
             state: ProgressState::Probe,
             is_paused: false,
             has_readers: false,
             commit_unsent_since: None,
+            is_commit_partial: false,
             rejections: 0,
             in_flight: VecDeque::new(),
         }
@@ -68,12 +77,41 @@ impl Progress {
 
     /// Whether a probe, or more entries of a log that ends at `end`, may be sent.
     pub(super) fn can_send(&self, end: u64) -> bool {
+        let in_flight_max = match self.is_relayed() {
+            true => RELAYED_IN_FLIGHT_MAX,
+            false => IN_FLIGHT_MAX,
+        };
         !self.is_paused
             && match self.state {
                 ProgressState::Disconnected | ProgressState::Snapshot => false,
                 ProgressState::Probe => self.in_flight.is_empty(),
-                ProgressState::Replicate => self.next < end && self.in_flight.len() < IN_FLIGHT_MAX,
+                ProgressState::Replicate => self.next < end && self.in_flight.len() < in_flight_max,
             }
+    }
+
+    /// Whether appends may be waiting in the relay.
+    pub(super) fn is_relayed(&self) -> bool {
+        self.relayed_end > self.matched
+    }
+
+    /// When the oldest unacknowledged request was sent, if appends may be waiting in the relay.
+    pub fn relayed_since(&self) -> Option<Instant> {
+        let oldest = self.in_flight.front().filter(|_| self.is_relayed());
+        oldest.map(|request| request.sent)
+    }
+
+    /// The end of the entries that reach the follower before a message that is sent directly now.
+    pub(super) fn delivered_end(&self) -> u64 {
+        match self.is_relayed() {
+            true => self.matched,
+            false => self.next,
+        }
+    }
+
+    pub(super) fn flush_relay<A>(&mut self, out: &mut impl RaftIo<A>) {
+        if std::mem::take(&mut self.relayed_end) > 0 {
+            out.flush_relay(self.id);
+        }
     }
 
     pub(super) fn shrink(&mut self) {
@@ -110,11 +148,24 @@ impl Progress {
         }
     }
 
+    /// Records a commit notification. One that overtakes the relay covers only the acknowledged
+    /// entries, and repeating it is useless until there are more.
+    pub(super) fn on_commit_notified(&mut self, committed: u64) {
+        self.is_commit_partial = self.is_relayed() && self.matched < committed;
+        match self.is_commit_partial {
+            true => self.commit_unsent_since = None,
+            false => self.on_commit_sent(committed, self.next),
+        }
+    }
+
     /// Records that the follower acknowledged a request.
     pub(super) fn on_ack(&mut self, acked: &InFlightRequest) {
         let (_, end) = acked.entries;
         self.rejections = 0;
         self.acked_at = self.acked_at.max(Some(acked.sent));
+        if end > self.matched && std::mem::take(&mut self.is_commit_partial) {
+            self.commit_unsent_since.get_or_insert(acked.sent);
+        }
         self.matched = self.matched.max(end);
         if self.state == ProgressState::Probe && end == self.next {
             self.state = ProgressState::Replicate;

@@ -5,7 +5,7 @@
 //! maintains the connections. [`server`] is the incoming side, and [`tls`] encrypts both kinds of
 //! connection. The rest of the crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the
 //! wire protocol is replaceable. `outbox` coalesces the messages of a connection, and `direct` writes
-//! a lone reply without waking its task.
+//! a lone reply without waking its task. The [`relay`] carries batches through an object store.
 //!
 //! Every connection begins with a [`hello`]. [`fence`] keeps out the replaced data directories that
 //! the [`roster`] records, and [`rejections`] detects that the cluster rejects this broker. A new data
@@ -32,6 +32,7 @@ mod lineage;
 mod outbox;
 mod peer;
 mod rejections;
+pub mod relay;
 mod reply;
 pub mod roster;
 mod rpc;
@@ -53,6 +54,7 @@ pub use tls::{PeerKeys, PeerTls};
 use crate::copies::Timelines;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use arc_swap::ArcSwap;
 use broker_lease::BrokerLeases;
 use conflicts::Conflicts;
 use fence::Fence;
@@ -60,7 +62,7 @@ use formation::Formation;
 use history::History;
 use interruptions::Interruptions;
 use parking_lot::RwLock;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -142,9 +144,13 @@ pub struct Transport {
     pub throttle: Throttle,
     /// The last resort of repairs, if the broker has remote storage.
     pub remote_reader: std::sync::OnceLock<Arc<dyn crate::remote_reader::RemoteReader>>,
+    /// Set if the broker has remote storage.
+    pub relay: std::sync::OnceLock<Arc<relay::Relay>>,
+    pub in_other_racks: ArcSwap<BTreeSet<BrokerId>>,
     pub leases: BrokerLeases,
     pub interruptions: Interruptions,
     pub bytes_in: AtomicU64,
+    pub cross_rack_bytes_in: AtomicU64,
     pub bytes_out: AtomicU64,
 }
 
@@ -176,9 +182,12 @@ impl Transport {
             started_at,
             throttle: Throttle::default(),
             remote_reader: std::sync::OnceLock::new(),
+            relay: std::sync::OnceLock::new(),
+            in_other_racks: ArcSwap::default(),
             peers: RwLock::default(),
             unregistered: RwLock::default(),
             bytes_in: AtomicU64::new(0),
+            cross_rack_bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
         })
     }
@@ -311,7 +320,16 @@ impl Transport {
         self.is_alive(id) && !self.peers.read().get(&id).is_some_and(|p| p.is_stopping())
     }
 
-    pub(crate) fn count_in(&self, bytes: usize) {
+    pub fn is_in_other_rack(&self, id: BrokerId) -> bool {
+        self.in_other_racks.load().contains(&id)
+    }
+
+    /// `from` is `None` before the peer's hello.
+    pub(crate) fn count_in(&self, from: Option<BrokerId>, bytes: usize) {
+        if from.is_some_and(|from| self.is_in_other_rack(from)) {
+            self.cross_rack_bytes_in
+                .fetch_add(bytes as u64, Ordering::Relaxed);
+        }
         self.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

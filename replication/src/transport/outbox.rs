@@ -165,6 +165,10 @@ impl Outbox {
         true
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.queue.lock().closed
+    }
+
     /// Ends the stream and drops unsent messages.
     pub fn close(&self) {
         let mut queue = self.queue.lock();

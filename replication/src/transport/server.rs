@@ -5,6 +5,7 @@ use super::direct::SharedWriter;
 use super::fence::Pass;
 use super::hello::{Direction, HelloRejection};
 use super::outbox::Outbox;
+use super::relay::Preloads;
 use super::{
     AddressSource, Application, Handler, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk,
 };
@@ -165,6 +166,7 @@ impl Service {
             activity,
             busy: None,
             has_sent_single_request: false,
+            preloads: Preloads::default(),
         }
     }
 
@@ -202,7 +204,7 @@ impl Service {
             };
             match frame {
                 Ok(Some((envelope, bytes))) => {
-                    self.transport.count_in(bytes);
+                    self.transport.count_in(session.peer(), bytes);
                     if !session.receive_all(envelope).await {
                         // Flush the rejection before closing.
                         outbox.finish();
@@ -256,9 +258,14 @@ struct Session {
     /// Exempts the connection from the hello timeout once the hello is accepted.
     busy: Option<Busy>,
     has_sent_single_request: bool,
+    preloads: Preloads,
 }
 
 impl Session {
+    fn peer(&self) -> Option<BrokerId> {
+        self.from.as_ref().map(|(id, _)| *id)
+    }
+
     async fn run(mut self, mut incoming: Streaming<Envelope>, mut stop: watch::Receiver<bool>) {
         loop {
             let envelope = tokio::select! {
@@ -266,7 +273,7 @@ impl Session {
                 _ = stop.wait_for(|stopped| *stopped) => break,
             };
             let Ok(Some(envelope)) = envelope else { break };
-            self.transport.count_in(envelope.encoded_len());
+            self.transport.count_in(self.peer(), envelope.encoded_len());
             if !self.receive_all(envelope).await {
                 // Flush the rejection before closing.
                 self.outbox.finish();
@@ -302,9 +309,22 @@ impl Session {
         // The replies that this envelope gets at once share one write.
         let _more = self.outbox.expect_reply();
         for message in messages {
-            if let Some(body) = message.body {
-                let to = ReplyTo::new(&self.outbox, message.group, message.request);
-                self.handler.handle(*from, message.group, body, to);
+            let Some(body) = message.body else { continue };
+            let to = ReplyTo::new(&self.outbox, message.group, message.request);
+            match body {
+                Body::Preload(request) => {
+                    self.preloads.begin(self.transport.relay.get(), request, to)
+                }
+                Body::Relayed(relayed) => {
+                    for append in self.preloads.restore(relayed) {
+                        let to = ReplyTo::new(&self.outbox, append.group, append.request);
+                        match append.body {
+                            Some(body) => self.handler.handle(*from, append.group, body, to),
+                            None => to.reject("this broker has not downloaded the batches"),
+                        }
+                    }
+                }
+                body => self.handler.handle(*from, message.group, body, to),
             }
         }
         true

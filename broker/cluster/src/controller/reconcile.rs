@@ -175,6 +175,11 @@ fn update_peers(cluster: &Cluster, image: &MetadataImage) {
     let references = image.metadata_version() >= FIRST_WITH_REFERENCES;
     cluster.node.allow_references(references);
     cluster.node.set_maintenance(image.in_maintenance());
+    let brokers = image.brokers.iter();
+    let distant = brokers.filter(|(_, broker)| {
+        (cluster.config).is_other_rack(broker.rack.as_deref().unwrap_or_default())
+    });
+    (cluster.node).set_brokers_in_other_racks(distant.map(|(id, _)| *id).collect());
     let joining = cluster.settings().broker.peer_hosts.clone();
     let joining = joining.split(',').filter(|host| !host.is_empty());
     cluster
@@ -232,6 +237,7 @@ fn update_open(
         if configs.get(&partition.group) != Some(config) {
             if let Some(replica) = cluster.node.partition(partition.group) {
                 replica.log().update_config(config.log.clone());
+                replica.set_relayed(config.is_relayed);
             }
             configs.insert(partition.group, config.clone());
         }
@@ -310,7 +316,8 @@ async fn open(
                 continue;
             };
             match done {
-                Ok(_) => {
+                Ok(replica) => {
+                    replica.set_relayed(config.is_relayed);
                     opened.insert(group);
                     configs.insert(group, config.clone());
                 }

@@ -4,11 +4,13 @@
 use crate::cluster::Cluster;
 use std::collections::BTreeMap;
 use tidelog_broker_metadata::config::BrokerConfigs;
-use tidelog_broker_metadata::config::remote::{REMOTE_STORAGE_ENABLE, check_tiering};
+use tidelog_broker_metadata::config::remote::{
+    REMOTE_REPLICATION_ENABLE, REMOTE_STORAGE_ENABLE, check_tiering,
+};
 use tidelog_broker_metadata::config::table::{TOPIC, TopicValues};
 use tidelog_broker_metadata::config::topic::broker_defaults;
 use tidelog_broker_metadata::config::value::Values as _;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_TIERING};
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_RELAY, FIRST_WITH_TIERING};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::BrokerId;
 
@@ -26,6 +28,13 @@ pub fn check(
     new: &Overrides,
     before: Option<&Overrides>,
 ) -> Result<(), String> {
+    let relayed = new.get(REMOTE_REPLICATION_ENABLE);
+    if let Some(value) = relayed
+        && relayed != before.and_then(|before| before.get(REMOTE_REPLICATION_ENABLE))
+    {
+        check_relay(cluster, name, value.trim().eq_ignore_ascii_case("true"))
+            .map_err(|reason| format!("{REMOTE_REPLICATION_ENABLE}: {reason}"))?;
+    }
     let mut all = before.into_iter().chain([new]);
     if !all.any(|own| own.contains_key(REMOTE_STORAGE_ENABLE)) {
         return Ok(());
@@ -63,6 +72,28 @@ pub fn check(
     }
     version::require(&image, FIRST_WITH_TIERING)
         .map_err(|reason| format!("{REMOTE_STORAGE_ENABLE}: {reason}"))
+}
+
+/// Checks a new value of `remote.replication.enable` for the topic `name`.
+fn check_relay(cluster: &Cluster, name: &str, is_enabled: bool) -> Result<(), String> {
+    let image = cluster.metadata.load();
+    version::require(&image, FIRST_WITH_RELAY)?;
+    let without_rack = image
+        .brokers
+        .iter()
+        .find(|(_, broker)| broker.rack.is_none());
+    match without_rack {
+        _ if !is_enabled => Ok(()),
+        _ if is_internal(name) => Err("internal topics always replicate directly".to_owned()),
+        _ if cluster.remote.is_none() => Err(
+            "set remote.log.storage.system.enable and remote.storage.url on all brokers first"
+                .to_owned(),
+        ),
+        Some((id, _)) => Err(format!(
+            "set broker.rack on all brokers first; broker {id} has none"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Checks that replacing the brokers' dynamic settings with `new` makes no tiered topic a compacted

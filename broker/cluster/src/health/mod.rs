@@ -137,6 +137,7 @@ impl Health {
             )
         }));
         notes.extend(remote_storage_notes(cluster, &image, detail));
+        notes.extend(relay_notes(cluster, detail));
         Health {
             reasons,
             notes,
@@ -307,6 +308,42 @@ fn unopened_replicas_reason(cluster: &Cluster, image: &MetadataImage, detail: De
         "replicas are not open yet: {}; see the broker log for errors",
         format_names(&closed, detail)
     )
+}
+
+/// Why this broker replicates directly although topics have `remote.replication.enable`.
+fn relay_notes(cluster: &Cluster, detail: Detail) -> Vec<String> {
+    let missing = match cluster.remote {
+        None => Some("remote.log.storage.system.enable"),
+        Some(_) => cluster
+            .config
+            .fixed
+            .broker_rack
+            .is_empty()
+            .then_some("broker.rack"),
+    };
+    if let Some(setting) = missing.filter(|_| cluster.settings().has_relayed_topic()) {
+        return vec![format!(
+            "topics have remote.replication.enable, but this broker replicates directly, because it \
+             has no {setting}"
+        )];
+    }
+    let note = |(peer, reason): (_, String)| {
+        let reason = if detail == Detail::Names {
+            &reason
+        } else {
+            "see the broker log"
+        };
+        format!(
+            "cannot replicate to broker {peer} through remote storage, so it gets the batches \
+             directly: {reason}"
+        )
+    };
+    cluster
+        .node
+        .relay_failures()
+        .into_iter()
+        .map(note)
+        .collect()
 }
 
 /// The recent failures of remote storage. Local records are served regardless.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `cluster.json` | the owner (`owner`) |
 //! | `takeover.json` | a `challenge` to the owner, while another cluster waits for its response |
+//! | `relay/BROKER-RANDOM` | batches on their way to followers (`relay`) |
 //! | `TOPIC_ID/topic.json` | the topic's name and settings, for recovery |
 //! | `TOPIC_ID/PARTITION/BASE-END-EPOCH-RANDOM.seg` | a [`RemoteRange`] |
 
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_remote::{Listing, ObjectStore, Request, StoreError};
@@ -114,6 +116,8 @@ impl PartitionKey {
 pub struct Bucket {
     pub store: Arc<dyn ObjectStore>,
     pub status: Status,
+    /// Whether the last check that got a response found this cluster to be the owner.
+    pub is_owned: AtomicBool,
     /// The time allowed per [`CHUNK_BYTES`] of a request.
     timeout: Duration,
 }
@@ -123,6 +127,7 @@ impl Bucket {
         Bucket {
             store,
             status: Status::default(),
+            is_owned: AtomicBool::new(false),
             timeout,
         }
     }

@@ -3,7 +3,8 @@
 //! `bucket` names the objects and gives each request a deadline, and `owner` keeps two clusters from
 //! sharing them; a `challenge` shows whether the owner is alive. `cache` downloads chunks for readers,
 //! `lookup` searches them by timestamp, and `status` counts requests and remembers failures.
-//! `guard` keeps a cluster from changing the store during its `hold`.
+//! `guard` keeps a cluster from changing the store during its `hold`. `relay` has the objects that
+//! carry replicated batches.
 //! `tiering` in `broker/services` decides what is uploaded and deleted.
 
 mod bucket;
@@ -13,6 +14,7 @@ mod guard;
 pub(crate) mod hold;
 pub mod lookup;
 mod owner;
+pub mod relay;
 mod repair;
 mod status;
 
@@ -38,7 +40,8 @@ pub struct RemoteStorage {
 }
 
 impl RemoteStorage {
-    /// Sets up the cache in `data_dir`, and lets `node` repair segments from the store.
+    /// Sets up the cache in `data_dir`, and lets `node` repair segments from the store and replicate
+    /// through it.
     pub fn new(
         store: Arc<dyn ObjectStore>,
         config: &BrokerConfig,
@@ -56,6 +59,7 @@ impl RemoteStorage {
         let (host, capacity) = (node.host().clone(), config.fixed.remote_cache_bytes);
         let cache = ChunkCache::new(bucket.clone(), host, data_dir, capacity);
         node.set_remote_reader(Arc::new(repair::RepairSource(cache.clone())));
+        relay::start(node, bucket.clone(), config);
         RemoteStorage { bucket, cache }
     }
 

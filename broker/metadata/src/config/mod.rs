@@ -171,6 +171,12 @@ impl Default for BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// Whether `rack` is known to differ from this broker's. An empty rack is unknown.
+    pub fn is_other_rack(&self, rack: &str) -> bool {
+        let own = &self.fixed.broker_rack;
+        !rack.is_empty() && !own.is_empty() && rack != own
+    }
+
     /// Merges the sources in order of precedence: `--set`, the environment, the file, the defaults.
     ///
     /// # Errors

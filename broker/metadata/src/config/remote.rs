@@ -6,6 +6,8 @@ use tidelog_remote::config::{Invalid, Settings, StoreConfig};
 
 /// The topic setting that turns tiering on.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
+/// The topic setting that sends batches to other racks through the store.
+pub const REMOTE_REPLICATION_ENABLE: &str = "remote.replication.enable";
 /// As a local retention: the same as the total retention.
 const AS_TOTAL: i64 = -2;
 /// As a retention: no limit. As a copy lag: the same as the local retention.

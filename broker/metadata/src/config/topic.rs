@@ -2,7 +2,7 @@
 
 use super::BrokerConfig;
 use super::BrokerConfigs;
-use super::remote::Tiering;
+use super::remote::{REMOTE_REPLICATION_ENABLE, Tiering};
 use super::table::{TOPIC, TopicSetting, TopicValues, coarser_synonyms};
 use super::validate::{check, nearest, topic_setting};
 use super::value::{TimestampType, Values};
@@ -36,6 +36,8 @@ pub struct TopicConfig {
     pub key_subjects: Option<SubjectNameStrategy>,
     pub value_subjects: Option<SubjectNameStrategy>,
     pub tiering: Tiering,
+    /// Whether batches reach other racks through remote storage.
+    pub is_relayed: bool,
     pub log: LogConfig,
 }
 
@@ -65,6 +67,7 @@ impl From<&TopicValues> for TopicConfig {
                 .confluent_value_schema_validation
                 .then_some(values.confluent_value_subject_name_strategy),
             tiering: Tiering::from(values),
+            is_relayed: values.remote_replication_enable,
             log: LogConfig {
                 segment_bytes: values.segment_bytes,
                 segment_ms: values.segment_ms,
@@ -158,10 +161,13 @@ fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
 }
 
 /// The settings that responses list for a topic with the overrides `own`. Confluent's and
-/// `leader.racks` appear only where they are set, because Apache Kafka rejects them when a tool
+/// those for racks appear only where they are set, because Apache Kafka rejects them when a tool
 /// copies all settings there.
 pub fn listed(own: &BTreeMap<String, String>) -> impl Iterator<Item = &'static TopicSetting> {
-    let is_foreign = |name: &str| name.starts_with("confluent.") || name == super::LEADER_RACKS;
+    let is_foreign = |name: &str| {
+        name.starts_with("confluent.")
+            || [super::LEADER_RACKS, REMOTE_REPLICATION_ENABLE].contains(&name)
+    };
     let settings = TOPIC.iter();
     settings.filter(move |s| !is_foreign(s.name) || own.contains_key(s.name))
 }

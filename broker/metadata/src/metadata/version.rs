@@ -109,6 +109,8 @@ pub const FIRST_WITH_GUARDED_UNREGISTERING: u32 = 9;
 pub const FIRST_WITH_DOWNTIMES: u32 = 9;
 /// The first version with `leader.racks` and `cordoned.log.dirs`.
 pub const FIRST_WITH_PLACEMENT_SETTINGS: u32 = 9;
+/// The first version with `remote.replication.enable`.
+pub const FIRST_WITH_RELAY: u32 = 9;
 /// The first version in which queues replicate their idle time and their clock, and in which the
 /// idle times of producers are corrected after a wrong clock.
 pub const FIRST_WITH_CORRECTED_TIMERS: u32 = 9;

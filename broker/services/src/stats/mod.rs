@@ -53,6 +53,8 @@ pub struct Counters {
     bytes_read: AtomicU64,
     /// The part of `bytes_read` that came from the recent batches in memory.
     pub recent_bytes_read: AtomicU64,
+    /// The part of `bytes_read` that went to consumers that name another rack.
+    pub cross_rack_bytes_read: AtomicU64,
     produce_latency: Histogram,
     fetch_latency: Histogram,
 }
@@ -71,6 +73,12 @@ impl Counters {
         self.records_read.fetch_add(records, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
         self.fetch_latency.record(elapsed);
+    }
+
+    /// Counts bytes that a consumer in another rack got.
+    pub fn record_cross_rack_read(&self, bytes: u64) {
+        self.cross_rack_bytes_read
+            .fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Counts bytes that a consumer got from the recent batches in memory.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tidelog_broker_cluster::remote::{Bucket, RemoteError};
 use tidelog_broker_metadata::config::TopicConfig;
+use tidelog_broker_metadata::config::remote::REMOTE_REPLICATION_ENABLE;
 use tidelog_broker_metadata::metadata::Topic;
 use uuid::Uuid;
 
@@ -32,6 +33,8 @@ impl Description {
             ("retention.ms", config.retention_ms.to_string()),
         ];
         let mut settings = topic.configs.clone();
+        // The cluster that recovers the topic may have no racks.
+        settings.remove(REMOTE_REPLICATION_ENABLE);
         settings.extend(effective.map(|(name, value)| (name.to_owned(), value)));
         Description {
             name: topic.name.clone(),

@@ -5,7 +5,8 @@
 //! them again. Every replica drops its own `local` copies. [`recover`] creates a topic from its
 //! `description` in the store, and its leaders [`adopt`] the objects and end the transactions that
 //! are [`cut`]. [`forced`] makes the objects agree with the log after a forced recovery. `ownership`
-//! guards all changes to the store. Reads are in [`tidelog_broker_cluster::remote`].
+//! guards all changes to the store. Reads are in [`tidelog_broker_cluster::remote`]. `relay_sweep`
+//! deletes what the replication through the store has left behind.
 
 pub mod adopt;
 pub mod cut;
@@ -17,6 +18,7 @@ mod ownership;
 mod plan;
 mod policy;
 pub mod recover;
+mod relay_sweep;
 mod replica;
 mod scheduler;
 mod upload;

@@ -4,6 +4,7 @@
 //! system or a wrong prefix, where uploaded records would be lost.
 
 use super::replica::TaskError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes;
@@ -28,7 +29,9 @@ pub async fn probe(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
     let image = cluster.metadata.load_full();
     if is_unused(&image) {
         let owner = bucket.owner().await?;
-        if image.topics.values().any(|topic| topic.is_read_only()) {
+        let is_own = owner.as_ref() == Some(&image.cluster_id);
+        bucket.is_owned.fetch_and(is_own, Ordering::Relaxed);
+        if !is_own && image.topics.values().any(|topic| topic.is_read_only()) {
             return Ok(());
         }
         if owner.is_none() {
@@ -86,10 +89,12 @@ pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
     };
     let (cluster_id, recovery) = (&image.cluster_id, image.store_fence());
     let recovery = (recovery, wait_for_original(cluster));
-    match bucket
-        .check_owner(cluster_id, recovery, may_claim && is_current)
-        .await
-    {
+    let checked = bucket.check_owner(cluster_id, recovery, may_claim && is_current);
+    let checked = checked.await;
+    if !matches!(checked, Err(RemoteError::Unavailable { .. })) {
+        bucket.is_owned.store(checked.is_ok(), Ordering::Relaxed);
+    }
+    match checked {
         Err(RemoteError::Unclaimed { .. }) if may_claim => return stale(),
         Err(RemoteError::Recovered) if !is_current => return stale(),
         checked => checked?,

@@ -6,7 +6,7 @@
 use super::description::Description;
 use super::plan::{Intervals, LeaderState, Task, next_local_task};
 use super::replica::{Replica, TaskError};
-use super::{adopt, cut, delete, forced, local, ownership, upload};
+use super::{adopt, cut, delete, forced, local, ownership, relay_sweep, upload};
 use crate::housekeeping::retention::is_nearly_full;
 use futures_util::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,6 +130,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         biased;
         _ = stop.wait_for(|s| *s) => {}
         () = scans => {}
+        () = relay_sweep::run(&cluster, &remote.bucket) => {}
     }
     remote.cache.stop();
 }

@@ -100,6 +100,11 @@ pub enum Action {
     Request(BrokerId),
     /// Delivers the next response from another replica to this one.
     Response(BrokerId),
+    /// Another replica has downloaded the next relayed append, which this one now sends.
+    Download(BrokerId),
+    /// The leader begins or ceases to use the relay.
+    SwitchRelay,
+    NotifyCommit,
     Sync,
     /// Restarts without the writes that are not durable.
     Crash,

@@ -42,6 +42,16 @@ impl World {
             }
             self.hash_core(id, hasher);
             hash_storage(&replica.node, hasher);
+            let io = &replica.node.io;
+            (io.has_relay, io.relayed.len()).hash(hasher);
+            for (to, request, message) in &io.relayed {
+                to.hash(hasher);
+                self.hash_packet(
+                    (id, *to),
+                    &Packet::Request(*request, message.clone()),
+                    hasher,
+                );
+            }
             for to in self.all().iter() {
                 let link = self.link(id, to);
                 (link.requests.len(), link.responses.len()).hash(hasher);
@@ -129,6 +139,7 @@ impl World {
         }
         for f in raft.followers() {
             (f.id, f.matched, f.next, f.state, f.is_paused).hash(hasher);
+            (f.relayed_end, f.is_commit_partial).hash(hasher);
             (f.commit_unsent_since.is_some(), f.in_flight.len()).hash(hasher);
             f.in_flight.iter().for_each(|a| a.entries.hash(hasher));
         }

@@ -4,7 +4,7 @@
 //! and `progress` checks liveness. `recovery` rebuilds replicas, and `directories` replaces data
 //! directories. `forced` recovers from the loss of any replicas. `copies` restores older copies of
 //! directories, and `fork` checks what follows if one goes unnoticed. The files of scripts have
-//! sequences that are too long to be found by chance.
+//! sequences that are too long to be found by chance. `relay` lets messages overtake appends.
 //! The model has no clock: leases are checked by the random runs in `tests/`.
 //!
 //! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the
@@ -21,6 +21,7 @@ mod fork;
 mod invariants;
 mod progress;
 mod recovery;
+mod relay;
 mod script;
 mod scripts;
 mod search;

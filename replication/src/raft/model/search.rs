@@ -125,6 +125,9 @@ impl Walk {
         if seed.is_multiple_of(8) {
             world.defences = Defences::TermsOnly;
         }
+        for replica in &mut world.replicas {
+            replica.node.io.has_relay = seed % 5 < 2;
+        }
         let mut trace = Trace::default();
         while trace.0.len() < steps {
             let step = walk.next(&world);

@@ -59,6 +59,8 @@ pub struct World {
     pub links: Vec<Link>,
     pub history: History,
     pub now: Instant,
+    /// No step will be a fault, so [`World::check_relay`] applies.
+    pub is_faultless: bool,
     /// The replicas that are connected to each other.
     connected: Set,
 }
@@ -94,6 +96,7 @@ impl World {
             links: vec![Link::default(); (setup.brokers * setup.brokers) as usize],
             history: History::new(setup.initial_voters),
             now,
+            is_faultless: false,
             connected: Set::first(setup.brokers),
         }
     }
@@ -150,6 +153,9 @@ impl World {
             },
             Action::Request(to) => !self.link(id, to).requests.is_empty(),
             Action::Response(to) => !self.link(id, to).responses.is_empty(),
+            Action::Download(to) => node.io.relayed.iter().any(|(peer, ..)| *peer == to),
+            Action::SwitchRelay => raft.is_leader(),
+            Action::NotifyCommit => raft.pending_commit_notification().is_some(),
             Action::Sync => !node.is_synced(),
             Action::Crash => true,
             Action::Checkpoint => {
@@ -189,6 +195,9 @@ impl World {
             Action::Start(operation) => self.start(id, operation, Scope::all_of(self.all())),
             Action::Request(to) => self.deliver_request(id, to),
             Action::Response(to) => self.deliver_response(id, to),
+            Action::Download(to) => self.with(id, |node, _| node.io.release_relayed(to, 1)),
+            Action::SwitchRelay => self.with(id, |node, _| node.io.has_relay ^= true),
+            Action::NotifyCommit => self.notify_commit(id),
             Action::Sync => self.with(id, |node, now| node.sync(now, usize::MAX)),
             Action::Crash => self.restart(id, Replica::crash),
             Action::Checkpoint => self.with(id, |node, now| {
@@ -217,6 +226,16 @@ impl World {
         }
         self.end_rebuilds();
         self.check_invariants();
+        if self.is_faultless {
+            self.check_relay();
+        }
+    }
+
+    fn notify_commit(&mut self, id: BrokerId) {
+        self.with(id, |node, now| {
+            let at_once = |_| Duration::ZERO;
+            node.raft.notify_commit(now, at_once, &mut node.io);
+        });
     }
 
     fn start(&mut self, id: BrokerId, operation: Operation, scope: Scope) {
@@ -424,10 +443,14 @@ impl World {
                     self.with(id, |node, now| node.sync(now, usize::MAX));
                 }
                 if self.node(id).raft.pending_commit_notification().is_some() {
-                    self.with(id, |node, now| {
-                        let at_once = |_| Duration::ZERO;
-                        node.raft.notify_commit(now, at_once, &mut node.io);
-                    });
+                    self.notify_commit(id);
+                }
+                // Every other message of a connection overtakes its relayed appends.
+                for to in connected.iter() {
+                    if self.link(id, to).requests.is_empty() && !self.node(id).io.relayed.is_empty()
+                    {
+                        self.with(id, |node, _| node.io.release_relayed(to, usize::MAX));
+                    }
                 }
             }
             let mut wave = Vec::new();
@@ -477,6 +500,8 @@ impl World {
                     link.epoch += 1;
                     link.requests.clear();
                     link.responses.clear();
+                    let relayed = &mut self.replica_mut(from).node.io.relayed;
+                    relayed.retain(|(peer, ..)| *peer != to);
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use super::super::configuration::{GroupMembership, Memberships};
 use super::super::conflict::Conflict;
-use super::super::{Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, Terms};
+use super::super::{Append, Raft, RaftIo, Request, Response, SendResult, SnapshotMeta, Terms};
 use crate::ids::BrokerId;
 use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
 use crate::transport::broker_lease::BrokerLeases;
@@ -90,6 +90,9 @@ pub struct TestIo {
     /// The reachable peers.
     pub reachable: Vec<BrokerId>,
     pub effects: Vec<Effect>,
+    pub has_relay: bool,
+    /// The appends that wait in the relay, with their recipients and request ids.
+    pub relayed: Vec<(BrokerId, u64, Request)>,
     /// The last applied entry, and the configuration as of that entry.
     pub applied: Option<LogId>,
     pub members: GroupMembership,
@@ -120,6 +123,7 @@ impl Node {
         }
         let mut node = Node::start(test_io.me, test_io.durable, now, self.is_initial_voter);
         node.io.batch = test_io.batch;
+        node.io.has_relay = test_io.has_relay;
         node
     }
 
@@ -143,6 +147,8 @@ impl Node {
                 batch: 3,
                 reachable: Vec::new(),
                 effects: Vec::new(),
+                has_relay: false,
+                relayed: Vec::new(),
                 applied,
                 members: checkpoint.map(|state| state.members).unwrap_or_default(),
                 leases: None,
@@ -213,6 +219,15 @@ impl Node {
     }
 }
 
+impl TestIo {
+    /// Sends the first `count` appends that wait for `to`.
+    pub fn release_relayed(&mut self, to: BrokerId, count: usize) {
+        let released = self.relayed.extract_if(.., |(peer, ..)| *peer == to);
+        let effect = |(to, request, message)| Effect::Request(to, request, message);
+        self.effects.extend(released.take(count).map(effect));
+    }
+}
+
 impl RaftIo<ReplyAddress> for TestIo {
     fn save_vote(&mut self, vote: Vote, io: u64) {
         self.unsynced.push_back((io, Record::Vote(vote)));
@@ -250,6 +265,21 @@ impl RaftIo<ReplyAddress> for TestIo {
         }
         self.effects.push(Effect::Request(to, request, message));
         SendResult::Sent
+    }
+
+    fn has_relay(&self, to: BrokerId) -> bool {
+        self.has_relay && self.reachable.contains(&to)
+    }
+
+    fn relay(&mut self, to: BrokerId, request: u64, append: Append) -> SendResult {
+        let is_learner = false;
+        let message = Request::Append { append, is_learner };
+        self.relayed.push((to, request, message));
+        SendResult::Relayed
+    }
+
+    fn flush_relay(&mut self, to: BrokerId) {
+        self.release_relayed(to, usize::MAX);
     }
 
     fn send_snapshot(

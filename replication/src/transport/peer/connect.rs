@@ -185,7 +185,7 @@ async fn run_stream(
             };
             match envelope {
                 Ok(Some(envelope)) => {
-                    transport.count_in(envelope.encoded_len());
+                    transport.count_in(Some(peer.id), envelope.encoded_len());
                     dispatch_responses(peer, &pass, transport, &**handler, envelope);
                 }
                 Ok(None) => return Ok(()),
@@ -323,7 +323,7 @@ impl Bulk {
                 loop {
                     match bulk::read_frame(&mut from).await {
                         Ok(Some((envelope, bytes))) => {
-                            transport.count_in(bytes);
+                            transport.count_in(Some(peer.id), bytes);
                             dispatch_responses(&peer, &pass, &transport, &*handler, envelope);
                         }
                         Ok(None) => break,

@@ -356,12 +356,15 @@ impl Peer {
         }
     }
 
+    pub(super) fn bulk_outbox(&self) -> Option<Arc<Outbox>> {
+        Some(self.connection.lock().as_mut()?.use_bulk().clone())
+    }
+
     /// Sends a Raft message of a group; the reply goes to [`Handler::on_response`]. `request` is an
     /// odd id, or 0 if no reply is expected.
     pub fn send_raft(&self, group: u64, request: u64, body: Body, bytes: usize) -> SendResult {
-        let outbox = match &mut *self.connection.lock() {
-            Some(connection) => connection.use_bulk().clone(),
-            None => return SendResult::Disconnected,
+        let Some(outbox) = self.bulk_outbox() else {
+            return SendResult::Disconnected;
         };
         let message = Message {
             group,

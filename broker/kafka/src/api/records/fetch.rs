@@ -149,6 +149,9 @@ async fn serve(
         let counts = &context.broker.metrics.counters;
         counts.record_read((found, bytes() as u64), elapsed);
         counts.record_recent_read(recent_bytes as u64);
+        if cluster.config.is_other_rack(&request.rack_id) {
+            counts.record_cross_rack_read(bytes() as u64);
+        }
     }
     if let Some(trace) = &context.trace {
         let responses = requested.iter().zip(&responses);

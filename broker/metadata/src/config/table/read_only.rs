@@ -546,6 +546,23 @@ settings! {
     /// remote.storage.url
     remote_log_storage_system_enable: bool = false, Kind::Bool, "remote.log.storage.system.enable";
 
+    /// limit of the batches that wait for their replication through remote storage, counted once for
+    /// each follower; also of those that this broker has downloaded for one leader
+    remote_replication_buffer_bytes: usize = 134217728, Kind::Int(32 << 20, 1 << 34),
+        "remote.replication.buffer.bytes";
+
+    /// how long the batches of topics with remote.replication.enable gather in one object
+    remote_replication_linger_ms: u64 = 250, Kind::Int(1, 1000), "remote.replication.linger.ms";
+
+    /// if an object would save less traffic than this, its batches are sent directly
+    remote_replication_min_bytes: usize = 262144, Kind::Int(0, 4 << 20),
+        "remote.replication.min.bytes";
+
+    /// time for the upload and the download of an object, after which the broker replicates directly;
+    /// followers that wait for 5 s are no longer in sync
+    remote_replication_timeout_ms: u64 = 2000, Kind::Int(100, 30_000),
+        "remote.replication.timeout.ms";
+
     /// the access key for remote.storage.credentials=static
     remote_storage_access_key_id: Secret = "", Kind::Secret, "remote.storage.access.key.id";
 

@@ -153,6 +153,10 @@ settings! {
     /// must be true to turn remote.storage.enable off, which deletes the remote records
     remote_log_delete_on_disable: bool = false, Kind::Bool, "remote.log.delete.on.disable";
 
+    /// sends batches to the followers in other racks [through remote
+    /// storage](../guides/zones.md#replicate-through-the-object-store), which delays each write
+    remote_replication_enable: bool = false, Kind::Bool, "remote.replication.enable";
+
     /// uploads closed segments to [remote storage](../guides/tiered-storage.md)
     remote_storage_enable: bool = false, Kind::Bool, "remote.storage.enable";
 
