@@ -1,12 +1,18 @@
 //! The object stores of tiered storage, behind the trait [`ObjectStore`].
 //!
 //! [`config`] validates the settings, and [`open`] returns the store that they name: a `directory`,
-//! or a bucket of `s3` if that Cargo feature is enabled. [`memory`] is a store with injectable
-//! faults for tests and the simulation. This crate knows nothing of the objects' contents, and may
-//! depend only on `proto`.
+//! or one of `s3`, `azure` and `gcs`, which share `cloud` and the Cargo feature `s3`. [`memory`] is a
+//! store with injectable faults for tests and the simulation. This crate knows nothing of the objects'
+//! contents, and may depend only on `proto`.
 
+#[cfg(feature = "s3")]
+mod azure;
+#[cfg(feature = "s3")]
+mod cloud;
 pub mod config;
 mod directory;
+#[cfg(feature = "s3")]
+mod gcs;
 pub mod memory;
 #[cfg(feature = "s3")]
 mod s3;
@@ -89,7 +95,7 @@ pub trait Upload: Send {
     /// Makes the object visible.
     fn complete(&mut self) -> Request<'_, ()>;
 
-    /// Removes the parts.
+    /// Removes the parts, except on Azure, where they expire.
     fn abort(&mut self) -> Request<'_, ()>;
 }
 
@@ -101,8 +107,12 @@ pub fn open(config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, String> {
     match config {
         StoreConfig::Directory(root) => Ok(Arc::new(directory::Directory::new(root))),
         #[cfg(feature = "s3")]
-        StoreConfig::S3(config) => Ok(Arc::new(s3::S3Store::open(config)?)),
+        StoreConfig::S3(config) => Ok(Arc::new(s3::open(config)?)),
+        #[cfg(feature = "s3")]
+        StoreConfig::Azure(config) => Ok(Arc::new(azure::open(config)?)),
+        #[cfg(feature = "s3")]
+        StoreConfig::Gcs(config) => Ok(Arc::new(gcs::open(config)?)),
         #[cfg(not(feature = "s3"))]
-        StoreConfig::S3(_) => Err(config::NO_S3.to_owned()),
+        _ => Err(config::NO_CLOUDS.to_owned()),
     }
 }

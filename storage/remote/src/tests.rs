@@ -88,10 +88,18 @@ async fn check_uploads(store: &dyn ObjectStore) {
 
 /// Checks that every request fails with `reason`: the store must not appear to be empty.
 pub async fn check_unavailable(store: &dyn ObjectStore, reason: &str) {
+    // Azure's uploads begin without a request.
+    let upload = async {
+        store
+            .begin_upload("t/key")
+            .await?
+            .put_part(vec!["a".into()])
+            .await
+    };
     for result in [
         store.put("t/key", vec!["a".into()]).await,
         store.create("key", "a".into()).await,
-        store.begin_upload("t/key").await.map(drop),
+        upload.await,
         store.get("t/key", None).await.map(drop),
         store.list("").await.map(drop),
         store.list("t").await.map(drop),

@@ -36,6 +36,11 @@ impl BrokerConfig {
             checksum: &fixed.remote_storage_checksum,
             kms_key_id: &fixed.remote_storage_kms_key_id,
             proxy: fixed.remote_storage_proxy.reveal(),
+            azure_account: &fixed.remote_storage_azure_account,
+            azure_account_key: fixed.remote_storage_azure_account_key.reveal(),
+            azure_authority_host: &fixed.remote_storage_azure_authority_host,
+            azure_client_id: &fixed.remote_storage_azure_client_id,
+            azure_tenant_id: &fixed.remote_storage_azure_tenant_id,
             environment: Some(|name| std::env::var(name).ok()),
         };
         let is_enabled = fixed.remote_log_storage_system_enable;

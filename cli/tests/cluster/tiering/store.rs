@@ -1,4 +1,5 @@
-//! The store of a test: a directory, or a prefix on the server that `tests/with-s3` has started.
+//! The store of a test: a directory, or a prefix on the server that `tests/with-s3`, `with-azure` or
+//! `with-gcs` has started.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,10 +14,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 const LOOPBACK: &str = "127.0.0.1";
-/// The bucket and the keys in `tests/with-s3`.
-const BUCKET: &str = "logs";
-const KEY_ID: &str = "TESTKEYID";
-const SECRET: &str = "test-secret";
 
 pub(super) struct Store {
     /// Has room for other files of the test too.
@@ -24,16 +21,37 @@ pub(super) struct Store {
     /// The settings of a broker, with values in TOML.
     pub settings: Vec<(String, String)>,
     objects: Arc<dyn ObjectStore>,
-    /// Whether the relay between the brokers and the S3 server closes all connections.
-    is_relay_down: Option<watch::Sender<bool>>,
+    /// Whether the proxy between the brokers and the server closes all connections.
+    is_proxy_down: Option<watch::Sender<bool>>,
 }
 
 impl Store {
     pub async fn new() -> Result<Store> {
-        match std::env::var("TIDELOG_TEST_S3_PORT") {
-            Ok(port) => Store::in_s3(port.parse()?).await,
-            Err(_) => Store::in_directory(),
+        let port = |cloud| std::env::var(format!("TIDELOG_TEST_{cloud}_PORT")).ok();
+        if let Some(port) = port("S3") {
+            let settings = [
+                ("credentials", "static"),
+                ("region", "us-east-1"),
+                ("access.key.id", "TESTKEYID"),
+                ("secret.access.key", "test-secret"),
+                ("checksum", "sha256"),
+            ];
+            return Store::on_server("s3", port.parse()?, &settings).await;
         }
+        if let Some(port) = port("AZURE") {
+            let settings = [
+                ("credentials", "static"),
+                ("azure.account", "tidelog"),
+                ("azure.account.key", "dGVzdC1zZWNyZXQ="),
+            ];
+            return Store::on_server("az", port.parse()?, &settings).await;
+        }
+        if let Some(port) = port("GCS") {
+            let key_file = std::env::var("TIDELOG_TEST_GCS_KEY")?;
+            let settings = [("credentials", "file"), ("credentials.file", &key_file)];
+            return Store::on_server("gs", port.parse()?, &settings).await;
+        }
+        Store::in_directory()
     }
 
     pub fn in_directory() -> Result<Store> {
@@ -44,43 +62,55 @@ impl Store {
         Ok(Store {
             settings: vec![("remote.storage.url".to_owned(), url)],
             objects: tidelog_remote::open(&StoreConfig::Directory(root)).map_err(|e| anyhow!(e))?,
-            is_relay_down: None,
+            is_proxy_down: None,
             dir,
         })
     }
 
-    async fn in_s3(port: u16) -> Result<Store> {
+    /// The names in `settings` follow `remote.storage.`.
+    async fn on_server(scheme: &str, port: u16, settings: &[(&str, &str)]) -> Result<Store> {
         let dir = TempDir::with_prefix("store-")?;
         let name = dir.path().file_name().unwrap_or_default();
-        let url = format!("s3://{BUCKET}/{}", name.display());
+        let url = format!("{scheme}://logs/{}", name.display());
+        let value = |name| {
+            settings
+                .iter()
+                .find(|(n, _)| *n == name)
+                .map_or("", |(_, value)| *value)
+        };
+        let endpoint = |port| format!("http://{LOOPBACK}:{port}/{}", value("azure.account"));
         let config = StoreConfig::parse(&Settings {
             url: &url,
-            endpoint: &format!("http://{LOOPBACK}:{port}"),
-            region: "us-east-1",
-            credentials: "static",
-            access_key_id: KEY_ID,
-            secret_access_key: SECRET,
+            endpoint: &endpoint(port),
+            region: value("region"),
+            credentials: value("credentials"),
+            credentials_file: value("credentials.file"),
+            access_key_id: value("access.key.id"),
+            secret_access_key: value("secret.access.key"),
+            azure_account: value("azure.account"),
+            azure_account_key: value("azure.account.key"),
             ..Settings::default()
         });
         let config = config.map_err(|(name, reason)| anyhow!("{name}: {reason}"))?;
         let listener = TcpListener::bind((LOOPBACK, 0)).await?;
-        let settings = [
+        let addresses = [
             ("url", &*url),
-            ("endpoint", &format!("http://{}", listener.local_addr()?)),
-            ("credentials", "static"),
-            ("access.key.id", KEY_ID),
-            ("secret.access.key", SECRET),
-            ("checksum", "sha256"),
+            ("endpoint", &endpoint(listener.local_addr()?.port())),
         ];
         let setting = |(name, value)| (format!("remote.storage.{name}"), format!("{value:?}"));
-        let (is_relay_down, is_down) = watch::channel(false);
-        let settings = settings.map(setting).into();
-        tokio::spawn(relay(listener, port, is_down));
+        let (is_proxy_down, is_down) = watch::channel(false);
+        let settings = addresses
+            .iter()
+            .chain(settings)
+            .copied()
+            .map(setting)
+            .collect();
+        tokio::spawn(proxy(listener, port, is_down));
         Ok(Store {
             dir,
             settings,
             objects: tidelog_remote::open(&config).map_err(|e| anyhow!(e))?,
-            is_relay_down: Some(is_relay_down),
+            is_proxy_down: Some(is_proxy_down),
         })
     }
 
@@ -91,8 +121,8 @@ impl Store {
 
     /// Makes every request of the brokers fail, or succeed again.
     pub fn set_down(&self, is_down: bool) -> Result<()> {
-        if let Some(relay) = &self.is_relay_down {
-            return Ok(relay.send(is_down)?);
+        if let Some(proxy) = &self.is_proxy_down {
+            return Ok(proxy.send(is_down)?);
         }
         let (up, down) = (self.root(), self.dir.path().join("down"));
         let (from, to) = if is_down { (up, down) } else { (down, up) };
@@ -136,7 +166,7 @@ impl Store {
 }
 
 /// Passes connections on to the server, until the test's runtime stops.
-async fn relay(listener: TcpListener, port: u16, is_down: watch::Receiver<bool>) {
+async fn proxy(listener: TcpListener, port: u16, is_down: watch::Receiver<bool>) {
     while let Ok((mut client, _)) = listener.accept().await {
         let mut is_down = is_down.clone();
         tokio::spawn(async move {

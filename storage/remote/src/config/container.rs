@@ -70,7 +70,7 @@ fn is_trusted(url: &str) -> bool {
     let is_local = address.is_ok_and(|address| address.is_loopback())
         || ["localhost", ECS_HOST].contains(&host)
         || EKS_HOSTS.contains(&host);
-    let is_valid = super::endpoint(&format!("{scheme}://{authority}")).is_ok();
+    let is_valid = super::network::endpoint(&format!("{scheme}://{authority}")).is_ok();
     is_valid && (scheme == "https" || is_local)
 }
 

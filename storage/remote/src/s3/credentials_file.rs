@@ -1,7 +1,7 @@
 //! Takes the credentials from a file in the format of `~/.aws/credentials`. The file is read for each
 //! request, so the program that renews it need not notify the broker.
 
-use super::error::Failure;
+use crate::cloud::error::Failure;
 use crate::config::CREDENTIALS_FILE;
 use async_trait::async_trait;
 use object_store::CredentialProvider;

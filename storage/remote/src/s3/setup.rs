@@ -1,25 +1,10 @@
 //! Chooses the servers and the credentials. These are pure functions of the settings: nothing comes
 //! from the environment.
 
+use crate::cloud::transport::Origins;
+use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
 use crate::config::{self, Credentials, S3Config};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
-use object_store::{BackoffConfig, RetryConfig};
-use std::time::Duration;
-use url::Url;
-
-const INSTANCE_METADATA_ORIGIN: &str = "http://169.254.169.254";
-
-/// Applies to downloads that break off, and to errors in the body of a 200 response. The transport
-/// retries other failures.
-const RETRY: RetryConfig = RetryConfig {
-    backoff: BackoffConfig {
-        init_backoff: Duration::from_millis(50),
-        max_backoff: Duration::from_millis(500),
-        base: 4.0,
-    },
-    max_retries: 2,
-    retry_timeout: Duration::from_secs(30),
-};
 
 /// The only servers that the store may contact. An origin is `SCHEME://HOST[:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,28 +51,14 @@ impl Servers {
         })
     }
 
-    /// The servers to which `remote.storage.proxy` applies.
-    pub fn remote_origins(&self) -> Vec<String> {
-        let issuer = self
-            .credentials_origin
-            .iter()
-            .filter(|_| !self.is_issuer_local);
-        std::iter::once(&self.bucket_origin)
-            .chain(issuer)
-            .cloned()
-            .collect()
+    pub fn origins(&self) -> Origins {
+        let mut origins = Origins::of(self.bucket_origin.clone());
+        match self.is_issuer_local {
+            true => origins.local.clone_from(&self.credentials_origin),
+            false => origins.remote.extend(self.credentials_origin.clone()),
+        }
+        origins
     }
-
-    pub fn origins(&self) -> Vec<String> {
-        let origins = std::iter::once(&self.bucket_origin).chain(&self.credentials_origin);
-        origins.cloned().collect()
-    }
-}
-
-/// `object_store` signs the normalized host name, and panics if there is none.
-fn origin(setting: &str, url: &str) -> Result<String, String> {
-    let parsed = Url::parse(url).map_err(|error| format!("{setting}: {url}: {error}"))?;
-    Ok(parsed.origin().ascii_serialization())
 }
 
 /// Configures a client, except for its transport, its checksum, and the providers of credentials
@@ -150,10 +121,9 @@ mod tests {
                 secret: "secret".to_owned(),
                 session_token: None,
             },
-            ca_file: None,
             checksum: config::Checksum::None,
             kms_key_id: None,
-            proxy: None,
+            network: config::Network::default(),
         }
     }
 
@@ -199,7 +169,7 @@ mod tests {
             config.credentials = credentials;
             let servers = Servers::of(&config).unwrap();
             let origins: Vec<&str> = std::iter::once(bucket).chain(issuer).collect();
-            assert_eq!(servers.origins(), origins);
+            assert_eq!(servers.origins().all(), origins);
             let builder = builder(&config, &servers);
             let keys = [
                 Key::AccessKeyId,

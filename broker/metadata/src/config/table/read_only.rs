@@ -566,32 +566,51 @@ settings! {
     /// the access key for remote.storage.credentials=static
     remote_storage_access_key_id: Secret = "", Kind::Secret, "remote.storage.access.key.id";
 
+    /// the storage account of an az:// URL
+    remote_storage_azure_account: String = "", Kind::Text, "remote.storage.azure.account";
+
+    /// the account's key for remote.storage.credentials=static on Azure
+    remote_storage_azure_account_key: Secret = "", Kind::Secret, "remote.storage.azure.account.key";
+
+    /// the issuer of tokens for remote.storage.credentials=web-identity; empty: that of Azure's public
+    /// cloud
+    remote_storage_azure_authority_host: String = "", Kind::Text,
+        "remote.storage.azure.authority.host";
+
+    /// the identity for remote.storage.credentials=web-identity on Azure, or a user-assigned one for
+    /// instance
+    remote_storage_azure_client_id: String = "", Kind::Text, "remote.storage.azure.client.id";
+
+    /// the tenant for remote.storage.credentials=web-identity on Azure
+    remote_storage_azure_tenant_id: String = "", Kind::Text, "remote.storage.azure.tenant.id";
+
     /// the checksum of uploads to S3; auto: crc64nvme for Amazon S3, and sha256 for any other
     /// server that accepts it
     remote_storage_checksum: String = "auto", Kind::Word(&["auto", "crc64nvme", "sha256", "none"]),
         "remote.storage.checksum";
 
-    /// the [source of S3 credentials](../guides/s3.md#credentials), required for S3: static, file,
-    /// container (ECS and EKS Pod Identity), web-identity, or instance (the metadata service of EC2)
+    /// the source of credentials, which [S3](../guides/s3.md#credentials),
+    /// [Azure](../guides/azure.md#credentials) and [Google Cloud](../guides/gcs.md#credentials) require:
+    /// static, file, container, web-identity or instance
     remote_storage_credentials: String = "", Kind::Text, "remote.storage.credentials";
 
-    /// file in the format of `~/.aws/credentials` for remote.storage.credentials=file; a change takes
-    /// effect with the next request
+    /// for remote.storage.credentials=file: on S3, a file in the format of `~/.aws/credentials`, which
+    /// is read for each request; on Google Cloud, a service account's key, which is read at the start
     remote_storage_credentials_file: String = "", Kind::Text, "remote.storage.credentials.file";
 
     /// the profile in remote.storage.credentials.file
     remote_storage_credentials_profile: String = "default", Kind::Text,
         "remote.storage.credentials.profile";
 
-    /// URL of an S3 server other than Amazon's
+    /// URL of the store's server, if it is not the public one of its cloud
     remote_storage_endpoint: String = "", Kind::Text, "remote.storage.endpoint";
 
     /// id, ARN or alias of the KMS key with which S3 encrypts new objects; empty: the default
     /// encryption of the bucket
     remote_storage_kms_key_id: String = "", Kind::Text, "remote.storage.kms.key.id";
 
-    /// the proxy for S3 and STS, as `http://[USER:PASSWORD@]HOST:PORT`; empty: `HTTPS_PROXY` in the
-    /// environment, if it is set
+    /// the proxy for the store and its issuer of tokens, as `http://[USER:PASSWORD@]HOST:PORT`; empty:
+    /// `HTTPS_PROXY` in the environment, if it is set
     remote_storage_proxy: Secret = "", Kind::Secret, "remote.storage.proxy";
 
     /// the region of the S3 bucket
@@ -621,8 +640,8 @@ settings! {
     remote_storage_takeover_wait_ms: u64 = 10000, Kind::Int(0, 25_000),
         "remote.storage.takeover.wait.ms";
 
-    /// the store of tiered storage, the same on all brokers: s3://BUCKET/PREFIX, or file:///PATH of
-    /// a directory that they share
+    /// the store of tiered storage, the same on all brokers: s3://BUCKET/PREFIX,
+    /// az://CONTAINER/PREFIX, gs://BUCKET/PREFIX, or file:///PATH of a directory that they share
     remote_storage_url: String = "", Kind::Text, "remote.storage.url";
 
     /// file with the token for remote.storage.credentials=web-identity

@@ -3,22 +3,20 @@
 use super::*;
 use crate::config::{ContainerEndpoint, ContainerToken, ProxyUrl};
 use crate::s3::container::ContainerCredentials;
-use crate::s3::transport::Transport;
-use tidelog_http_client::TrustRoots;
 use tidelog_values::date_time::rfc3339;
 
 const MINUTE_MS: i64 = 60_000;
 
 /// Reads an object, and checks the credentials of the request.
-async fn check_signed(store: &S3Store, server: &Server, key_id: &str, token: &str) {
+async fn check_signed(store: &CloudStore, server: &Server, key_id: &str, token: &str) {
     store.get("key", None).await.unwrap();
-    let authorization = last_header(server, "authorization");
+    let authorization = server.last_header("authorization");
     assert!(
         authorization.contains(&format!("Credential={key_id}/")),
         "{authorization}"
     );
     assert!(authorization.contains("x-amz-security-token"));
-    assert_eq!(last_header(server, "x-amz-security-token"), token);
+    assert_eq!(server.last_header("x-amz-security-token"), token);
 }
 
 /// Lets `issuer` respond to its next request with the credentials `key_id`.
@@ -39,7 +37,7 @@ async fn a_static_session_token_is_sent_and_signed() {
     if let Credentials::Static { session_token, .. } = &mut config.credentials {
         *session_token = Some("session".to_owned());
     }
-    let store = S3Store::open(&config).unwrap();
+    let store = open(&config).unwrap();
     check_signed(&store, &server, KEY_ID, "session").await;
     server.script(Script::Respond(400, "<Code>ExpiredToken</Code>".into()), 1);
     assert!(read_failure(&store).await.contains("renew the credentials"));
@@ -55,7 +53,7 @@ async fn a_renewed_file_takes_effect_with_the_next_request() {
         path: path.clone(),
         profile: "logs".to_owned(),
     };
-    let store = S3Store::open(&config).unwrap();
+    let store = open(&config).unwrap();
     assert!(
         read_failure(&store)
             .await
@@ -85,21 +83,18 @@ async fn container_credentials_are_fetched_directly_with_the_current_token() {
     let (bucket, issuer) = (Server::start(None).await, Server::start(None).await);
     let token_file = tempfile::NamedTempFile::new().unwrap();
     let mut config = config(&bucket.origin);
-    config.proxy = Some(ProxyUrl(proxy.origin.clone()));
+    config.network.proxy = Some(ProxyUrl(proxy.origin.clone()));
     config.credentials = Credentials::Container(ContainerEndpoint {
         url: format!("{}/v1/credentials", issuer.origin),
         token: Some(ContainerToken::File(token_file.path().to_owned())),
     });
-    let store = S3Store::open(&config).unwrap();
+    let store = open(&config).unwrap();
     // These credentials have expired, so each request renews them.
     for key_id in ["FIRST", "SECOND"] {
         std::fs::write(token_file.path(), format!("pod-{key_id}\n")).unwrap();
         issue(&issuer, key_id, 0);
         check_signed(&store, &proxy, key_id, &format!("token-{key_id}")).await;
-        assert_eq!(
-            last_header(&issuer, "authorization"),
-            format!("pod-{key_id}")
-        );
+        assert_eq!(issuer.last_header("authorization"), format!("pod-{key_id}"));
     }
     assert_eq!(issuer.state.lock().requests[0].uri, "/v1/credentials");
     for (status, body, expected) in [
@@ -117,8 +112,7 @@ async fn container_credentials_are_fetched_directly_with_the_current_token() {
 #[tokio::test]
 async fn container_credentials_are_renewed_early_and_outlast_a_failed_renewal() {
     let issuer = Server::start(None).await;
-    let origins = vec![issuer.origin.clone()];
-    let transport = Transport::new(origins, None, TrustRoots::System, Timeouts::DEFAULT);
+    let transport = transport_to(&issuer);
     let endpoint = ContainerEndpoint {
         url: format!("{}/v2", issuer.origin),
         token: None,

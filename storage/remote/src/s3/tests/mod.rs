@@ -3,17 +3,16 @@
 mod credentials;
 mod proxy;
 mod real_server;
-mod server;
 mod uploads;
 
-use super::S3Store;
-use super::connection::Timeouts;
 use super::setup::Servers;
-use crate::config::{Checksum, Credentials, S3Config};
+use super::{CloudStore, Timeouts, Transport, open, open_at, remedy};
+use crate::cloud::test_server::{BUCKET, Script, Server};
+use crate::cloud::transport::Origins;
+use crate::config::{Checksum, Credentials, Network, S3Config};
 use crate::tests::{check_conformance, check_unavailable};
 use crate::{ObjectStore as _, StoreError};
 use bytes::Bytes;
-use server::{BUCKET, Script, Server};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_test_certificates::TestCa;
@@ -41,37 +40,35 @@ fn config(origin: &str) -> S3Config {
             secret: "test-secret".to_owned(),
             session_token: None,
         },
-        ca_file: None,
         checksum: Checksum::Sha256IfSupported,
         kms_key_id: None,
-        proxy: None,
+        network: Network::default(),
     }
 }
 
-fn open_with(config: &S3Config, timeouts: Timeouts) -> S3Store {
-    S3Store::new(config, &Servers::of(config).unwrap(), timeouts).unwrap()
+fn open_with(config: &S3Config, timeouts: Timeouts) -> CloudStore {
+    open_at(config, &Servers::of(config).unwrap(), timeouts).unwrap()
+}
+
+fn transport_to(server: &Server) -> Transport {
+    let origins = Origins::of(server.origin.clone());
+    Transport::new(origins, &Network::default(), Timeouts::DEFAULT, remedy).unwrap()
 }
 
 /// A server with the object `key`, and its store.
-async fn start() -> (Server, S3Store) {
+async fn start() -> (Server, CloudStore) {
     let server = Server::start(None).await;
     server.objects.insert("key", "0123456789".into());
-    let store = S3Store::open(&config(&server.origin)).unwrap();
+    let store = open(&config(&server.origin)).unwrap();
     (server, store)
 }
 
 /// The reason why reading `key` fails.
-async fn read_failure(store: &S3Store) -> String {
+async fn read_failure(store: &CloudStore) -> String {
     match store.get("key", None).await {
         Err(StoreError::Unavailable(reason)) => reason,
         other => panic!("{other:?}"),
     }
-}
-
-fn last_header(server: &Server, name: &str) -> String {
-    let state = server.state.lock();
-    let value = &state.requests.last().unwrap().headers[name];
-    value.to_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -85,7 +82,7 @@ async fn the_store_conforms_with_and_without_a_prefix() {
             server.objects.insert("clusters/one-more/key", Bytes::new());
         }
         let others = server.objects.keys();
-        check_conformance(&S3Store::open(&config).unwrap()).await;
+        check_conformance(&open(&config).unwrap()).await;
         assert_eq!(server.objects.keys(), others);
         let state = server.state.lock();
         assert!(state.uploads.is_empty());
@@ -98,7 +95,7 @@ async fn a_missing_bucket_is_not_a_missing_object() {
     let server = Server::start(None).await;
     let mut config = config(&server.origin);
     config.bucket = "other".to_owned();
-    let store = S3Store::open(&config).unwrap();
+    let store = open(&config).unwrap();
     check_unavailable(&store, "404 Not Found (NoSuchBucket)").await;
     server.script(Script::Respond(404, "<h1>Not Found</h1>".to_owned()), 1);
     assert!(read_failure(&store).await.ends_with("404 Not Found"));
@@ -109,14 +106,14 @@ async fn the_signature_covers_the_body_without_tls() {
     let (server, store) = start().await;
     let content = vec!["a".into(), "bc".into()];
     store.put("key", content).await.unwrap();
-    let authorization = last_header(&server, "authorization");
+    let authorization = server.last_header("authorization");
     assert!(authorization.starts_with(&format!("AWS4-HMAC-SHA256 Credential={KEY_ID}/")));
     assert!(authorization.contains("/test-1/s3/aws4_request"));
     assert_eq!(
-        last_header(&server, "x-amz-content-sha256"),
+        server.last_header("x-amz-content-sha256"),
         "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
     );
-    assert_eq!(last_header(&server, "content-length"), "3");
+    assert_eq!(server.last_header("content-length"), "3");
 }
 
 #[tokio::test]
@@ -188,7 +185,7 @@ async fn a_stalled_handshake_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let ca_file = write_ca(&TestCa::new("ca").unwrap());
     let mut config = config(&format!("https://{}", listener.local_addr().unwrap()));
-    config.ca_file = Some(ca_file.path().to_owned());
+    config.network.ca_file = Some(ca_file.path().to_owned());
     let timeouts = Timeouts {
         connect: SHORT,
         ..Timeouts::DEFAULT
@@ -215,14 +212,14 @@ async fn an_https_server_is_verified_against_the_ca_file() {
     let mut config = config(&server.origin);
 
     let other_file = write_ca(&TestCa::new("other").unwrap());
-    config.ca_file = Some(other_file.path().to_owned());
-    let reason = read_failure(&S3Store::open(&config).unwrap()).await;
+    config.network.ca_file = Some(other_file.path().to_owned());
+    let reason = read_failure(&open(&config).unwrap()).await;
     assert!(reason.contains("certificate"), "{reason}");
     assert!(server.state.lock().requests.is_empty());
 
     let ca_file = write_ca(&ca);
-    config.ca_file = Some(ca_file.path().to_owned());
-    check_conformance(&S3Store::open(&config).unwrap()).await;
+    config.network.ca_file = Some(ca_file.path().to_owned());
+    check_conformance(&open(&config).unwrap()).await;
 }
 
 #[tokio::test]
@@ -238,7 +235,7 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
     };
     let mut servers = Servers::of(&config).unwrap();
     servers.credentials_origin = Some(issuer.origin.clone());
-    let store = S3Store::new(&config, &servers, Timeouts::DEFAULT).unwrap();
+    let store = open_at(&config, &servers, Timeouts::DEFAULT).unwrap();
 
     let expired = "<Code>ExpiredTokenException</Code><Message>identity-token</Message>";
     issuer.script(Script::Respond(400, expired.to_owned()), 1);
@@ -253,8 +250,12 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
                   </Credentials></AssumeRoleWithWebIdentityResult></Response>";
     issuer.script(Script::Respond(200, issued.to_owned()), 1);
     assert_eq!(store.get("key", None).await.unwrap(), "0123456789");
-    assert!(last_header(&bucket, "authorization").contains("Credential=TEMPORARY/"));
-    assert_eq!(last_header(&bucket, "x-amz-security-token"), "session");
+    assert!(
+        bucket
+            .last_header("authorization")
+            .contains("Credential=TEMPORARY/")
+    );
+    assert_eq!(bucket.last_header("x-amz-security-token"), "session");
     let exchange = issuer.state.lock().requests[1].uri.to_string();
     assert!(exchange.contains("WebIdentityToken=identity-token"));
 }
@@ -264,8 +265,7 @@ async fn the_transport_contacts_only_the_configured_servers() {
     use object_store::client::{HttpRequest, HttpRequestBody, HttpService as _};
 
     let (allowed, other) = (Server::start(None).await, Server::start(None).await);
-    let (origins, trust_roots) = (vec![allowed.origin], super::TrustRoots::System);
-    let transport = super::Transport::new(origins, None, trust_roots, Timeouts::DEFAULT);
+    let transport = transport_to(&allowed);
     let mut request = HttpRequest::new(HttpRequestBody::empty());
     *request.uri_mut() = other.origin.parse().unwrap();
     let error = transport.call(request).await.unwrap_err().to_string();

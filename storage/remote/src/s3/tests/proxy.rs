@@ -44,12 +44,12 @@ async fn the_proxy_forwards_requests_for_an_http_server() {
     // The second server responds in place of the first.
     let (server, proxy) = (Server::start(None).await, Server::start(None).await);
     let mut config = config(&server.origin);
-    config.proxy = with_password(&proxy.origin, "p%40ss");
-    let store = S3Store::open(&config).unwrap();
+    config.network.proxy = with_password(&proxy.origin, "p%40ss");
+    let store = open(&config).unwrap();
     store.put("key", vec!["a".into()]).await.unwrap();
     let target = proxy.state.lock().requests[0].uri.to_string();
     assert_eq!(target, format!("{}/{BUCKET}/key", server.origin));
-    assert_eq!(last_header(&proxy, "proxy-authorization"), AUTHORIZATION);
+    assert_eq!(proxy.last_header("proxy-authorization"), AUTHORIZATION);
     assert_eq!(server.state.lock().connections, 0);
     proxy.script(Script::Respond(407, String::new()), 1);
     assert!(read_failure(&store).await.ends_with("remote.storage.proxy"));
@@ -61,16 +61,16 @@ async fn an_https_server_is_reached_through_a_tunnel() {
     let (server, ca_file) = (start_with_tls(&ca).await, write_ca(&ca));
     let proxy = start_tunnel(&server).await;
     let mut config = config(&server.origin);
-    config.ca_file = Some(ca_file.path().to_owned());
+    config.network.ca_file = Some(ca_file.path().to_owned());
 
-    config.proxy = with_password(&proxy, "wrong");
-    let reason = read_failure(&S3Store::open(&config).unwrap()).await;
+    config.network.proxy = with_password(&proxy, "wrong");
+    let reason = read_failure(&open(&config).unwrap()).await;
     assert!(reason.contains(&format!("proxy {proxy}")), "{reason}");
     assert!(!reason.contains("wrong"), "{reason}");
     assert_eq!(server.state.lock().connections, 0);
 
-    config.proxy = with_password(&proxy, "p%40ss");
-    let store = S3Store::open(&config).unwrap();
+    config.network.proxy = with_password(&proxy, "p%40ss");
+    let store = open(&config).unwrap();
     store.put("key", vec!["a".into()]).await.unwrap();
     let state = server.state.lock();
     assert!(

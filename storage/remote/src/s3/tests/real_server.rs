@@ -16,7 +16,7 @@ async fn the_store_conforms_on_a_real_server_with_each_checksum() {
             checksum,
             ..config(&format!("http://127.0.0.1:{port}"))
         };
-        let store = S3Store::open(&config).unwrap();
+        let store = open(&config).unwrap();
         crate::tests::check_contract(&store).await;
     }
 }

@@ -7,7 +7,7 @@ const CONTENT: &str = "123456789";
 const SHA256_HEADER: &str = "x-amz-checksum-sha256";
 
 /// Writes an object at once and in parts, and reads it.
-async fn upload_twice(store: &S3Store) {
+async fn upload_twice(store: &CloudStore) {
     store.put("key", vec![CONTENT.into()]).await.unwrap();
     let mut upload = store.begin_upload("key").await.unwrap();
     upload.put_part(vec![CONTENT.into()]).await.unwrap();
@@ -38,7 +38,7 @@ async fn objects_and_parts_carry_their_checksum() {
             checksum,
             ..config(&server.origin)
         };
-        upload_twice(&S3Store::open(&config).unwrap()).await;
+        upload_twice(&open(&config).unwrap()).await;
         let name = format!("x-amz-checksum-{}", algorithm.to_lowercase());
         assert_eq!(headers(&server, &name), [value, "", value, "", ""]);
         assert_eq!(headers(&server, "x-amz-checksum-algorithm")[1], algorithm);
@@ -56,7 +56,7 @@ async fn only_the_automatic_checksum_yields_to_a_server_that_rejects_it() {
             checksum,
             ..config(&server.origin)
         };
-        let store = S3Store::open(&config).unwrap();
+        let store = open(&config).unwrap();
         // The second rejection is that of a bucket with Object Lock.
         for (status, code) in [(501, "NotImplemented"), (400, "InvalidRequest")] {
             server.script(Script::Respond(status, format!("<Code>{code}</Code>")), 1);
@@ -77,7 +77,7 @@ async fn the_kms_key_is_named_only_when_an_object_is_begun() {
     let server = Server::start(None).await;
     let mut config = config(&server.origin);
     config.kms_key_id = Some("alias/logs".to_owned());
-    let store = S3Store::open(&config).unwrap();
+    let store = open(&config).unwrap();
     upload_twice(&store).await;
     for (name, value) in [
         ("x-amz-server-side-encryption", "aws:kms"),

@@ -2,8 +2,9 @@
 //! followed.
 
 use super::connection::{Connector, Timeouts};
-use super::error::{Failure, Rejection};
+use super::error::{Failure, Rejection, Remedies};
 use super::proxy::{Proxy, origin_of};
+use crate::config::Network;
 use async_trait::async_trait;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{Method, header};
@@ -31,24 +32,53 @@ const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_m
 const PART_RETRIES: u32 = 10;
 const BACKOFF_MAX: Duration = Duration::from_secs(20);
 
+/// The only servers that a store may contact. An origin is `SCHEME://HOST[:PORT]`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Origins {
+    /// The servers to which `remote.storage.proxy` applies.
+    pub remote: Vec<String>,
+    /// An issuer of credentials that serves only this machine, so that a proxy cannot reach it.
+    pub local: Option<String>,
+}
+
+impl Origins {
+    pub fn of(store: String) -> Origins {
+        Origins {
+            remote: vec![store],
+            local: None,
+        }
+    }
+
+    pub fn all(&self) -> Vec<String> {
+        self.remote.iter().chain(&self.local).cloned().collect()
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct Transport {
     client: Client<Connector, HttpRequestBody>,
     origins: Vec<String>,
     proxy: Option<Arc<Proxy>>,
     backoff: Duration,
+    remedies: Remedies,
 }
 
 impl Transport {
     /// The transport refuses requests to other servers than `origins`, so no default of
     /// `object_store` can reach a metadata service.
     pub fn new(
-        origins: Vec<String>,
-        proxy: Option<Proxy>,
-        trust_roots: TrustRoots,
+        origins: Origins,
+        network: &Network,
         timeouts: Timeouts,
-    ) -> Transport {
-        let proxy = proxy.map(Arc::new);
+        remedies: Remedies,
+    ) -> Result<Transport, String> {
+        let trust_roots = network
+            .ca_file
+            .clone()
+            .map_or(TrustRoots::System, TrustRoots::File);
+        let proxy = network.proxy.as_ref();
+        let proxy = proxy.map(|url| Proxy::new(url, origins.remote.clone(), trust_roots.clone()));
+        let proxy = proxy.transpose()?.map(Arc::new);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -58,12 +88,13 @@ impl Transport {
                 timeouts,
                 proxy: proxy.clone(),
             });
-        Transport {
+        Ok(Transport {
             client,
-            origins,
+            origins: origins.all(),
             proxy,
             backoff: timeouts.backoff,
-        }
+            remedies,
+        })
     }
 
     /// Sends a request, and retries transient failures. Every request of the store may be repeated.
@@ -92,7 +123,9 @@ impl Transport {
     /// random, so that uploads that were throttled together do not return together.
     fn retry_delays(&self, request: &HttpRequest) -> Vec<Duration> {
         let query = request.uri().query().unwrap_or_default();
-        let is_of_upload = query.split('&').any(|pair| pair.starts_with("uploadId="));
+        let is_of_upload = query.split('&').any(|pair| {
+            pair.starts_with("uploadId=") || matches!(pair, "comp=block" | "comp=blocklist")
+        });
         if !is_of_upload || request.method() == Method::DELETE {
             return RETRY_DELAYS.to_vec();
         }
@@ -118,7 +151,7 @@ impl Transport {
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         Err(Failure::Rejected {
             request: name,
-            rejection: Rejection::new(head.status, &head.headers, &body),
+            rejection: Rejection::new(head.status, &head.headers, &body, self.remedies),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Explains failed requests. A message quotes nothing of a response but its status, S3's error code
+//! Explains failed requests. A message quotes nothing of a response but its status, its error code
 //! and the bucket's region.
 
 use crate::{StoreError, config};
@@ -60,34 +60,49 @@ impl From<Failure> for HttpError {
 impl From<Failure> for object_store::Error {
     fn from(failure: Failure) -> object_store::Error {
         object_store::Error::Generic {
-            store: "S3",
+            store: "cloud",
             source: Box::new(failure),
         }
     }
 }
 
+/// What an operator can do about the error codes of one cloud.
+pub type Remedies = fn(&Rejection) -> Option<String>;
+
 /// A response with a status other than 2xx.
 #[derive(Debug)]
 pub struct Rejection {
     status: StatusCode,
-    code: Option<String>,
+    pub code: Option<String>,
     /// The region of the bucket.
-    region: Option<String>,
+    pub region: Option<String>,
+    remedies: Remedies,
 }
 
 impl Rejection {
-    pub fn new(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Rejection {
+    pub fn new(
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+        remedies: Remedies,
+    ) -> Rejection {
         let body = String::from_utf8_lossy(body);
         let element = |name: &str| {
             let (_, rest) = body.split_once(&format!("<{name}>"))?;
             word(rest.split_once('<')?.0)
         };
-        let region = headers.get("x-amz-bucket-region");
-        let region = region.and_then(|region| word(region.to_str().ok()?));
+        let header = |name: &str| word(headers.get(name)?.to_str().ok()?);
+        let oauth_code = || {
+            let document: serde_json::Value = serde_json::from_str(&body).ok()?;
+            word(document["error"].as_str()?)
+        };
         Rejection {
             status,
-            code: element("Code"),
-            region: region.or_else(|| element("Region")),
+            code: element("Code")
+                .or_else(|| header("x-ms-error-code"))
+                .or_else(oauth_code),
+            region: header("x-amz-bucket-region").or_else(|| element("Region")),
+            remedies,
         }
     }
 
@@ -104,25 +119,7 @@ impl Rejection {
                 config::PROXY
             ));
         }
-        Some(match self.code.as_deref()? {
-            "NoSuchBucket" => format!("create the bucket, or correct {}", config::URL),
-            "InvalidAccessKeyId" => format!("check {}", config::ACCESS_KEY_ID),
-            "SignatureDoesNotMatch" => format!("check {}", config::SECRET_ACCESS_KEY),
-            "AccessDenied" => "check the credentials and their permissions".to_owned(),
-            "ExpiredToken" | "InvalidToken" => {
-                "renew the credentials and their session token".to_owned()
-            }
-            "KMS.NotFoundException" | "KMS.DisabledException" | "KMS.KMSInvalidStateException" => {
-                format!("check {} and the state of the key", config::KMS_KEY_ID)
-            }
-            "BadDigest" => "the content was corrupted on its way to the store".to_owned(),
-            "RequestTimeTooSkewed" => "check this broker's clock".to_owned(),
-            "PermanentRedirect" | "AuthorizationHeaderMalformed" => match &self.region {
-                Some(region) => format!("set {}={region}", config::REGION),
-                None => format!("check {}", config::REGION),
-            },
-            _ => return None,
-        })
+        (self.remedies)(self)
     }
 }
 
@@ -141,7 +138,7 @@ impl fmt::Display for Rejection {
 
 /// Returns `text` if it has the form of an error code or a region.
 fn word(text: &str) -> Option<String> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-".contains(c);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     let is_word = (1..=WORD_BYTES_MAX).contains(&text.len()) && text.chars().all(is_allowed);
     is_word.then(|| text.to_owned())
 }
@@ -169,17 +166,20 @@ pub fn may_concern_checksum(error: &object_store::Error) -> bool {
             || rejection.has_code(&["InvalidArgument", "InvalidRequest", "NotImplemented"]))
 }
 
-/// The broker reports a missing object as lost data, so only the code `NoSuchKey` means that. A
-/// missing bucket, or a server that is not S3, also responds with 404.
+/// The broker reports a missing object as lost data, so only its own error codes mean that. A
+/// missing bucket, or another kind of server, also responds with 404.
 pub fn store_error(error: object_store::Error) -> StoreError {
     let Some(failure) = sources(&error).find_map(|error| error.downcast_ref::<Failure>()) else {
         return StoreError::Unavailable(error.to_string());
     };
     if let Failure::Rejected { rejection, .. } = failure {
         match (rejection.status, rejection.code.as_deref()) {
-            (StatusCode::NOT_FOUND, Some("NoSuchKey")) => return StoreError::NotFound,
+            (StatusCode::NOT_FOUND, Some("NoSuchKey" | "BlobNotFound")) => {
+                return StoreError::NotFound;
+            }
             // Only `create` has a precondition.
-            (StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED, _) => {
+            (StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED, _)
+            | (StatusCode::CONFLICT, Some("BlobAlreadyExists")) => {
                 return StoreError::AlreadyExists;
             }
             _ => {}

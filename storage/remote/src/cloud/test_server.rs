@@ -1,5 +1,5 @@
-//! An S3 server for one bucket on the loopback interface, with scripted faults. It records the
-//! requests, and leaves the check of signatures to `tests/interop/`.
+//! A server with the XML API of S3 and Google Cloud Storage, for one bucket on the loopback interface,
+//! with scripted faults. It records the requests, and leaves the check of signatures to `tests/interop/`.
 
 use crate::memory::MemoryStore;
 use crate::{ObjectStore as _, PART_BYTES_MIN};
@@ -75,6 +75,12 @@ impl Server {
         self.state.lock().script.extend(vec![step; times]);
     }
 
+    pub fn last_header(&self, name: &str) -> String {
+        let state = self.state.lock();
+        let value = &state.requests.last().unwrap().headers[name];
+        value.to_str().unwrap().to_owned()
+    }
+
     async fn serve(self, mut stream: Box<dyn Stream>, tls: Option<TlsAcceptor>) -> io::Result<()> {
         if let Some(tls) = tls {
             stream = Box::new(tls.accept(stream).await?);
@@ -112,7 +118,9 @@ impl Server {
         let Some(key) = head.uri.path().strip_prefix(&format!("/{BUCKET}")) else {
             return error(404, "NoSuchBucket");
         };
+        let key = percent_encoding::percent_decode_str(key).decode_utf8_lossy();
         let key = key.trim_start_matches('/');
+        let conditions = ["if-none-match", "x-goog-if-generation-match"];
         let query = head.uri.query().unwrap_or_default().as_bytes();
         let query: HashMap<_, _> = url::form_urlencoded::parse(query).collect();
         if query.contains_key("uploads") || query.contains_key("uploadId") {
@@ -121,7 +129,11 @@ impl Server {
         match head.method.as_str() {
             "GET" if key.is_empty() => self.list(query.get("prefix").map_or("", |p| p)).await,
             "GET" => self.get(key, head).await,
-            "PUT" if head.headers.contains_key(header::IF_NONE_MATCH) => {
+            "PUT"
+                if conditions
+                    .iter()
+                    .any(|name| head.headers.contains_key(*name)) =>
+            {
                 match self.objects.create(key, body).await {
                     Ok(()) => response(200, ""),
                     Err(_) => error(412, "PreconditionFailed"),
@@ -206,6 +218,7 @@ fn response(status: u16, body: impl Into<Bytes>) -> Response<Bytes> {
     let body: Bytes = body.into();
     let response = Response::builder().status(status).header(header::ETAG, "e");
     let response = response.header(header::CONTENT_LENGTH, body.len());
+    let response = response.header(header::LAST_MODIFIED, "Fri, 02 Jan 2026 03:04:05 GMT");
     response.body(body).unwrap()
 }
 
