@@ -97,6 +97,9 @@ struct Run {
     /// Tier the topics, with a directory as the store and a small local retention
     #[arg(long)]
     tiered: bool,
+    /// Also replicate the topics through that store, between three racks
+    #[arg(long, requires = "tiered")]
+    relayed: bool,
     /// Brokers to test: tidelog, or kafka from the jars in the directory that KAFKA_LIBS names
     #[arg(long, default_value = "tidelog", value_parser = ["tidelog", "kafka"])]
     peer: String,
@@ -179,6 +182,7 @@ async fn run(args: Run) -> Result<bool> {
     };
     let out = args.setup.directory(match peer {
         Peer::Kafka { .. } => "kafka-",
+        _ if args.relayed => "relayed-",
         _ if args.tiered => "tiered-",
         _ => "",
     })?;
@@ -192,6 +196,7 @@ async fn run(args: Run) -> Result<bool> {
         faults,
         stretch: args.stretch,
         is_tiered: args.tiered,
+        is_relayed: args.relayed,
         peer,
         disks: args.disks,
         settings: args.settings,

@@ -33,6 +33,13 @@ pub async fn read_everything(options: &Options, nemesis: &Nemesis, verdict: &mut
             Err(error) => verdict.failures.push(format!("tiering: {error:#}")),
         }
     }
+    if options.is_relayed {
+        let joined = nemesis.brokers.iter().filter(|broker| !broker.not_joined);
+        match super::relay::summarize(joined.map(|broker| &*broker.address).collect()).await {
+            Ok(summary) => verdict.relay = Some(summary),
+            Err(error) => verdict.failures.push(format!("relay: {error:#}")),
+        }
+    }
     let mut failures = read_topics(options, &nemesis.run, &nemesis.recorder).await;
     verdict.failures.append(&mut failures);
     for (topic, partitions) in topics(options) {

@@ -5,7 +5,7 @@
 //!   faults, and [`clock`] a clock. [`corruption`] corrupts files, `wipe` replaces data
 //!   directories, and `older_copy` restores their snapshots. [`process`] runs a broker, [`peer`]
 //!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention. With [`tiering`], the
-//!   brokers share a [`store`] with faults.
+//!   brokers share a [`store`] with faults, and may [`relay`] their batches through it.
 //! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, [`members`]
 //!   implements those that move replicas, and `replacements` those that replace directories.
 //! - Workloads: [`clients`] starts [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
@@ -46,6 +46,7 @@ pub mod queue;
 pub mod random;
 pub mod readers;
 pub mod recorder;
+pub mod relay;
 mod replacements;
 pub mod replicas;
 pub mod retention;
@@ -130,6 +131,8 @@ pub struct Options {
     pub stretch: u64,
     /// Whether the topics use tiered storage, unless they are compacted.
     pub is_tiered: bool,
+    /// Whether the topics of a tiered run also replicate through its store.
+    pub is_relayed: bool,
     pub peer: Peer,
     pub disks: DiskOptions,
     /// Broker settings with TOML values, which replace those of the run. An empty value removes one.
@@ -180,6 +183,8 @@ pub struct Run {
     pub duration: Duration,
     /// See [`Options::is_tiered`].
     pub is_tiered: bool,
+    /// See [`Options::is_relayed`].
+    pub is_relayed: bool,
     /// A custom connector, used instead of TCP.
     pub connector: Option<Arc<dyn Connector>>,
 }
@@ -382,6 +387,14 @@ fn nemesis(options: &Options, network: Network, disk_kind: Option<&DiskKind>) ->
             if let Some(store) = &store {
                 broker.add_settings(&store.broker_settings())?;
             }
+            if options.is_relayed {
+                let settings = relay::broker_settings(usize::try_from(id)?);
+                broker.add_settings(&settings.map(|(name, value)| (name, format!("{value:?}"))))?;
+                broker.add_settings(&[(
+                    "http.listener",
+                    format!("\"0.0.0.0:{}\"", relay::HTTP_PORT),
+                )])?;
+            }
             if options.workloads.contains(MQTT) {
                 broker.add_settings(&mqtt::broker_settings(options.workloads.contains(AMQP)))?;
             }
@@ -404,6 +417,7 @@ fn nemesis(options: &Options, network: Network, disk_kind: Option<&DiskKind>) ->
         large_batches: options.workloads.contains("large"),
         duration: options.duration,
         is_tiered: options.is_tiered,
+        is_relayed: options.is_relayed,
         connector: None,
     };
     let mut topics = topics(options);
@@ -490,6 +504,9 @@ fn configs(topic: &str, run: &Run) -> Vec<(String, String)> {
     }
     if run.is_tiered && topic != TRANSFERRED {
         configs.extend(tiering::topic_settings());
+    }
+    if run.is_relayed {
+        configs.insert(relay::TOPIC_SETTING.to_owned(), "true".to_owned());
     }
     configs.into_iter().collect()
 }

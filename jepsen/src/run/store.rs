@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::random::Random;
+use super::relay::ObjectLoss;
 use super::tiering::BROKER_SETTINGS;
 
 /// A store, which is intact until a fault is injected.
@@ -18,6 +19,7 @@ pub struct Store {
     lost_dir: PathBuf,
     /// The place of each lost object in `lost_dir`, and in the store.
     lost: Vec<(PathBuf, PathBuf)>,
+    relay_loss: Option<ObjectLoss>,
 }
 
 impl Store {
@@ -31,6 +33,7 @@ impl Store {
             away: dir.join("store-down"),
             lost_dir: dir.join("store-lost"),
             lost: Vec::new(),
+            relay_loss: None,
         };
         fs::create_dir(&store.root).context("create the store")?;
         fs::create_dir(&store.lost_dir).context("create the store")?;
@@ -63,7 +66,7 @@ impl Store {
     }
 
     /// Loses about a third of the objects with records, and returns their number. A store that is
-    /// down loses none.
+    /// down loses none. Until it is healed, it also loses the objects that carry replicated batches.
     ///
     /// # Errors
     /// Fails if an object cannot be moved.
@@ -79,6 +82,8 @@ impl Store {
                 self.lost.push((hidden, object));
             }
         }
+        let random = Random::new(random.between(0, 1 << 32));
+        self.relay_loss = Some(ObjectLoss::begin(self.root.join("relay"), random));
         Ok(self.lost.len() - before)
     }
 
@@ -87,6 +92,7 @@ impl Store {
     /// # Errors
     /// Fails if the root or an object cannot be moved back.
     pub fn heal(&mut self) -> Result<()> {
+        self.relay_loss = None;
         rename_if_present(&self.away, &self.root).context("bring the store back")?;
         for (hidden, object) in self.lost.drain(..) {
             // Brokers remove empty directories at any time.

@@ -50,6 +50,8 @@ pub struct Verdict {
     pub differing_replicas: Vec<String>,
     /// How many records a tiered run has left to the store.
     pub tiering: Option<String>,
+    /// How much a run has replicated through the store.
+    pub relay: Option<String>,
     /// Panics and unexplained error lines in the brokers' logs.
     pub log_surprises: Vec<String>,
     /// Counts of the error lines that an injected fault explains.
@@ -233,6 +235,9 @@ impl fmt::Display for Verdict {
         }
         if let Some(summary) = &self.tiering {
             writeln!(out, "tiering: {summary}")?;
+        }
+        if let Some(summary) = &self.relay {
+            writeln!(out, "relay: {summary}")?;
         }
         for (line, count) in &self.log_expected {
             writeln!(

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"io/fs"
@@ -16,15 +17,25 @@ import (
 // rangeBytes is the size of the chunks that a broker downloads.
 const rangeBytes = 8 << 20
 
-// store serves the files below -directory as S3 objects, and delays every request by -delay. It supports GET and the
-// PUT of a small object, and checks no signature.
+// store serves the files below -directory as S3 objects, and delays every request by -delay. It supports GET, PUT, DELETE
+// and listings, and checks no signature. The path /requests has the number of requests by method.
 func store(ctx context.Context, s *settings) (told, error) {
 	root, err := os.OpenRoot(s.directory)
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
+	var lock sync.Mutex
+	requests := map[string]int{}
 	server := http.Server{Addr: storeAddress(s), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		lock.Lock()
+		if r.URL.Path == "/requests" {
+			defer lock.Unlock()
+			_ = json.NewEncoder(w).Encode(requests) // the client reports a broken response
+			return
+		}
+		requests[r.Method]++
+		lock.Unlock()
 		time.Sleep(s.delay)
 		serveObject(root, w, r)
 	})}
@@ -51,16 +62,39 @@ func serveObject(root *os.Root, w http.ResponseWriter, r *http.Request) {
 		defer file.Close()
 		http.ServeContent(w, r, name, time.Time{}, file)
 	case r.URL.RawQuery == "" && r.Method == http.MethodPut:
-		content, err := io.ReadAll(r.Body)
+		content := make([]byte, max(r.ContentLength, 0))
+		_, err := io.ReadFull(r.Body, content)
+		if err == nil {
+			err = root.MkdirAll(path.Dir(name), 0o755)
+		}
 		if err == nil {
 			err = root.WriteFile(name, content, 0o644)
 		}
 		if err != nil {
 			http.Error(w, "<Error><Code>InternalError</Code></Error>", http.StatusInternalServerError)
 		}
+	case r.URL.RawQuery == "" && r.Method == http.MethodDelete:
+		_ = root.Remove(name) // S3 reports success for a missing object
+		w.WriteHeader(http.StatusNoContent)
+	case r.URL.Query().Has("list-type"):
+		listObjects(root, w, name, r.URL.Query().Get("prefix"))
 	default:
 		http.Error(w, "<Error><Code>NotImplemented</Code></Error>", http.StatusNotImplemented)
 	}
+}
+
+func listObjects(root *os.Root, w io.Writer, bucket, prefix string) {
+	entries, _ := fs.ReadDir(root.FS(), path.Join(bucket, prefix)) // a missing directory is an empty prefix
+	var objects, prefixes strings.Builder
+	for _, entry := range entries {
+		if entry.IsDir() {
+			fmt.Fprintf(&prefixes, "<CommonPrefixes><Prefix>%s%s/</Prefix></CommonPrefixes>", prefix, entry.Name())
+		} else if info, err := entry.Info(); err == nil {
+			fmt.Fprintf(&objects, "<Contents><Key>%s%s</Key><Size>%d</Size><LastModified>%s</LastModified></Contents>",
+				prefix, entry.Name(), info.Size(), info.ModTime().UTC().Format(time.RFC3339))
+		}
+	}
+	fmt.Fprintf(w, "<ListBucketResult>%s%s</ListBucketResult>", objects.String(), prefixes.String())
 }
 
 type objectRange struct {

@@ -1,4 +1,4 @@
-"""A cluster with an object store, for tiered.py."""
+"""A cluster with an object store, for tiered.py and relay.py."""
 
 import argparse
 import contextlib
@@ -84,7 +84,7 @@ class TieredCluster(clusters.Tidelog):
         }
 
     @contextlib.contextmanager
-    def slow_store(self) -> Iterator[None]:
+    def slow_store(self) -> Iterator[load.Background]:
         if processes.listens(self.store_port):
             sys.exit(f"port {self.store_port} is taken; choose others with --base-port")
         with load.Background(
@@ -94,9 +94,9 @@ class TieredCluster(clusters.Tidelog):
             port=self.store_port,
             delay=f"{STORE_DELAY_MS}ms",
             limit="24h",
-        ):
+        ) as server:
             wait_until("the S3 server", lambda: processes.listens(self.store_port))
-            yield
+            yield server
 
     def stored_bytes(self) -> int:
         return sum(path.stat().st_size for path in self.store.rglob("*.seg"))

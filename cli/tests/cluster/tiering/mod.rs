@@ -1,4 +1,4 @@
-//! Tiered storage, with a directory as the store. `.ci/full s3` runs these tests with an S3 server.
+//! Tiered storage, with a directory as the store. `.ci/full s3 azure gcs` runs these tests with servers.
 
 mod commands;
 mod cut_transactions;
@@ -10,6 +10,7 @@ mod lost_majority;
 mod queues;
 mod reads;
 mod rehearsal;
+mod relay;
 mod store;
 
 use std::fs;

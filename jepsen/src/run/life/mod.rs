@@ -137,6 +137,7 @@ async fn prepare(options: &Options) -> Result<Operator> {
         large_batches: false,
         duration: Duration::ZERO,
         is_tiered: false,
+        is_relayed: false,
         connector: Some(site.addresses.clone()),
     };
     let observer = Observer {

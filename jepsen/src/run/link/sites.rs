@@ -90,6 +90,7 @@ impl Sites {
             large_batches: false,
             duration: std::time::Duration::ZERO,
             is_tiered: false,
+            is_relayed: false,
             connector: None,
         }
     }

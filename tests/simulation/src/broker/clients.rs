@@ -34,6 +34,7 @@ pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
         large_batches: false,
         duration: cluster.options.duration,
         is_tiered: cluster.options.is_tiered,
+        is_relayed: cluster.options.is_relayed,
         connector: Some(Arc::new(SimulatedConnector(links, CLIENTS))),
     });
     let mut topics = jepsen::topics(&cluster.options);

@@ -97,6 +97,7 @@ impl Cluster {
             faults: BTreeSet::new(),
             stretch: 1,
             is_tiered: store.is_some(),
+            is_relayed: store.is_some() && options.seed % 8 < 4,
             peer: Peer::Tidelog {
                 binary: PathBuf::new(),
             },
@@ -291,6 +292,14 @@ impl Cluster {
             || (1..=self.brokers).any(|broker| marker(broker).exists())
     }
 
+    /// Whether a running broker has replicated through the store.
+    pub fn has_relayed(&self) -> bool {
+        let running = self.running.lock();
+        running
+            .values()
+            .any(|broker| broker.cluster.node.metrics().relay.relayed_bytes > 0)
+    }
+
     /// Whether every open replica of the `append` topic has left records to the store.
     pub fn has_dropped(&self) -> bool {
         let all = self.replicas().into_values();
@@ -318,6 +327,10 @@ impl Cluster {
         let mut tiered = open.filter(is_tiered);
         !all.is_empty()
             && tiered.all(|replica| tiering::is_within_local_retention(replica))
+            && self
+                .store
+                .iter()
+                .all(|store| tiering::relay_keys(store).is_empty())
             && !self.is_rebuilding()
             && all.values().all(|(_, replicas)| {
                 let mut ends = replicas.values().map(|r| r.as_ref().map(offsets));

@@ -2,7 +2,7 @@
 //! coordinators, transactions, groups, compaction, queues, topic churn and reassignments. A run
 //! injects faults for a while, then heals the cluster, which must converge and contain everything
 //! that was acknowledged. Half of the seeds without queues also use `tiering`, and the
-//! others restore `copies` of data directories.
+//! others restore `copies` of data directories. Half of the tiered runs replicate through the store.
 
 mod clients;
 mod cluster;
@@ -131,6 +131,9 @@ impl Run<'_, Cluster> {
         self.until("the topics are created", STARTUP_TIMEOUT, |cluster| {
             cluster.phase() == Phase::Working
         })?;
+        if self.cluster.options.is_relayed {
+            self.until("batches are relayed", STARTUP_TIMEOUT, Cluster::has_relayed)?;
+        }
         let begin = self.hosts.sim.elapsed() + random.millis(500, 3_000);
         let time = random.millis(3_000, 12_000);
         self.advance_to(begin)?;

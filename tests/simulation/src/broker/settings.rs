@@ -5,6 +5,7 @@ use super::tiering;
 use crate::world::peer_address;
 use tidelog_broker::config::{BrokerConfig, Source};
 use tidelog_jepsen::run::amqp::{self, AMQP};
+use tidelog_jepsen::run::relay;
 
 impl Cluster {
     pub fn config(&self, broker: usize) -> BrokerConfig {
@@ -36,6 +37,13 @@ impl Cluster {
         }
         if self.store.is_some() {
             for (setting, value) in tiering::settings(self.options.seed) {
+                config.put(setting, value, Source::Set).expect("a setting");
+            }
+        }
+        if self.options.is_relayed {
+            // Short enough that a slow store misses it.
+            let timeout = ("remote.replication.timeout.ms", "700");
+            for (setting, value) in relay::broker_settings(broker).into_iter().chain([timeout]) {
                 config.put(setting, value, Source::Set).expect("a setting");
             }
         }

@@ -47,6 +47,7 @@ pub struct StoreFaults {
     /// When the current fault ends, or the next one begins.
     next: Duration,
     is_faulty: bool,
+    is_losing: bool,
     lost: Vec<(String, Bytes)>,
 }
 
@@ -57,12 +58,16 @@ impl StoreFaults {
             random: Random::new(seed, 2),
             next: Duration::ZERO,
             is_faulty: false,
+            is_losing: false,
             lost: Vec::new(),
         }
     }
 
     /// Begins or ends a fault if that is due, and returns the event for the trace.
     pub fn tick(&mut self, now: Duration) -> Option<String> {
+        if self.is_losing {
+            self.lose_relay_objects();
+        }
         if now < self.next {
             return None;
         }
@@ -77,11 +82,26 @@ impl StoreFaults {
 
     /// Ends the fault, and puts lost objects back.
     pub fn end(&mut self) {
-        self.is_faulty = false;
+        (self.is_faulty, self.is_losing) = (false, false);
         self.store.set_fault(None);
         self.store.set_latency(Duration::ZERO);
         for (key, content) in self.lost.drain(..) {
             self.store.insert(&key, content);
+        }
+    }
+
+    /// Deletes or corrupts some of the objects that followers are about to download.
+    fn lose_relay_objects(&mut self) {
+        for key in relay_keys(&self.store) {
+            if self.random.one_in(10)
+                && let Some(content) = self.store.take(&key)
+                && self.random.one_in(2)
+            {
+                let mut content = content.to_vec();
+                let position = self.random.below(content.len());
+                content[position] ^= 1;
+                self.store.insert(&key, content.into());
+            }
         }
     }
 
@@ -99,6 +119,7 @@ impl StoreFaults {
                 format!("the store takes {latency:?}")
             }
             _ => {
+                self.is_losing = true;
                 for key in self.store.keys() {
                     if key.ends_with(".seg") && self.random.one_in(2) {
                         self.lost.extend(self.store.take(&key).map(|c| (key, c)));
@@ -108,6 +129,13 @@ impl StoreFaults {
             }
         }
     }
+}
+
+/// The objects that carry replicated batches.
+pub fn relay_keys(store: &MemoryStore) -> Vec<String> {
+    let mut keys = store.keys();
+    keys.retain(|key| key.starts_with("relay/"));
+    keys
 }
 
 /// Whether a replica keeps no segment beyond its local retention.
