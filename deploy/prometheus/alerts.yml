@@ -193,6 +193,14 @@ groups:
           summary: "Uploads of {{ $labels.instance }} to remote storage keep failing"
           description: "The segments stay on its disk until they are uploaded. The broker's log has the cause."
 
+      - alert: TidelogRemoteReplicationFails
+        expr: increase(tidelog_remote_replication_failures_total[5m]) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to replicate through remote storage"
+          description: "It replicates directly, which costs traffic between zones. The broker's log has the cause."
+
       - alert: TidelogRemoteUploadLagGrows
         # The lag rises and falls with every segment, so this compares its minimums.
         expr: >-

@@ -218,6 +218,10 @@ tests:
         values: '0x10 6+6x50'
       - series: 'tidelog_remote_read_errors_total{instance="down"}'
         values: '0x10 60+60x50'
+      - series: 'tidelog_remote_replication_failures_total{instance="down"}'
+        values: '0x10 2+2x50'
+      - series: 'tidelog_remote_replication_failures_total{instance="brief"}'
+        values: '0x37 3x23'
       - series: 'tidelog_remote_storage_unavailable{instance="brief"}'
         values: '0x37 1x2 0x20'
       - series: 'tidelog_remote_upload_errors_total{instance="brief"}'
@@ -233,6 +237,8 @@ tests:
           - labels: '{alertname="TidelogRemoteStorageUnavailable", instance="down"}'
             value: 1
           - labels: '{alertname="TidelogRemoteUploadsFail", instance="down"}'
+            value: 1
+          - labels: '{alertname="TidelogRemoteReplicationFails", instance="down"}'
             value: 1
           - labels: '{alertname="TidelogRemoteReadsFail", instance="down"}'
             value: 1

@@ -224,6 +224,18 @@ class Brokers(unittest.TestCase):
             "racks": {"names": ["left", "middle", "right"]},
             "frontEnds": ["rest"],
             "tieredStorage": {"url": "file:///remote"},
+            "topics": {
+                "orders": {
+                    "partitions": 1,
+                    "settings": {
+                        "remote.storage.enable": True,
+                        "remote.replication.enable": True,
+                        "leader.racks": "right,left",
+                        "segment.ms": 100,
+                        "retention.ms": 604800000,
+                    },
+                }
+            },
             "extraVolumes": [
                 {"name": "remote", "persistentVolumeClaim": {"claimName": "shared"}}
             ],
@@ -231,15 +243,21 @@ class Brokers(unittest.TestCase):
         }
         pods.apply(Release(SMALL | values))
         self.assertRegex(pods.tidelog("broker list"), "(?s)left.*middle.*right")
-        pods.tidelog(
-            "topic create orders -p 1 -c remote.storage.enable=true -c segment.ms=100"
-        )
+        job = Release(SMALL | values).objects["Job", "tidelog-topics"]["spec"][
+            "template"
+        ]["spec"]
+        # An upgrade runs the Job again.
+        for container in (job["initContainers"] + job["containers"]) * 2:
+            variables = {each["name"]: each["value"] for each in container["env"]}
+            pods.tidelog(
+                " ".join([*container["args"], "-b", variables["TIDELOG_BOOTSTRAP"]])
+            )
+        self.assertIn("right,left", pods.tidelog("topic describe orders"))
 
         def is_uploaded():
             self.write()
             return any(
-                path.is_file() and path.suffix != ".json"
-                for path in self.directory.glob("shared/*/**/*")
+                path.suffix == ".seg" for path in self.directory.glob("shared/*/**/*")
             )
 
         until("a segment is uploaded", is_uploaded)

@@ -137,6 +137,29 @@ class Rendering(unittest.TestCase):
                 self.assertEqual(before.set, after.set)
                 self.assertEqual(before.objects.keys(), after.objects.keys())
 
+    def test_each_cloud_gets_only_its_own_credentials(self):
+        azure = {"url": "az://a", "account": "acme"}
+        for store, settings, volume in [
+            (azure | {"secretName": "s"}, "AZURE_ACCOUNT AZURE_ACCOUNT_KEY", "None"),
+            (
+                azure | {"tenantId": "t", "clientId": "c"},
+                "AZURE_ACCOUNT AZURE_CLIENT_ID AZURE_TENANT_ID WEB_IDENTITY_TOKEN_FILE",
+                "api://AzureADTokenExchange",
+            ),
+            (
+                {"url": "gs://a", "secretName": "s"},
+                "CREDENTIALS_FILE",
+                "'secretName': 's'",
+            ),
+        ]:
+            release = Release({"tieredStorage": store})
+            names = {
+                v["name"].partition("_REMOTE_STORAGE_")[2]
+                for v in release.container["env"]
+            }
+            self.assertEqual(names - {""}, {"URL", "CREDENTIALS", *settings.split()})
+            self.assertIn(volume, str(release.template["spec"].get("volumes")))
+
     def test_no_feature_changes_an_immutable_field(self):
         before = Release({}, released_chart(self.directory)).set
         for values in EXAMPLES:
@@ -302,6 +325,11 @@ class Rendering(unittest.TestCase):
             ({"frontEnds": ["rest"], "auth": {"secretName": "a"}}, "HTTPS"),
             ({"tieredStorage": {"url": "s3://a"}}, "needs secretName"),
             ({"tieredStorage": {"secretName": "a", "roleArn": "b"}}, "not both"),
+            ({"tieredStorage": {"url": "gs://a"}}, "needs secretName"),
+            ({"tieredStorage": {"url": "gs://a", "roleArn": "b"}}, "need an s3: url"),
+            ({"tieredStorage": {"url": "az://a", "secretName": "b"}}, "needs account"),
+            ({"tieredStorage": {"clientId": "a"}}, "together"),
+            ({"topics": {"a": {"setting": {}}}}, "setting"),
         ]:
             with self.subTest(values), self.assertRaisesRegex(CommandError, message):
                 Release(values)

@@ -104,12 +104,22 @@ racks:
   names: []
 
 tieredStorage:
-  url: ""  # s3://BUCKET/PREFIX, or file:///PATH on a shared volume
-  region: ""
+  url: ""  # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX, or file:///PATH on a shared volume
+  region: ""  # of S3
+  account: ""  # of Azure
   endpoint: ""
-  # Either a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role that trusts `serviceAccountName`.
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, with AZURE_STORAGE_KEY, or with Google's key.json.
   secretName: ""
+  # Instead of a Secret: a role of AWS, or an identity of Azure, that trusts `serviceAccountName`. On GKE, use the
+  # setting `remote.storage.credentials: instance`.
   roleArn: ""
+  tenantId: ""
+  clientId: ""
+
+# Topics by name, each with optional `partitions` and `settings`. After an installation or upgrade, a Job waits until the
+# cluster is healthy, creates the missing topics, and applies the settings. It deletes no topic and no setting, and does
+# not change the partitions of an existing topic.
+topics: {}
 
 # Any of amqp, mqtt, pubsub, redis, registry, rest, sqs and stomp.
 frontEnds: []

@@ -36,10 +36,15 @@ profiles.toml: |
 - name: {{ $name }}
   secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
 {{- end }}{{ end }}
-{{- if (.Values.tieredStorage).roleArn }}
+{{- with .Values.tieredStorage }}
+{{- if or .roleArn .clientId }}
 - name: identity
   projected:
     sources:
-      - serviceAccountToken: {audience: sts.amazonaws.com, path: token}
+      - serviceAccountToken: {audience: {{ if .roleArn }}sts.amazonaws.com{{ else }}"api://AzureADTokenExchange"{{ end }}, path: token}
+{{- else if and .secretName (hasPrefix "gs:" (toString .url)) }}
+- name: identity
+  secret: {secretName: {{ quote .secretName }}, defaultMode: 0440}
+{{- end }}
 {{- end }}
 {{- end }}

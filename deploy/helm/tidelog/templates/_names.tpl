@@ -7,6 +7,12 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
+{{- /* The pod of the Job for `topics`, which no Service of the brokers may select. */}}
+{{- define "tidelog.topicsSelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-topics
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
 {{- define "tidelog.labels" -}}
 {{ include "tidelog.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

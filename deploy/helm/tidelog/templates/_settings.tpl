@@ -40,8 +40,19 @@ remote.log.storage.system.enable: "true"
 {{- range $name, $value := pick . "url" "region" "endpoint" }}{{ if $value }}
 remote.storage.{{ $name }}: {{ quote $value }}
 {{- end }}{{ end }}
-{{- if .secretName }}
+{{- with .account }}
+remote.storage.azure.account: {{ quote . }}
+{{- end }}
+{{- if and .secretName (hasPrefix "gs:" .url) }}
+remote.storage.credentials: file
+remote.storage.credentials.file: /etc/tidelog/identity/key.json
+{{- else if .secretName }}
 remote.storage.credentials: static
+{{- else if .clientId }}
+remote.storage.credentials: web-identity
+remote.storage.azure.tenant.id: {{ quote .tenantId }}
+remote.storage.azure.client.id: {{ quote .clientId }}
+remote.storage.web.identity.token.file: /etc/tidelog/identity/token
 {{- else if .roleArn }}
 remote.storage.credentials: web-identity
 remote.storage.role.arn: {{ quote .roleArn }}
@@ -58,8 +69,13 @@ ssl.keystore.key: {name: {{ quote .secretName }}, key: tls.key}
 ssl.keystore.certificate.chain: {name: {{ quote .secretName }}, key: tls.crt}
 {{- end }}{{ end }}
 {{- with (.Values.tieredStorage).secretName }}
+{{- $url := toString $.Values.tieredStorage.url }}
+{{- if hasPrefix "az:" $url }}
+remote.storage.azure.account.key: {name: {{ quote . }}, key: AZURE_STORAGE_KEY}
+{{- else if not (hasPrefix "gs:" $url) }}
 remote.storage.access.key.id: {name: {{ quote . }}, key: AWS_ACCESS_KEY_ID}
 remote.storage.secret.access.key: {name: {{ quote . }}, key: AWS_SECRET_ACCESS_KEY}
+{{- end }}
 {{- end }}
 {{- end }}
 

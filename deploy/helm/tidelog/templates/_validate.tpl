@@ -52,6 +52,17 @@
 {{- end }}
 {{- with .Values.tieredStorage }}
 {{- if and .secretName .roleArn }}{{ fail "tieredStorage takes secretName or roleArn, not both" }}{{ end }}
+{{- $isAzure := hasPrefix "az:" (toString .url) }}
+{{- if and .secretName .clientId }}{{ fail "tieredStorage takes secretName or clientId, not both" }}{{ end }}
+{{- if ne (empty .clientId) (empty .tenantId) }}{{ fail "tieredStorage takes clientId and tenantId together" }}{{ end }}
+{{- if and $isAzure (not .account) }}{{ fail "an az: tieredStorage.url needs account" }}{{ end }}
+{{- if and (not $isAzure) (or .account .clientId) }}{{ fail "tieredStorage.account and clientId need an az: url" }}{{ end }}
+{{- if or $isAzure (hasPrefix "gs:" (toString .url)) }}
+{{- if or .roleArn .region }}{{ fail "tieredStorage.roleArn and region need an s3: url" }}{{ end }}
+{{- if not (or .secretName .clientId (hasKey ($.Values.settings | default dict) "remote.storage.credentials")) }}
+{{- fail "this tieredStorage.url needs secretName, the setting remote.storage.credentials or, on Azure, clientId" }}
+{{- end }}
+{{- end }}
 {{- if and (hasPrefix "s3:" (toString .url)) (not (or .secretName .roleArn (hasKey ($.Values.settings | default dict) "remote.storage.credentials"))) }}
 {{- fail "an s3: tieredStorage.url needs secretName, roleArn or the setting remote.storage.credentials" }}
 {{- end }}

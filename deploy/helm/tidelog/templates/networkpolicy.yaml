@@ -23,6 +23,13 @@ spec:
     - from: {{ .Values.networkPolicy.monitoring | default $namespace | toJson }}
       ports:
         - port: 9292
+    {{- if .Values.topics }}
+    - from:
+        - podSelector:
+            matchLabels: {{- include "tidelog.topicsSelector" . | nindent 14 }}
+      ports:
+        - port: 9092
+    {{- end }}
     {{- if (.Values.external).addresses }}
     # Nodes and load balancers replace the source address of outside clients.
     - ports:
