@@ -19,6 +19,8 @@ pub struct HostError(pub i16, pub String);
 
 /// A change in progress.
 pub type Change<'a> = BoxFuture<'a, Result<(), HostError>>;
+/// The kind, the name and the content of an entry of the catalog.
+pub type CatalogContent = (&'static str, String, Vec<u8>);
 pub type Settings = BTreeMap<String, String>;
 
 /// The links in one version of the metadata.
@@ -32,6 +34,7 @@ pub struct LinkView {
     pub seal: Option<Seal>,
     /// Whether the records may have the fields of `metadata.version` 8.
     pub has_version_8: bool,
+    pub has_version_9: bool,
     /// The cluster was restored from copies, and must not contact any source until it is released.
     pub is_held: bool,
 }
@@ -127,10 +130,18 @@ pub trait StandbyHost {
     fn secret_key_mark(&self) -> Vec<u8>;
     /// Whether a topic of this name is known to have been deleted.
     fn was_deleted(&self, topic: &str) -> bool;
-    /// Whether the share group is a queue of the catalog.
-    fn is_queue(&self, group: &str) -> bool;
+    /// Whether the share group is a queue of the catalog that has its progress in the topic.
+    fn is_queue(&self, group: &str, topic: &str) -> bool;
+    /// Whether two definitions of one name describe different queues.
+    fn replaces_queue(&self, stored: &Definition, wanted: &Definition) -> bool;
+    /// The entries in one part of any cluster's exported catalog.
+    ///
+    /// # Errors
+    /// Fails if the part is malformed.
+    fn catalog_contents(&self, part: &[u8]) -> Result<Vec<CatalogContent>, String>;
 
-    /// All partitions of all queues, without their states. Takes time in proportion to those.
+    /// All partitions of all queues, and the deleted entries of the partitions that this broker leads,
+    /// without their states. Takes time in proportion to those.
     fn list_progress(&self) -> Vec<QueueProgress>;
     /// The listed partition with its state, or without one if this broker does not lead it.
     fn export_progress(&self, listed: QueueProgress) -> QueueProgress;
@@ -164,6 +175,8 @@ pub struct LogSummary {
     pub is_mirror: bool,
     pub has_open_transaction: bool,
     pub skipped_offsets: i64,
+    /// The disk has no room for more records.
+    pub is_full: bool,
     /// The last value of [`LedReplica::record_synced`], or 0.
     pub synced_ms: i64,
     /// The last value of [`LedReplica::record_lag`].
@@ -185,8 +198,7 @@ pub trait LedReplica: Send + Sync {
     fn log(&self) -> LogSummary;
     /// `delete.retention.ms`, if the topic is compacted.
     fn tombstone_retention(&self) -> Option<Duration>;
-    /// `None` unless this cluster is a standby, the topic deletes consumed records, and the disk has
-    /// room to keep them for longer.
+    /// `None` unless this cluster is a standby, and the topic deletes consumed records.
     fn copied_progress(&self) -> Option<CopiedProgress>;
     /// The header of the batch that ends with `offset`, if it is on this replica's disk.
     fn header_at(&self, offset: i64) -> BoxFuture<'static, Option<Bytes>>;
@@ -197,6 +209,9 @@ pub trait LedReplica: Send + Sync {
     fn append(&self, batches: Vec<Bytes>, log_start: Option<i64>) -> Change<'static>;
     /// Drops all records, and continues at an offset beyond the end.
     fn restart(&self, offset: i64) -> Change<'static>;
+    /// Like [`LedReplica::restart`], but keeps the records. Open transactions are aborted, because their
+    /// markers were in the gap. A long gap takes several calls.
+    fn skip_to(&self, offset: i64) -> Change<'static>;
     /// Stores the time at which the mirror was last complete.
     fn record_synced(&self, time_ms: i64) -> Change<'static>;
     /// Stores the lag for later leaders. It has no effect below `metadata.version` 8.

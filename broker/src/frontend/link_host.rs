@@ -17,7 +17,7 @@ use tidelog_broker_cluster::partitions::find::find_replica;
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::command::{AlterLinks, Command, Reply};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_STANDBYS;
+use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LINK_CHECKS, FIRST_WITH_STANDBYS};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_link::{Coverage, Link, Mirror, Seal};
 use tidelog_replication::Role;
@@ -106,6 +106,7 @@ impl LinkHost for FrontEnd {
             mirrors: image.mirrors.values().filter_map(with_count).collect(),
             seal: image.standby.seal.clone(),
             is_held: self.is_held(),
+            has_version_9: image.metadata_version() >= FIRST_WITH_LINK_CHECKS,
             has_version_8: image.metadata_version() >= FIRST_WITH_STANDBYS,
         }
     }

@@ -9,12 +9,15 @@ use tidelog_broker_api::link::{
     Change, CopiedProgress, HostError, LedReplica, LogSummary, StoredLag,
 };
 use tidelog_broker_cluster::cluster::Cluster;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_STANDBYS;
+use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LINK_CHECKS, FIRST_WITH_STANDBYS};
 use tidelog_proto_link::{Mirror, Mode};
 use tidelog_replication::{Partition, Proposal, ProposeError};
-use tidelog_storage::batch::{EndTxnMarker, HEADER_BYTES};
+use tidelog_storage::batch::{EndTxnMarker, HEADER_BYTES, rebuild};
 use tidelog_storage::log::{LogMode, MirrorChange, MirrorLag, ModeChange};
 use tidelog_values::clock::now_ms;
+
+/// A batch's last offset delta has 31 bits.
+const FILLER_OFFSETS_MAX: i64 = 1 << 30;
 
 pub(super) struct Led {
     pub cluster: Arc<Cluster>,
@@ -45,6 +48,7 @@ impl LedReplica for Led {
             has_open_transaction,
             skipped_offsets: status.skipped_offsets,
             synced_ms: status.synced_ms,
+            is_full: !self.cluster.node.has_space_for(self.partition.spec().group),
             lag: status.lag.map(|lag| StoredLag {
                 source_end: lag.source_end,
                 since_ms: lag.since_ms,
@@ -67,9 +71,7 @@ impl LedReplica for Led {
         let (image, name) = (self.cluster.metadata.load(), &self.partition.spec().topic);
         let (link, _) = image.standby_link().zip(image.passive_mirror(name))?;
         let config = self.cluster.settings().topic(image.topic(name)?);
-        let is_kept =
-            config.retention_consumed_ms.is_some() && self.cluster.node.disk_has_free_space();
-        is_kept.then(|| CopiedProgress {
+        config.retention_consumed_ms.map(|_| CopiedProgress {
             finished: self.partition.log().finished_offset().unwrap_or(0),
             synced_ms: link.coverage.as_ref().map_or(0, |it| it.state_synced_ms),
         })
@@ -124,6 +126,32 @@ impl LedReplica for Led {
         })
     }
 
+    fn skip_to(&self, offset: i64) -> Change<'static> {
+        let log = self.log();
+        let (epoch, until) = (
+            log.last_epoch.unwrap_or(0),
+            offset.min(log.end + FILLER_OFFSETS_MAX),
+        );
+        let mut batches = abort_markers(&self.partition, log.end, epoch);
+        let next = log.end + batches.len() as i64;
+        if next > until {
+            // A transaction is open across the source's log start, so retention has deleted the records.
+            return self.restart(offset);
+        }
+        batches
+            .extend((next < until).then(|| Bytes::from(rebuild::filler(next, until - 1, epoch))));
+        let (appended, partition) = (self.append(batches, None), self.partition.clone());
+        let is_counted = self.cluster.metadata.load().metadata_version() >= FIRST_WITH_LINK_CHECKS;
+        Box::pin(async move {
+            appended.await?;
+            if is_counted {
+                let skipped = log.skipped_offsets + until - log.end;
+                propose(&partition, MirrorChange::Skipped(skipped)).await?;
+            }
+            Ok(())
+        })
+    }
+
     fn record_synced(&self, time_ms: i64) -> Change<'static> {
         let partition = self.partition.clone();
         Box::pin(async move { propose(&partition, MirrorChange::Synced(time_ms)).await })
@@ -159,17 +187,22 @@ impl LedReplica for Led {
             if partition.log().mirror_status().mode() != LogMode::Aborting {
                 return Ok(());
             }
-            wait_for_all(abort_open_transactions(&partition, end, epoch)).await?;
+            // This leader's epoch shows where the log leaves the source's history.
+            let markers = abort_markers(&partition, end, epoch).into_iter();
+            let proposals = markers
+                .map(|marker| partition.propose_fenced(marker))
+                .collect();
+            wait_for_all(proposals).await?;
             propose(&partition, change).await
         })
     }
 }
 
-/// The markers have this leader's epoch, which shows where the log leaves the source's history.
-fn abort_open_transactions(partition: &Partition, end: i64, epoch: i32) -> Vec<Proposal> {
+/// The batches that abort the open transactions of a log that ends at `end`.
+fn abort_markers(partition: &Partition, end: i64, epoch: i32) -> Vec<Bytes> {
     let producers = partition.log().producers().into_iter();
     let open = producers.filter(|producer| producer.txn_first_offset.is_some());
-    let proposals = open.zip(end..).map(|(producer, offset)| {
+    let markers = open.zip(end..).map(|(producer, offset)| {
         let marker = EndTxnMarker {
             commit: false,
             coordinator_epoch: producer.coordinator_epoch.unwrap_or(0),
@@ -178,9 +211,9 @@ fn abort_open_transactions(partition: &Partition, end: i64, epoch: i32) -> Vec<P
             BytesMut::from(marker.batch(producer.producer_id, producer.epoch, now_ms()));
         batch[0..8].copy_from_slice(&offset.to_be_bytes());
         batch[12..16].copy_from_slice(&epoch.to_be_bytes());
-        partition.propose_fenced(batch.freeze())
+        batch.freeze()
     });
-    proposals.collect()
+    markers.collect()
 }
 
 async fn propose(partition: &Partition, change: MirrorChange) -> Result<(), HostError> {

@@ -5,17 +5,18 @@ use futures_util::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_api::link::{Change, Definitions, HostError, StandbyHost};
+use tidelog_broker_api::link::{CatalogContent, Change, Definitions, HostError, StandbyHost};
+use tidelog_broker_cluster::partitions::find::find_leader;
 use tidelog_broker_cluster::rpc::{self, PeerCall, StateFetch, StateStatus};
 use tidelog_broker_cluster::security::tokens::hmac_of;
 use tidelog_broker_coordinator::keyed::{self, PARTITIONS};
 use tidelog_broker_messaging_core::Core;
-use tidelog_broker_metadata::metadata::catalog::backup::is_exported;
-use tidelog_broker_metadata::metadata::catalog::copies::original_id;
+use tidelog_broker_metadata::metadata::catalog::backup::{self, is_exported};
+use tidelog_broker_metadata::metadata::catalog::copies::{original_id, replaces_queue};
 use tidelog_broker_metadata::metadata::command::{AlterLinks, Outcome, Rejection};
 use tidelog_broker_metadata::metadata::state_machine::had_topic;
-use tidelog_broker_metadata::metadata::{MetadataImage, definitions};
-use tidelog_broker_metadata::topic_name::KEYED_STATE;
+use tidelog_broker_metadata::metadata::{MetadataImage, Topic, definitions};
+use tidelog_broker_metadata::topic_name::{KEYED_STATE, is_internal};
 use tidelog_broker_queues::{copies, led_replica, partitions_of};
 use tidelog_messaging::SEALED_PREFIX;
 use tidelog_messaging::catalog::{Queue, QueueKind};
@@ -38,6 +39,16 @@ fn has_progress(queue: &Queue) -> bool {
 fn find_queue<'a>(image: &'a MetadataImage, progress: &QueueProgress) -> Option<&'a Arc<Queue>> {
     let queue = image.catalog.queue_of_group(&progress.group)?;
     (has_progress(queue) && original_id(queue) == progress.original_id).then_some(queue)
+}
+
+fn identity(topic: &Topic) -> u64 {
+    digest([&topic.id.as_bytes()[..]])
+}
+
+/// The topic whose deleted entries `progress` stands for.
+fn find_topic<'a>(image: &'a MetadataImage, progress: &QueueProgress) -> Option<&'a Arc<Topic>> {
+    let topic = image.topic(&progress.topic)?;
+    (progress.group.is_empty() && identity(topic) == progress.original_id).then_some(topic)
 }
 
 fn uses_secret_key(definition: &Definition) -> bool {
@@ -137,9 +148,18 @@ impl StandbyHost for FrontEnd {
         had_topic(&self.own_cluster().metadata.load(), topic)
     }
 
-    fn is_queue(&self, group: &str) -> bool {
+    fn is_queue(&self, group: &str, topic: &str) -> bool {
         let image = self.own_cluster().metadata.load();
-        image.catalog.queue_of_group(group).is_some()
+        let queue = image.catalog.queue_of_group(group);
+        queue.is_some_and(|queue| has_progress(queue) && queue.topic() == topic)
+    }
+
+    fn replaces_queue(&self, stored: &Definition, wanted: &Definition) -> bool {
+        replaces_queue(stored, wanted)
+    }
+
+    fn catalog_contents(&self, part: &[u8]) -> Result<Vec<CatalogContent>, String> {
+        backup::contents(part)
     }
 
     fn list_progress(&self) -> Vec<QueueProgress> {
@@ -159,17 +179,38 @@ impl StandbyHost for FrontEnd {
                 });
             }
         }
+        for topic in image.topics.values().filter(|it| !is_internal(&it.name)) {
+            for partition in 0..topic.partitions.len() as i32 {
+                if let Ok(replica) = find_leader(cluster, topic, partition, -1) {
+                    all.push(QueueProgress {
+                        partition,
+                        topic: topic.name.clone(),
+                        original_id: identity(topic),
+                        digest: Some(digest([&copies::deleted::export(&replica.partition)[..]])),
+                        ..QueueProgress::default()
+                    });
+                }
+            }
+        }
         all
     }
 
     fn export_progress(&self, listed: QueueProgress) -> QueueProgress {
         let cluster = self.own_cluster();
         let image = cluster.metadata.load_full();
-        let state = match find_queue(&image, &listed) {
-            // The standby deletes its copy of the queue too.
-            None => Some(Default::default()),
-            Some(queue) => led_replica(cluster, &image, queue, listed.partition)
-                .map(|replica| copies::export(&replica.partition, queue, true)),
+        let state = if let Some(queue) = find_queue(&image, &listed) {
+            let replica = led_replica(cluster, &image, queue, listed.partition);
+            replica.map(|replica| copies::export(&replica.partition, queue, true))
+        } else if let Some(topic) = find_topic(&image, &listed) {
+            let replica = find_leader(cluster, topic, listed.partition, -1).ok();
+            replica.map(|replica| copies::deleted::export(&replica.partition))
+        } else {
+            // No copy has the id 0, so the standby keeps its progress until it follows the deletion.
+            return QueueProgress {
+                original_id: 0,
+                state: Some(Default::default()),
+                ..listed
+            };
         };
         QueueProgress { state, ..listed }
     }
@@ -178,18 +219,25 @@ impl StandbyHost for FrontEnd {
         Box::pin(async move {
             let cluster = self.own_cluster();
             let image = cluster.metadata.load_full();
-            let is_copied = |queue: &&Arc<Queue>| {
-                let mirror = image.passive_mirror(queue.topic());
-                mirror.is_some_and(|mirror| mirror.is_copying())
-            };
-            let queue = find_queue(&image, &progress).filter(is_copied);
-            let Some((queue, state)) = queue.zip(progress.state) else {
+            let mirror = image
+                .passive_mirror(&progress.topic)
+                .filter(|it| it.is_copying());
+            let Some(state) = mirror.and(progress.state.as_ref()) else {
                 return Ok(());
             };
             let name = format!("{}-{}", progress.topic, progress.partition);
-            let replica = led_replica(cluster, &image, queue, progress.partition);
-            let replica = replica.ok_or_else(|| transient(format!("{name} has a new leader")))?;
-            let imported = copies::import(&image, &replica.partition, queue, &state).await;
+            let moved = || transient(format!("{name} has a new leader"));
+            let imported = if let Some(queue) = find_queue(&image, &progress) {
+                let replica =
+                    led_replica(cluster, &image, queue, progress.partition).ok_or_else(moved)?;
+                copies::import(&image, &replica.partition, queue, state).await
+            } else if let Some(topic) = find_topic(&image, &progress) {
+                let replica =
+                    find_leader(cluster, topic, progress.partition, -1).map_err(|_| moved())?;
+                copies::deleted::import(&image, &replica.partition, state).await
+            } else {
+                Ok(())
+            };
             imported.map_err(|reason| transient(format!("{name}: {reason}")))
         })
     }

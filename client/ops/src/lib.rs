@@ -6,10 +6,12 @@
 //! its dead letters. [`position`] parses positions in a partition, [`reader`] reads records at
 //! arbitrary offsets, and [`listing`] lists groups. [`acl`] formats and evaluates ACLs.
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
-//! cluster links. [`inspection`] lists connections and MQTT sessions.
+//! cluster links. [`inspection`] lists connections and MQTT sessions. [`deleted_entries`] reads and
+//! restores what Redis's `XDEL` has removed.
 
 pub mod acl;
 pub mod dead_letters;
+pub mod deleted_entries;
 pub mod holders;
 pub mod inspection;
 pub mod lag;

@@ -9,7 +9,7 @@ use crate::pattern::pattern;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::link::LinkView;
-use tidelog_proto_link::{Coverage, Failure, Link, Mirror, Missing, Scope};
+use tidelog_proto_link::{Coverage, Failure, Link, Mirror, Missing, Scope, TopicStatus};
 use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ const FAILURE_MIN: Duration = Duration::from_secs(5);
 /// The kind of the entry for the state of a whole cluster.
 pub const STATE: &str = "state";
 
-fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, "\u{fffd}")
 }
 
@@ -81,6 +81,16 @@ impl Failures {
             }
         }
         lasting
+    }
+
+    /// Counts the time of these failures again, unless they concern topics or have lasted already.
+    pub fn excuse(&mut self, found: &[Missing]) {
+        for item in found.iter().filter(|item| item.kind != Missing::TOPIC) {
+            let since = self.0.get_mut(&(item.kind.clone(), item.name.clone()));
+            if let Some(since) = since.filter(|since| since.elapsed() < FAILURE_MIN) {
+                *since = Instant::now();
+            }
+        }
     }
 
     /// Sets the findings of a scope from the result of a round. If the source is unreachable, the
@@ -142,6 +152,28 @@ pub fn stopped(mirror: &Mirror) -> Option<Missing> {
         let reason = format!("it is {} ({})", mirror.state_name(), mirror.reason);
         Missing::new(Scope::Topics, Missing::TOPIC, &mirror.topic, reason)
     })
+}
+
+/// The partitions that have stopped because their disks are full. They continue when there is room.
+pub fn full_partitions(topics: &[TopicStatus]) -> Vec<Missing> {
+    let reason = "a disk of its replicas is nearly full, and a standby drops no unfinished message; add space";
+    let mut full = Vec::new();
+    for topic in topics.iter().filter(|it| it.mirror.is_copying()) {
+        for log in topic
+            .partitions
+            .iter()
+            .filter(|it| it.is_full && it.lag > Some(0))
+        {
+            let name = format!("{}-{}", topic.mirror.topic, log.index);
+            full.push(Missing::new(Scope::State, "partition", &name, reason));
+        }
+    }
+    full
+}
+
+/// A paused link does not know what its source has created or deleted.
+pub fn paused() -> Missing {
+    Missing::new(Scope::Topics, "link", "", "it is paused")
 }
 
 /// A selected topic whose mirror the link has yet to create.

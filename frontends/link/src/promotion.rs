@@ -4,14 +4,14 @@
 use crate::context::{Context, Warnings, mirrors_of};
 use crate::coverage;
 use crate::error::{Error, Result, ensure};
-use crate::peer::{Peer, Topology};
+use crate::peer::{EARLIEST, Peer, Topology, partitions};
 use crate::standby::StateSync;
 use crate::status::{self, names};
 use crate::sync::selection::unmirrored;
 use crate::sync::{acls, offsets::OffsetSync};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidelog_client::{AclBinding, AclBindingFilter};
+use tidelog_client::{AclBinding, AclBindingFilter, TopicPartition};
 use tidelog_ops::link::{call, request};
 use tidelog_proto_link::{
     Action, CopyEnd, Fence, Link, LinkRequest, Mirror, MirrorState, Missing, Promotion, Seal,
@@ -234,6 +234,7 @@ impl Promoter {
         if link.is_standby() {
             let missing = Box::pin(state.copy_last(context, link)).await?;
             wait_for(context, link, promotion, &missing)?;
+            Box::pin(check_starts(context, link, (&source, &topology))).await?;
             // The source may have created a topic just before it was sealed.
             let (_, topology) = context.source(link).await?;
             include_new_topics(context, link, promotion, &topology).await?;
@@ -271,6 +272,37 @@ impl Promoter {
         context.report(&link.name, |report| report.waits.remove(&promotion.number));
         Ok(context.host.update(ended, decided).await?)
     }
+}
+
+/// Fails while a mirror has records that its source has deleted, because they would return.
+async fn check_starts(
+    context: &Context,
+    link: &Link,
+    (source, topology): (&Peer, &Topology),
+) -> Result<()> {
+    let mut topics = status::gather(context, &link.name, Vec::new()).await.topics;
+    topics.retain(|topic| topic.mirror.state() == MirrorState::Promoting);
+    let mut all = Vec::new();
+    for topic in &topics {
+        all.extend(partitions(
+            &topic.mirror.topic,
+            0..topic.partition_count as usize,
+        ));
+    }
+    let mut starts = source.offsets_of(topology, all, EARLIEST).await;
+    for topic in &topics {
+        for log in &topic.partitions {
+            let partition = TopicPartition::new(&*topic.mirror.topic, log.index);
+            if log.start_offset < starts.take(&partition)? {
+                // The leader of a queue's mirror waits for the stored time of the last barrier.
+                coverage::store(context, &link.name, false).await?;
+                return Err(Error::new(format!(
+                    "{partition} still has records that its source has deleted"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check_complete(topic: &TopicStatus, source_ends: &[i64]) -> Result<()> {

@@ -105,6 +105,7 @@ fn partition(context: &Context, mirror: &Mirror, index: i32) -> Option<Partition
         mode_version: log.mode_version,
         has_open_transaction: log.has_open_transaction,
         skipped_offsets: log.skipped_offsets,
+        is_full: log.is_full,
         lag: lag.filter(|_| mirror.failure() == Failure::None),
         lag_ms,
         ..PartitionStatus::default()

@@ -1,12 +1,16 @@
 //! The plain data of cluster linking, which brokers, the link service and commands share. `state` and
 //! `coverage` are stored in the metadata, and `request` has the messages that manage them. `standby`
-//! has what a link copies besides records, if it copies a whole cluster.
+//! has what a link copies besides records, if it copies a whole cluster. `check` has the results of
+//! comparing two clusters, and [`deleted_entries`] serves that comparison and backups.
 
+mod check;
 mod coverage;
+pub mod deleted_entries;
 mod request;
 mod standby;
 mod state;
 
+pub use check::*;
 pub use coverage::*;
 pub use request::*;
 pub use standby::*;

@@ -5,6 +5,7 @@
 //! need Describe and Alter on the cluster. The response has a [`LinkResponse`] in the same field. A
 //! broker without the extension does nothing, and responds without the field.
 
+use crate::check::{CheckResult, Difference};
 use crate::coverage::Missing;
 use crate::standby::{
     DefinitionsPage, DefinitionsRequest, KeyedPage, KeyedPosition, QueueProgress,
@@ -50,6 +51,10 @@ pub enum Action {
     ExportKeyed = 16,
     /// From the controller of a standby to the leader of the queues' partitions.
     ImportProgress = 17,
+    /// Lists what the two clusters report differently at this moment.
+    ListDifferences = 18,
+    /// Stores the result of a check in the link.
+    RecordCheck = 19,
 }
 
 impl Action {
@@ -121,6 +126,9 @@ pub struct LinkRequest {
     pub progress: Vec<QueueProgress>,
     #[prost(message, optional, tag = "22")]
     pub keyed: Option<KeyedPosition>,
+    /// For RecordCheck.
+    #[prost(message, optional, tag = "23")]
+    pub check: Option<CheckResult>,
 }
 
 /// The partitions of a topic whose records the caller has saved.
@@ -189,6 +197,8 @@ pub struct LinkResponse {
     /// The cluster was restored from copies, and its links wait for its release.
     #[prost(bool, tag = "12")]
     pub is_held: bool,
+    #[prost(message, repeated, tag = "13")]
+    pub differences: Vec<Difference>,
 }
 
 /// A condition that the operator should know of, such as an unreachable source or a setting that is
@@ -254,6 +264,9 @@ pub struct PartitionStatus {
     /// For Check.
     #[prost(int64, optional, tag = "14")]
     pub source_end: Option<i64>,
+    /// The leader's disk has no room for more records.
+    #[prost(bool, tag = "15")]
+    pub is_full: bool,
 }
 
 impl TopicStatus {

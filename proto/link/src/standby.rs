@@ -38,6 +38,8 @@ pub enum DefinitionKind {
     GroupSettings = 12,
     /// Adds or removes the marks that the value lists, with eight bytes for each.
     Marks = 13,
+    /// Where forced recoveries have cut a topic. Requires `metadata.version` 9.
+    LostTails = 14,
 }
 
 impl DefinitionKind {
@@ -56,6 +58,7 @@ impl DefinitionKind {
             DefinitionKind::Quota => "quota",
             DefinitionKind::GroupSettings => "group-settings",
             DefinitionKind::Marks => "marks",
+            DefinitionKind::LostTails => "recoveries",
         }
     }
 }
@@ -166,17 +169,18 @@ pub struct DefinitionsPage {
     pub deleted_topics: Vec<String>,
 }
 
-/// Which messages a queue has finished in one partition.
+/// Which messages a queue has finished in one partition, or which entries were deleted from it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueueProgress {
-    /// The queue's derived name.
+    /// The queue's derived name. It is empty for the deleted entries.
     #[prost(string, tag = "1")]
     pub group: String,
     #[prost(int32, tag = "2")]
     pub partition: i32,
     #[prost(string, tag = "3")]
     pub topic: String,
-    /// The id that the queue had in the cluster where it was declared.
+    /// The id that the queue had in the cluster where it was declared. For the deleted entries, it is
+    /// the digest of the topic's id.
     #[prost(uint64, tag = "4")]
     pub original_id: u64,
     /// `None` unless the responding broker leads the partition.

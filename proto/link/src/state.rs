@@ -1,5 +1,6 @@
 //! Links and mirror topics, as the metadata stores them from `metadata.version` 7.
 
+use crate::check::CheckResult;
 use crate::coverage::{Coverage, Missing};
 
 /// Makes this cluster follow a source.
@@ -64,6 +65,8 @@ pub struct Link {
     /// link does not adopt them.
     #[prost(fixed64, repeated, tag = "20")]
     pub own_marks: Vec<u64>,
+    #[prost(message, optional, tag = "21")]
+    pub last_check: Option<CheckResult>,
 }
 
 /// An ACL, with Kafka's numbers.

@@ -83,11 +83,14 @@ pub enum MirrorChange {
     /// Sets [`MirrorStatus::lag`]. Needs `metadata.version` 8.
     #[prost(message, tag = "4")]
     Lag(MirrorLag),
+    /// Sets [`MirrorStatus::skipped_offsets`]. Needs `metadata.version` 9.
+    #[prost(int64, tag = "5")]
+    Skipped(i64),
 }
 
 #[derive(Message)]
 struct ChangeRecord {
-    #[prost(oneof = "MirrorChange", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "MirrorChange", tags = "1, 2, 3, 4, 5")]
     change: Option<MirrorChange>,
 }
 
@@ -204,6 +207,7 @@ impl PartitionLog {
                 .lock()
                 .change_mode(change, self.log_end_offset()),
             MirrorChange::Synced(ms) => self.writer.lock().mirror.synced_ms = ms,
+            MirrorChange::Skipped(count) => self.writer.lock().mirror.skipped_offsets = count,
             MirrorChange::Lag(lag) => {
                 self.writer.lock().mirror.lag = Some(lag).filter(|lag| lag.since_ms != 0);
             }

@@ -366,7 +366,13 @@ impl PartitionLog {
     /// of the group's last takeover, 0 if the group was deleted, or `None` if the change was based
     /// on another version.
     pub fn apply_share(&self, index: u64, change: &ShareChange) -> Option<u64> {
-        self.writer.lock().shares.apply(index, change)
+        let mut writer = self.writer.lock();
+        // A copy that arrives after a failover must not undo the deletions of clients.
+        let is_copy = matches!(change, ShareChange::DeleteRecords(deletion) if deletion.is_copy);
+        if is_copy && writer.mirror.mode() != LogMode::Mirror {
+            return None;
+        }
+        writer.shares.apply(index, change)
     }
 
     /// The version of a share group's progress, or `None` if the group has not started on this

@@ -43,6 +43,10 @@ impl Core {
         let _creating = self.broker.keyed.creating.lock().await;
         let mut error = not_found(Kind::Queue, name);
         if is_configured && self.find_topic(name).is_none() {
+            // The topic would take the name of a future mirror.
+            if let Some(reason) = cluster.metadata.load().passive_reason() {
+                return Err(Error::Unavailable(reason));
+            }
             let new = NewTopic {
                 name: name.to_owned(),
                 configs: SETTINGS

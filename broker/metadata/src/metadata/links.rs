@@ -91,6 +91,9 @@ fn store_link(image: &mut MetadataImage, mut link: Link, is_deleted: bool) -> Ou
     if link.coverage.is_none() && (link.has_ended || !known.has_ended) {
         link.coverage.clone_from(&known.coverage);
     }
+    if known.has_ended && !link.has_ended {
+        link.last_check = None;
+    }
     link.version = image.next_change_id();
     image.links.insert(link.name.clone(), Arc::new(link));
     Ok(())

@@ -1,6 +1,9 @@
 //! What a cluster remembers of links that copy a whole cluster. Requires `metadata.version` 8.
 
+use super::recoveries::TopicTails;
 use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use tidelog_messaging::persistent::PersistentMap;
 use tidelog_proto_link::Seal;
 
@@ -13,6 +16,8 @@ pub struct Standby {
     pub marks: PersistentMap<u64, ()>,
     /// The latest seal that the promotion of a standby has set on this cluster.
     pub seal: Option<Seal>,
+    /// Where the source's recoveries have cut its topics, by name. Requires `metadata.version` 9.
+    pub lost_tails: Arc<BTreeMap<String, TopicTails>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -23,6 +28,8 @@ pub struct StandbyRecord {
     marks: Vec<u64>,
     #[prost(message, optional, tag = "3")]
     seal: Option<Seal>,
+    #[prost(btree_map = "string, message", tag = "4")]
+    lost_tails: BTreeMap<String, TopicTails>,
 }
 
 impl Standby {
@@ -36,6 +43,7 @@ impl Standby {
             copied_from: self.copied_from.clone(),
             marks: self.marks.keys().copied().collect(),
             seal: self.seal.clone(),
+            lost_tails: (*self.lost_tails).clone(),
         };
         (record != StandbyRecord::default()).then_some(record)
     }
@@ -45,6 +53,7 @@ impl Standby {
         if let Some(record) = record {
             standby.copied_from.clone_from(&record.copied_from);
             standby.seal.clone_from(&record.seal);
+            standby.lost_tails = Arc::new(record.lost_tails.clone());
             for mark in &record.marks {
                 standby.marks.insert(*mark, ());
             }

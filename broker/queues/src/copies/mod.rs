@@ -4,6 +4,7 @@
 //! leased message is ready again, and a session is unlocked. A standby whose progress is current
 //! exports the same bytes as its source, so a link compares digests.
 
+pub mod deleted;
 #[cfg(test)]
 mod tests;
 
@@ -75,6 +76,7 @@ fn portable(progress: &ShareProgress, is_subscription: bool) -> ShareStep {
         totals: progress.totals,
         queue: Some(QueueInfo {
             generation: info.generation,
+            has_had_consumer: info.has_had_consumer,
             first_offset: info.first_offset,
             restored_ms: info.restored_ms,
             restored_below: info.restored_below,

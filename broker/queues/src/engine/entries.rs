@@ -37,7 +37,14 @@ impl<S: Source> Engine<S> {
     pub(super) fn add(&mut self, record: &Record) {
         self.newest_ms = self.newest_ms.max(record.timestamp_ms.min(self.now_ms));
         let inherited = self.inherited.as_ref().map(|p| p.state_of(record.offset));
-        let state = inherited.unwrap_or(ShareState::New);
+        let state = match inherited {
+            // A restore leaves this state, and the message must keep its schedule and pass the filter.
+            None
+            | Some(ShareState::Available {
+                delivery_count: 0, ..
+            }) => ShareState::New,
+            Some(state) => state,
+        };
         if self.restore_to_outbox((record.offset, record.offset), &state) {
             return;
         }

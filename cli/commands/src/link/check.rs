@@ -1,6 +1,8 @@
 //! `tidelog link check`: says whether a failover would have all that the source had when the command
-//! began. It waits for the link to reach that moment, and then compares the records.
+//! began. It waits for the link to reach that moment, and then compares what the two clusters report
+//! about themselves, and their records.
 
+use super::differences::{self, Compared};
 use super::report::{missing_objects, table};
 use crate::color::plain;
 use crate::progress::ProgressLine;
@@ -15,10 +17,14 @@ use std::collections::BTreeMap;
 use std::io::{Write as _, stderr, stdout};
 use std::time::Duration;
 use tidelog_client::Admin;
-use tidelog_ops::link::{self, Action, LinkRequest, LinkResponse, Missing, OffsetRange, Scope};
+use tidelog_ops::link::{
+    self, Action, CheckResult, Difference, LinkRequest, LinkResponse, Missing, OffsetRange, Scope,
+};
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The topic of the schema registry. Its records are compared even if the others are not.
+const SCHEMAS: &str = "_schemas";
 const CONCURRENT_PARTITIONS: usize = 4;
 /// A partition cannot be compared if this many requests in a row make no progress.
 const STALLS_MAX: u32 = 20;
@@ -137,23 +143,65 @@ impl Check {
             ));
             sleep(POLL_INTERVAL).await;
         };
-        if !self.skip_records {
-            let count = partitions.len();
-            let comparisons = stream::iter(&mut partitions).map(|it| self.compare(admin, it));
-            let mut comparisons = comparisons.buffered(CONCURRENT_PARTITIONS).enumerate();
-            while let Some((done, problem)) = comparisons.next().await {
-                line.show(&format!("compared {} of {count} partitions", done + 1));
-                missing.extend(problem);
-            }
+        line.show("comparing the clusters");
+        // Waiting cannot change the verdict on a link that is incomplete.
+        let patience = Duration::from_secs(if missing.is_empty() { self.timeout } else { 0 });
+        let mut compared = differences::compare(admin, &self.link, patience).await?;
+        if missing.is_empty() {
+            missing.append(&mut compared.failures);
         }
+        let selected = partitions
+            .iter_mut()
+            .filter(|it| !self.skip_records || it.topic == SCHEMAS);
+        missing.extend(self.compare_all(admin, selected.collect(), &line).await);
         drop(line);
-        self.print(&response, (&partitions, &missing), json)?;
+        let result = self.result(&missing, &compared.differences);
+        let is_complete = result.problem_count == 0;
+        let request = LinkRequest {
+            check: Some(result),
+            ..link::request(Action::RecordCheck, &self.link)
+        };
+        if let Err(error) = link::call(admin, &request).await {
+            compared
+                .warnings
+                .push(format!("the result is not stored: {error}"));
+        }
+        self.print((&response, &compared), (&partitions, &missing), json)?;
         ensure!(
-            missing.is_empty(),
+            is_complete,
             "a failover of link {} would be incomplete",
             self.link
         );
         Ok(())
+    }
+
+    fn result(&self, missing: &[Missing], differences: &[Difference]) -> CheckResult {
+        let problems = missing
+            .iter()
+            .map(Missing::to_string)
+            .chain(differences.iter().map(Difference::to_string));
+        CheckResult {
+            checked_ms: 0,
+            problem_count: (missing.len() + differences.len()) as u64,
+            problems: problems.take(CheckResult::PROBLEMS_MAX).collect(),
+            has_compared_records: !self.skip_records,
+        }
+    }
+
+    async fn compare_all(
+        &self,
+        admin: &Admin,
+        partitions: Vec<&mut Partition>,
+        line: &ProgressLine,
+    ) -> Vec<Missing> {
+        let (count, mut missing) = (partitions.len(), Vec::new());
+        let comparisons = stream::iter(partitions).map(|it| self.compare(admin, it));
+        let mut comparisons = comparisons.buffered(CONCURRENT_PARTITIONS).enumerate();
+        while let Some((done, problem)) = comparisons.next().await {
+            line.show(&format!("compared {} of {count} partitions", done + 1));
+            missing.extend(problem);
+        }
+        missing
     }
 
     /// Returns the reason why the records are not known to be equal.
@@ -200,17 +248,27 @@ impl Check {
 
     fn print(
         &self,
-        response: &LinkResponse,
+        (response, compared): (&LinkResponse, &Compared),
         (partitions, missing): (&[Partition], &[Missing]),
         json: bool,
     ) -> Result<()> {
-        let warnings = Vec::from_iter(response.warnings.iter().map(|warning| &warning.text));
+        let warnings = Vec::from_iter(
+            response
+                .warnings
+                .iter()
+                .map(|warning| &warning.text)
+                .chain(&compared.warnings),
+        );
+        let is_complete = missing.is_empty() && compared.differences.is_empty();
+        let [differences, extra] = [&compared.differences, &compared.extra].map(|all| {
+Vec::from_iter(all.iter().map(|it| json!({"kind": it.kind, "name": it.name, "source": it.source, "here": it.local})))
+});
         let equal_offsets: i64 = partitions.iter().map(|it| it.equal_offsets).sum();
         let object = json!({
-            "name": self.link, "complete": missing.is_empty(), "missing": missing_objects(missing),
+            "name": self.link, "complete": is_complete, "missing": missing_objects(missing),
             "records_compared": !self.skip_records, "equal_offsets": equal_offsets,
             "partitions": Vec::from_iter(partitions.iter().map(Partition::object)),
-            "warnings": warnings,
+            "warnings": warnings, "differences": differences, "only_here": extra,
         });
         if json {
             return print_result(json, &object, "");
@@ -225,13 +283,27 @@ impl Check {
                 "{equal_offsets} offsets in {count} partitions have equal checksums"
             )?;
         }
-        match missing.is_empty() {
-            true => Ok(writeln!(
+        for Difference { kind, name, .. } in &compared.extra {
+            writeln!(
+                stderr(),
+                "note: only this cluster has {} {}",
+                plain(kind),
+                plain(name)
+            )?;
+        }
+        if !missing.is_empty() {
+            table(&missing_objects(missing), ["kind", "name", "reason"])?;
+        }
+        if !differences.is_empty() {
+            table(&differences, ["kind", "name", "source", "here"])?;
+        }
+        if is_complete {
+            writeln!(
                 stdout(),
                 "a failover of link {} would be complete",
                 self.link
-            )?),
-            false => table(&missing_objects(missing), ["kind", "name", "reason"]),
+            )?;
         }
+        Ok(())
     }
 }

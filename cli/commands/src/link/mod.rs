@@ -1,6 +1,7 @@
 //! `tidelog link`: manages the links by which a cluster mirrors another.
 
 mod check;
+mod differences;
 mod options;
 mod report;
 mod resync;

@@ -10,6 +10,7 @@ use std::io::{Write, stderr, stdout};
 use tidelog_ops::link::{
     Action, Failure, Link, LinkRequest, LinkResponse, MirrorState, Missing, TopicStatus,
 };
+use tidelog_values::date_time::rfc3339;
 
 fn partition_object(topic: &TopicStatus, index: u32) -> Value {
     let found = topic
@@ -93,9 +94,16 @@ fn link_object(link: &Link, response: &LinkResponse) -> Value {
         lag = lag.zip(item.offsets).map(|(lag, offsets)| lag + offsets);
     }
     let state_lag_ms = link.coverage.as_ref().and_then(|it| it.state_lag_ms);
+    let last_check = link.last_check.as_ref().map(|check| {
+        json!({
+            "checked_ms": check.checked_ms, "complete": check.problem_count == 0,
+            "records_compared": check.has_compared_records,
+            "problem_count": check.problem_count, "problems": check.problems,
+        })
+    });
     json!({
         "everything": link.copies_everything, "missing": missing_objects(link.missing()),
-        "state_lag_seconds": state_lag_ms.map(|ms| ms / 1000),
+        "state_lag_seconds": state_lag_ms.map(|ms| ms / 1000), "last_check": last_check,
         "name": link.name, "state": link.state_name(response.is_held), "source": link.source,
         "source_cluster_id": link.source_cluster_id, "topic_pattern": link.topics,
         "group_pattern": Some(&link.groups).filter(|groups| !groups.is_empty()), "acls": link.copies_acls || link.copies_everything,
@@ -200,6 +208,13 @@ pub fn describe(response: &LinkResponse, shows_partitions: bool, json: bool) -> 
             "{:<20}{}",
             "state lag seconds", link["state_lag_seconds"]
         )?;
+    }
+    if let Some(check) = response.links.first().and_then(|it| it.last_check.as_ref()) {
+        let time = rfc3339(check.checked_ms).unwrap_or_default();
+        writeln!(out, "{:<20}{time}: {}", "last check", check.summary())?;
+        for problem in &check.problems {
+            writeln!(out, "{:<20}{}", "last check found", plain(problem))?;
+        }
     }
     for item in response.links.iter().flat_map(Link::missing) {
         writeln!(out, "{:<20}{}", "missing", plain(&item.to_string()))?;

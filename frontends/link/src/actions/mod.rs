@@ -9,13 +9,14 @@ mod seal;
 mod switch;
 
 use crate::context::{Context, find_link, mirrors_of};
-use crate::coverage::bounded;
+use crate::coverage::{bounded, printable};
 use crate::error::{Error, Result};
 use crate::standby::export;
 use crate::{check, status};
 use futures_util::future::BoxFuture;
 use plan::{Call, Plan};
-use tidelog_proto_link::{Action, LinkRequest, LinkResponse, Warning};
+use tidelog_proto_link::{Action, CheckResult, LinkRequest, LinkResponse, Warning};
+use tidelog_values::clock::now_ms;
 
 pub async fn respond(context: &Context, request: &LinkRequest) -> Result<LinkResponse> {
     let (name, action) = (&request.link, request.action());
@@ -38,6 +39,10 @@ pub async fn respond(context: &Context, request: &LinkRequest) -> Result<LinkRes
     let ready = |plan| Box::pin(std::future::ready(plan));
     let plan: BoxFuture<'_, Result<Plan>> = match action {
         Action::Check => return Box::pin(check::check(context, &call.link()?)).await,
+        Action::ListDifferences => {
+            return Ok(Box::pin(check::differences::list(context, &call.link()?)).await);
+        }
+        Action::RecordCheck => ready(record_check(call)),
         Action::Compare => return Box::pin(compare(call)).await,
         Action::Create | Action::Alter => Box::pin(definition::define(call)),
         Action::Pause => ready(definition::pause(call)),
@@ -76,6 +81,22 @@ pub async fn respond(context: &Context, request: &LinkRequest) -> Result<LinkRes
             })
             .collect(),
         ..LinkResponse::default()
+    })
+}
+
+fn record_check(call: &Call<'_>) -> Result<Plan> {
+    let mut link = call.link()?;
+    link.last_check = call.request.check.as_ref().map(|check| {
+        let problems = check.problems.iter().take(CheckResult::PROBLEMS_MAX);
+        CheckResult {
+            checked_ms: now_ms(),
+            problems: problems.map(|text| printable(text)).collect(),
+            ..*check
+        }
+    });
+    Ok(Plan {
+        link: call.view.has_version_9.then_some(link),
+        ..Plan::default()
     })
 }
 

@@ -4,6 +4,7 @@ use super::plan::{Call, Plan, Selected};
 use super::seal;
 use crate::check::omissions;
 use crate::context::find_mirror;
+use crate::coverage::paused;
 use crate::error::{Error, Result, ensure};
 use crate::peer::{Peer, Topology};
 use crate::promotion::{record_fence, seal_request};
@@ -252,7 +253,11 @@ pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
         return seal::lift_by_operator(call).ok_or_else(|| Error::new(reason));
     }
     let mut link = call.link()?;
-    let (mut plan, selected) = begin(call, &link, false).await?;
+    let (mut plan, mut selected) = begin(call, &link, false).await?;
+    if link.is_paused && !link.has_ended && call.request.topics.is_empty() {
+        plan.missing.push(paused());
+        selected.coverage.missing.push(paused());
+    }
     if link.is_standby() {
         link.own_marks = protected_marks(call.context, &link).await?;
     }

@@ -1,9 +1,12 @@
-//! Tells whether a failover would be complete. `records` compares the batches of a partition.
+//! Tells whether a failover would be complete. `records` compares the batches of a partition, and
+//! `differences` the `inventory` of each cluster.
 
+pub mod differences;
+mod inventory;
 pub mod records;
 
 use crate::context::{Context, mirrors_of};
-use crate::coverage::bounded;
+use crate::coverage::{bounded, paused};
 use crate::error::Result;
 use crate::pattern::pattern;
 use crate::peer::{LATEST, Topology, partitions};
@@ -34,7 +37,7 @@ pub async fn check(context: &Context, link: &Link) -> Result<LinkResponse> {
     let of_link = |reason: &str| Missing::new(Scope::Topics, "link", "", reason);
     let view = context.host.view();
     if link.is_paused {
-        missing.push(of_link("it is paused"));
+        missing.push(paused());
     } else if view.is_held && !link.has_ended {
         missing.push(of_link(crate::context::HELD));
     } else if link.has_ended && !mirrors_of(&view, link).iter().any(|it| it.is_copying()) {

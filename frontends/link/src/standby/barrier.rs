@@ -4,59 +4,155 @@ use crate::context::Context;
 use crate::coverage;
 use crate::error::Result;
 use crate::peer::Topology;
-use crate::status;
 use crate::sync::selection::new_mirror;
-use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus};
+use std::collections::BTreeSet;
+use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus, TopicStatus};
 use tokio::time::Instant;
+
+/// A source that keeps deleting records before they are copied must not stop all progress.
+const RENEWALS_MAX: u32 = 3;
 
 pub struct Barrier {
     began: Instant,
-    /// Every topic of the source, with its ends.
-    topics: Vec<(Mirror, Vec<i64>)>,
+    topics: Vec<Target>,
+    renewals: u32,
+}
+
+/// A topic of the source.
+struct Target {
+    mirror: Mirror,
+    ends: Vec<i64>,
+    /// The offsets that its mirror had skipped when the barrier was set.
+    skipped: i64,
+}
+
+pub enum Passage {
+    Waiting,
+    /// Only these topics are left, and the mirrors of their deleted predecessors have their names.
+    Blocked(BTreeSet<String>),
+    Reached,
+}
+
+fn find<'a>(local: &'a [TopicStatus], name: &str) -> Option<&'a TopicStatus> {
+    let found = local.binary_search_by_key(&name, |it| &it.mirror.topic);
+    Some(&local[found.ok()?]).filter(|it| it.mirror.follows_source())
+}
+
+fn skipped(topic: Option<&TopicStatus>) -> i64 {
+    topic.map_or(0, |it| {
+        it.partitions.iter().map(|log| log.skipped_offsets).sum()
+    })
+}
+
+impl Target {
+    fn copy<'a>(&self, local: &'a [TopicStatus]) -> Option<&'a TopicStatus> {
+        find(local, &self.mirror.topic)
+            .filter(|it| it.mirror.source_topic_id == self.mirror.source_topic_id)
+    }
+
+    /// Whether the source has deleted records before they were copied.
+    fn has_missed(&self, local: &[TopicStatus], source: &Topology) -> bool {
+        let copy = self.copy(local);
+        let end_of = |index| {
+            copy.and_then(|it| it.partitions.get(index))
+                .map_or(0, |log: &PartitionStatus| log.end_offset)
+        };
+        match source.source_of(&self.mirror) {
+            Some(_) => skipped(copy) > self.skipped,
+            None => self
+                .ends
+                .iter()
+                .enumerate()
+                .any(|(index, end)| end_of(index) < *end),
+        }
+    }
 }
 
 impl Barrier {
-    pub async fn at_ends(context: &Context, link: &Link) -> Result<Barrier> {
+    /// `local` describes the mirrors at an earlier time.
+    pub async fn at_ends(context: &Context, link: &Link, local: &[TopicStatus]) -> Result<Barrier> {
         let (began, (source, topology)) = (Instant::now(), context.source(link).await?);
         let topics = topology.topics.iter().filter(|(_, it)| !it.is_internal);
         let topics = Vec::from_iter(topics.map(|(name, topic)| new_mirror(link, name, topic)));
         let ends = source.ends(&topology, &Vec::from_iter(&topics)).await?;
+        let target = |(mirror, ends): (Mirror, _)| Target {
+            skipped: skipped(find(local, &mirror.topic)),
+            mirror,
+            ends,
+        };
         Ok(Barrier {
             began,
-            topics: topics.into_iter().zip(ends).collect(),
+            topics: topics.into_iter().zip(ends).map(target).collect(),
+            renewals: 0,
         })
     }
 
-    /// A topic that the source has deleted since, or that is reported as missing, is not waited for.
-    pub async fn is_reached(&self, context: &Context, link: &Link, source: &Topology) -> bool {
-        let local = status::gather(context, &link.name, Vec::new()).await.topics;
-        let reported = coverage::observed(context, link).missing;
+    /// Records that were deleted before they were copied may have been dead letters that have moved on
+    /// to another topic. The barrier then moves to the present ends.
+    pub async fn passage(
+        &mut self,
+        context: &Context,
+        link: &Link,
+        (local, source): (&[TopicStatus], &Topology),
+    ) -> Result<Passage> {
+        let passage = self.assess(&coverage::observed(context, link).missing, local, source);
+        if matches!(passage, Passage::Waiting)
+            || self.renewals == RENEWALS_MAX
+            || !self.topics.iter().any(|it| it.has_missed(local, source))
+        {
+            return Ok(passage);
+        }
+        *self = Barrier {
+            renewals: self.renewals + 1,
+            ..Barrier::at_ends(context, link, local).await?
+        };
+        Ok(Passage::Waiting)
+    }
+
+    /// A topic that the source has deleted since, or that is `reported` as missing, is not waited for.
+    fn assess(&self, reported: &[Missing], local: &[TopicStatus], source: &Topology) -> Passage {
         let age_ms = self.began.elapsed().as_millis() as u64;
         // Equal ends prove nothing until the leader has compared the histories.
         let has = |(log, end): (&PartitionStatus, &i64)| {
             log.end_offset >= *end && log.lag.is_some() && log.lag_ms <= age_ms
         };
-        self.topics.iter().all(|(wanted, ends)| {
+        let mut blocked = BTreeSet::new();
+        for target in self
+            .topics
+            .iter()
+            .filter(|it| source.source_of(&it.mirror).is_some())
+        {
+            let (name, ends) = (&target.mirror.topic, &target.ends);
             let is_reported = |kind: &str| {
                 let mut lasting = reported.iter().filter(|it| !it.is_pending);
-                lasting.any(|it| it.kind == kind && it.name == wanted.topic)
+                lasting.any(|it| it.kind == kind && it.name == *name)
             };
-            let found = local.binary_search_by_key(&&wanted.topic, |it| &it.mirror.topic);
-            let found = found.ok().map(|at| &local[at]).filter(|it| {
-                it.mirror.follows_source() && it.mirror.source_topic_id == wanted.source_topic_id
-            });
-            match found {
-                _ if source.source_of(wanted).is_none() => true,
-                None => is_reported(Missing::TOPIC),
-                Some(topic) if topic.mirror.failure() != Failure::None => true,
-                Some(topic) => {
+            let is_passed = match (target.copy(local), find(local, name)) {
+                (Some(topic), _) if topic.mirror.failure() != Failure::None => true,
+                (Some(topic), _) => {
                     topic.mirror.is_copying()
                         && topic.is_settled()
                         && (topic.partitions.len() >= ends.len()
                             || is_reported(Missing::PARTITIONS))
                         && topic.partitions.iter().zip(ends).all(has)
                 }
+                _ if is_reported(Missing::TOPIC) => true,
+                (None, Some(old)) => {
+                    // Only an operator removes a mirror that has stopped for another reason.
+                    if matches!(old.mirror.failure(), Failure::None | Failure::SourceGone) {
+                        blocked.insert(name.clone());
+                    }
+                    true
+                }
+                (None, None) => false,
+            };
+            if !is_passed {
+                return Passage::Waiting;
             }
-        })
+        }
+        match blocked.is_empty() {
+            true => Passage::Reached,
+            false => Passage::Blocked(blocked),
+        }
     }
 }

@@ -2,9 +2,12 @@
 
 use super::differences::{Differences, differences, find, is_protected};
 use super::export::listing;
+use super::removals::{Ids, Removals};
 use crate::context::{Context, Warnings, blocking, find_mirror, mirrors_of};
 use crate::error::{Error, Result, ensure};
 use crate::peer::Peer;
+use crate::status::names;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_ops::link::{call, request};
@@ -33,6 +36,8 @@ struct Compared {
     at: Instant,
     refused: Vec<Missing>,
     own_users: Vec<String>,
+    /// The removals that wait for a barrier.
+    waiting: Ids,
 }
 
 #[derive(Default)]
@@ -75,6 +80,23 @@ async fn read_all(
         all.has_more = page.has_more;
     }
     Ok(all)
+}
+
+/// Those of the topics that the source is known to have deleted.
+pub async fn deleted_topics(
+    source: &Peer,
+    link: &Link,
+    names: &[String],
+) -> Result<BTreeSet<String>> {
+    let mut deleted = BTreeSet::new();
+    for chunk in names.chunks(TOPICS_PER_REQUEST) {
+        let wanted = DefinitionsRequest {
+            absent_topics: chunk.to_vec(),
+            ..DefinitionsRequest::default()
+        };
+        deleted.extend(read_page(source, link, wanted).await?.deleted_topics);
+    }
+    Ok(deleted)
 }
 
 /// Proposes the changes in their order, and returns those that were refused.
@@ -159,6 +181,7 @@ impl DefinitionSync {
         context: &Context,
         link: &Link,
         source: &Peer,
+        removals: &mut Removals,
         warnings: &mut Warnings,
     ) -> Result<Vec<Missing>> {
         if link.adopts_marks {
@@ -192,7 +215,7 @@ impl DefinitionSync {
             self.source = (Arc::new(page.definitions), page.digest);
         }
         let lost = self
-            .follow_deletions(context, (link, source), &mirrors_of(&view, link))
+            .follow_deletions(context, (link, source), mirrors_of(&view, link), removals)
             .await?;
         let topics = self
             .source
@@ -204,13 +227,13 @@ impl DefinitionSync {
                 "it is not mirrored yet; if that lasts, the link's user may lack Describe on it";
             missing.push(Missing::new(Scope::State, Missing::TOPIC, &topic.name, reason).pending());
         }
-        let compared = self.follow_changes(context, link, !lost.is_empty()).await?;
-        warnings.extend(
-            compared
-                .own_users
-                .iter()
-                .map(|name| format!("user {name} is this cluster's own, and keeps its password")),
-        );
+        let compared = self
+            .follow_changes(context, link, !lost.is_empty(), &removals.released)
+            .await?;
+        removals.waiting.extend(&compared.waiting);
+        for name in &compared.own_users {
+            warnings.insert(format!("user {name} is this cluster's own, and keeps its password; salted passwords cannot be compared, so this warning also appears if both are the same"));
+        }
         missing.extend(lost);
         missing.extend(compared.refused.iter().cloned());
         Ok(missing)
@@ -222,10 +245,11 @@ impl DefinitionSync {
         &self,
         context: &Context,
         (link, source): (&Link, &Peer),
-        mirrors: &[&Mirror],
+        mut mirrors: Vec<&Mirror>,
+        removals: &mut Removals,
     ) -> Result<Vec<Missing>> {
         // A diverged mirror has records that an operator must save first.
-        let is_absent = |mirror: &&&Mirror| {
+        let is_absent = |mirror: &&Mirror| {
             let listed = find(
                 &self.source.0,
                 (DefinitionKind::Topic.into(), &mirror.topic),
@@ -234,32 +258,26 @@ impl DefinitionSync {
                 && matches!(mirror.failure(), Failure::None | Failure::SourceGone)
                 && listed.is_none_or(|listed| listed.value != mirror.source_topic_id)
         };
-        let (absent, mut lost) = (Vec::from_iter(mirrors.iter().filter(is_absent)), Vec::new());
-        for chunk in absent.chunks(TOPICS_PER_REQUEST) {
-            let wanted = DefinitionsRequest {
-                absent_topics: chunk.iter().map(|mirror| mirror.topic.clone()).collect(),
-                ..DefinitionsRequest::default()
-            };
-            let deleted = read_page(source, link, wanted).await?.deleted_topics;
-            let view = context.host.view();
-            for mirror in chunk {
-                let name = &mirror.topic;
-                let current = find_mirror(&view, name).filter(|it| it.topic_id == mirror.topic_id);
-                if !deleted.contains(name) {
-                    let reason = "the source has lost it without a deletion, so the link removes nothing; fail over, or delete the mirror";
-                    lost.push(Missing::new(Scope::State, Missing::TOPIC, name, reason));
-                } else if let Some(current) =
-                    current.filter(|it| it.state() == MirrorState::Mirroring)
-                {
-                    tracing::info!(
-                        link = link.name,
-                        topic = name,
-                        "deleting a mirror, as its source was"
-                    );
-                    // The source has no such topic, so its absence here is no gap.
-                    context.report(&link.name, |report| report.findings.mirrored.remove(name));
-                    context.host.delete_mirror(current.clone()).await?;
-                }
+        mirrors.retain(is_absent);
+        let deleted = deleted_topics(source, link, &names(&mirrors)).await?;
+        let (view, mut lost) = (context.host.view(), Vec::new());
+        for mirror in mirrors {
+            let name = &mirror.topic;
+            let current = find_mirror(&view, name).filter(|it| it.topic_id == mirror.topic_id);
+            if !deleted.contains(name) {
+                let reason = "the source has lost it without a deletion, so the link removes nothing; fail over, or delete the mirror";
+                lost.push(Missing::new(Scope::State, Missing::TOPIC, name, reason));
+            } else if let Some(current) = current.filter(|it| it.state() == MirrorState::Mirroring)
+                && removals.admits_mirror(current)
+            {
+                tracing::info!(
+                    link = link.name,
+                    topic = name,
+                    "deleting a mirror, as its source was"
+                );
+                // The source has no such topic, so its absence here is no gap.
+                context.report(&link.name, |report| report.findings.mirrored.remove(name));
+                context.host.delete_mirror(current.clone()).await?;
             }
         }
         Ok(lost)
@@ -270,13 +288,16 @@ impl DefinitionSync {
         context: &Context,
         link: &Link,
         holds_removals: bool,
+        released: &Ids,
     ) -> Result<&Compared> {
         let mut previous = self.compared.take();
         for _ in 0..PASSES_MAX {
             let own = listing(context).await?;
             let inputs = (self.source.1, own.1, holds_removals);
             let is_current = |it: &mut Compared| {
-                it.inputs == inputs && (it.refused.is_empty() || it.at.elapsed() < RETRY_INTERVAL)
+                it.inputs == inputs
+                    && it.waiting.is_disjoint(released)
+                    && (it.refused.is_empty() || it.at.elapsed() < RETRY_INTERVAL)
             };
             if let Some(current) = previous.take_if(is_current) {
                 return Ok(self.compared.insert(current));
@@ -286,6 +307,7 @@ impl DefinitionSync {
                 self.source.0.clone(),
                 own.0.copied_from == link.source_cluster_id,
             );
+            let listed = own.clone();
             let Differences {
                 mut additions,
                 removals,
@@ -295,10 +317,26 @@ impl DefinitionSync {
                 differences(&source, &own.0.all, marks)
             })
             .await?;
-            additions.extend(removals.into_iter().filter(|_| !holds_removals));
+            let mut held = Removals {
+                released: released.clone(),
+                ..Removals::default()
+            };
+            let has_version_9 = context.host.view().has_version_9;
+            additions.retain(|wanted| match find(&listed.0.all, wanted.key()) {
+                Some(stored) if context.host.replaces_queue(stored, wanted) => {
+                    held.admits_definition(stored)
+                }
+                _ => has_version_9 || wanted.kind() != DefinitionKind::LostTails,
+            });
+            additions.extend(
+                removals
+                    .into_iter()
+                    .filter(|it| !holds_removals && held.admits_definition(it)),
+            );
             previous = Some(Compared {
                 inputs,
                 at: Instant::now(),
+                waiting: held.waiting,
                 refused: propose(context, link, &additions).await?,
                 own_users,
             });

@@ -4,7 +4,8 @@
 //! The `progress` of queues, the `keyed` store and the documents name offsets. A snapshot of those is
 //! applied only when the mirrors have every record that the source had after it was taken: otherwise
 //! a failover would give new records offsets that count as finished, or lose a dead letter whose
-//! original counts as finished. `barrier` tells when that is. `export` is the source's side.
+//! original counts as finished. The `removals` of queues and mirrors wait in the same way. `barrier`
+//! tells when the records are there. `export` is the source's side.
 
 mod barrier;
 mod definitions;
@@ -12,15 +13,19 @@ mod differences;
 pub mod export;
 mod keyed;
 mod progress;
+mod removals;
 
 use crate::context::{Context, Warnings};
-use crate::coverage::Failures;
+use crate::coverage::{Failures, full_partitions};
 use crate::error::{Error, Result, ensure};
 use crate::peer::Peer;
-use barrier::Barrier;
+use crate::status;
+use crate::sync::selection::unmirrored;
+use barrier::{Barrier, Passage};
 use definitions::DefinitionSync;
-pub use definitions::protected_marks;
+pub use definitions::{deleted_topics, protected_marks};
 use keyed::{KeyedChanges, KeyedSync};
+use removals::{Ids, Removals};
 use std::time::Duration;
 use tidelog_ops::link::{call, request};
 use tidelog_proto_link::{
@@ -58,6 +63,7 @@ struct Snapshot {
     documents: Vec<Definition>,
     progress: Vec<QueueProgress>,
     keyed: KeyedChanges,
+    removals: Ids,
     barrier: Barrier,
 }
 
@@ -79,7 +85,7 @@ impl StateSync {
 
     pub async fn run(&mut self, context: &Context, link: &Link) {
         let began = Instant::now();
-        let result = Box::pin(self.round(context, link)).await;
+        let result = Box::pin(self.round(context, link, false)).await;
         let pause = match &result {
             Ok(_) => (began.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, PAUSE_MAX),
             Err(error) => {
@@ -92,24 +98,58 @@ impl StateSync {
     }
 
     /// Copies the definitions, applies the snapshot if its records are there, and takes the next one.
-    async fn round(&mut self, context: &Context, link: &Link) -> Result<Vec<Missing>> {
+    async fn round(
+        &mut self,
+        context: &Context,
+        link: &Link,
+        is_last: bool,
+    ) -> Result<Vec<Missing>> {
         self.warnings.clear();
         let (source, topology) = context.source(link).await?;
+        let local = status::gather(context, &link.name, Vec::new()).await.topics;
         // In this order, the queues of a snapshot that is ready have their topics, and so are defined.
-        let is_ready = match &self.snapshot {
-            Some(snapshot) => snapshot.barrier.is_reached(context, link, &topology).await,
-            None => false,
-        };
-        let began_ms = now_ms();
-        let missing = (self
-            .definitions
-            .copy(context, link, &source, &mut self.warnings))
-        .await?;
-        if is_ready {
+        let (mut removals, mut is_ready) = (Removals::default(), Ok(false));
+        if let Some(snapshot) = &mut self.snapshot {
+            match snapshot
+                .barrier
+                .passage(context, link, (&local, &topology))
+                .await
+            {
+                Ok(Passage::Waiting) => {}
+                Ok(Passage::Blocked(names)) => removals.blocking = names,
+                Ok(Passage::Reached) => {
+                    (removals.released, is_ready) = (snapshot.removals.clone(), Ok(true))
+                }
+                // Revocations must follow all the same.
+                Err(error) => is_ready = Err(error),
+            }
+        }
+        let taken_ms = now_ms();
+        let copied =
+            self.definitions
+                .copy(context, link, &source, &mut removals, &mut self.warnings);
+        let mut missing = copied.await?;
+        missing.extend(full_partitions(&local));
+        if !unmirrored(context, link, &topology)?.replaced.is_empty() {
+            // The definitions on a topic that waits for its name have not failed.
+            self.failures.excuse(&missing);
+        }
+        if is_ready? {
             self.apply(context, link).await?;
+            if is_last {
+                return Ok(missing);
+            }
         }
         if self.snapshot.is_none() {
-            self.snapshot = Some(self.take(context, link, &source, began_ms).await?);
+            let topology = source.topology(None).await?;
+            self.snapshot = Some(Snapshot {
+                taken_ms,
+                documents: self.definitions.documents.clone(),
+                removals: removals.waiting,
+                progress: progress::read(context, &source, &topology, is_last).await?,
+                keyed: self.keyed.read(&source).await?,
+                barrier: Barrier::at_ends(context, link, &local).await?,
+            });
         }
         Ok(missing)
     }
@@ -117,31 +157,14 @@ impl StateSync {
     /// Copies all of the state of a sealed source whose records are copied. Returns what is missing.
     pub async fn copy_last(&mut self, context: &Context, link: &Link) -> Result<Vec<Missing>> {
         self.snapshot = None;
-        let missing = self.round(context, link).await?;
-        let (_, topology) = context.source(link).await?;
-        if let Some(snapshot) = &self.snapshot {
-            let is_ready = snapshot.barrier.is_reached(context, link, &topology).await;
-            ensure!(is_ready, "a mirror has not reached the end of its source");
-        }
-        self.apply(context, link).await?;
+        // The first round takes a snapshot, and the second one applies it.
+        self.round(context, link, true).await?;
+        let missing = self.round(context, link, true).await?;
+        ensure!(
+            self.snapshot.is_none(),
+            "a mirror has not reached the end of its source"
+        );
         Ok(missing)
-    }
-
-    async fn take(
-        &self,
-        context: &Context,
-        link: &Link,
-        source: &Peer,
-        began_ms: i64,
-    ) -> Result<Snapshot> {
-        let topology = source.topology(None).await?;
-        Ok(Snapshot {
-            taken_ms: began_ms,
-            documents: self.definitions.documents.clone(),
-            progress: progress::read(context, source, &topology).await?,
-            keyed: self.keyed.read(source).await?,
-            barrier: Barrier::at_ends(context, link).await?,
-        })
     }
 
     /// Every part can be repeated, so the snapshot stays after a failure.

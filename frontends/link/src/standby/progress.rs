@@ -1,11 +1,11 @@
-//! Copies the progress of queues. The leaders of both clusters list digests, and only the states that
-//! differ are read and written.
+//! Copies the progress of queues, and the deleted entries of streams. The leaders of both clusters list
+//! digests, and only the states that differ are read and written.
 
 use crate::context::Context;
 use crate::error::{Error, Result, ensure};
 use crate::peer::{Peer, Topology};
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{Destination, TopicPartition};
 use tidelog_ops::link::{request, send};
 use tidelog_proto_link::{Action, LinkRequest, QueueProgress};
@@ -14,8 +14,9 @@ use tidelog_proto_link::{Action, LinkRequest, QueueProgress};
 const REQUEST_PARTITIONS: usize = 1000;
 const REQUEST_BYTES: usize = 4 << 20;
 
-/// By queue and partition, the listing of the leader, and that broker. Without a leader it has no digest.
-type Listed = BTreeMap<(String, i32), (QueueProgress, i32)>;
+/// By queue, topic and partition, the listing of the leader, and that broker. Without a leader it has
+/// no digest.
+type Listed = BTreeMap<(String, String, i32), (QueueProgress, i32)>;
 
 async fn exchange(
     (peer, broker): (&Peer, i32),
@@ -45,7 +46,11 @@ async fn list(peer: &Peer, brokers: Vec<i32>) -> Result<Listed> {
     let (mut listed, mut counts) = (Listed::new(), BTreeMap::<_, usize>::new());
     for (broker, response) in brokers.iter().zip(join_all(requests).await) {
         for progress in response? {
-            let key = (progress.group.clone(), progress.partition);
+            let key = (
+                progress.group.clone(),
+                progress.topic.clone(),
+                progress.partition,
+            );
             *counts.entry(key.clone()).or_default() += 1;
             if progress.digest.is_some() || !listed.contains_key(&key) {
                 listed.insert(key, (progress, *broker));
@@ -56,17 +61,39 @@ async fn list(peer: &Peer, brokers: Vec<i32>) -> Result<Listed> {
     Ok(listed)
 }
 
+/// Only its leader lists the deleted entries of a partition, and an older broker lists none. After a
+/// change of the leader, a periodic copy can leave them to the next round, but the last one cannot.
+fn check_leaders(listed: &Listed, topology: &Topology) -> Result<()> {
+    let of_entries = listed.iter().filter(|((group, ..), _)| group.is_empty());
+    let brokers = BTreeSet::from_iter(of_entries.map(|(_, (_, broker))| *broker));
+    for (name, topic) in topology.topics.iter().filter(|(_, it)| !it.is_internal) {
+        for (index, leader) in (0..).zip(&topic.leaders) {
+            ensure!(
+                leader.is_some_and(|it| !brokers.contains(&it.broker))
+                    || listed.contains_key(&(String::new(), name.clone(), index)),
+                "{name}-{index} has a new leader in the source"
+            );
+        }
+    }
+    Ok(())
+}
+
 /// The states of the source that this cluster does not have.
 pub async fn read(
     context: &Context,
     source: &Peer,
     topology: &Topology,
+    is_last: bool,
 ) -> Result<Vec<QueueProgress>> {
     let local = context.peer(None).await?;
     let own_leaders = local.topology(None).await?.leaders();
     let own = list(&local, Vec::from_iter(own_leaders)).await?;
     let mut by_broker = BTreeMap::<i32, Vec<QueueProgress>>::new();
-    for (key, (progress, broker)) in list(source, Vec::from_iter(topology.leaders())).await? {
+    let listed = list(source, Vec::from_iter(topology.leaders())).await?;
+    if is_last {
+        check_leaders(&listed, topology)?;
+    }
+    for (key, (progress, broker)) in listed {
         let (topic, partition) = (&progress.topic, progress.partition);
         ensure!(
             progress.digest.is_some(),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tidelog_client::{ErrorCode, GroupListing, TopicPartition};
 use tidelog_ops::SHARE;
 use tidelog_proto_link::{Link, Missing, PartitionStatus, Scope, TopicStatus};
+use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -30,17 +31,32 @@ struct Written {
     attempted: BTreeMap<TopicPartition, i64>,
     /// A consumer has committed an offset here that is ahead of the source.
     is_kept: bool,
+    /// The start offsets of a share group that wait for a barrier, and when they were read.
+    held: Option<(Commits, i64)>,
 }
 
 impl Written {
-    /// Whether the local `offset` is a consumer's own. Without a memory of its commits, the link
-    /// overwrites only those that a former source has from its earlier life.
-    fn is_foreign(&self, link: &Link, partition: &TopicPartition, offset: i64) -> bool {
+    /// Whether the local `offset` is a consumer's own. Without a memory of its commits, the link relies on
+    /// the stored list of kept groups, unless it `keeps_unknown` offsets because it has no such list.
+    fn is_foreign(&self, keeps_unknown: bool, partition: &TopicPartition, offset: i64) -> bool {
         self.attempted.get(partition) != Some(&offset)
             && match self.commits.get(partition) {
                 Some(commit) => commit.offset != offset,
-                None => self.is_kept || !link.is_reversed,
+                None => self.is_kept || keeps_unknown,
             }
+    }
+
+    /// Returns the start offsets that a standby may set, if its last barrier was set at `synced_ms`. A
+    /// start finishes records, so it must not overtake their dead letters.
+    fn release(&mut self, mut starts: Commits, synced_ms: i64) -> Commits {
+        let released = self.held.take_if(|(_, read_ms)| *read_ms < synced_ms);
+        self.held.get_or_insert_with(|| (starts.clone(), now_ms()));
+        let (released, _) = released.unwrap_or_default();
+        starts.retain(|partition, _| released.contains_key(partition));
+        for (partition, start) in &mut starts {
+            start.offset = start.offset.min(released[partition].offset);
+        }
+        starts
     }
 }
 
@@ -137,6 +153,8 @@ impl OffsetSync {
             });
             let round = Round {
                 source_groups,
+                keeps_unknown: !link.is_reversed && !context.host.view().has_version_8,
+                synced_ms: coverage::observed(context, link).state_synced_ms,
                 local_groups,
                 context,
                 link,
@@ -156,8 +174,6 @@ impl OffsetSync {
         if round.is_last {
             ids.extend(round.local_groups.keys());
         }
-        // The link of a whole cluster copies all of a queue's progress, not only its start.
-        ids.retain(|id| !(round.link.copies_everything && round.context.host.is_queue(id)));
         (self.written).retain(|id, _| ids.contains(id) || round.local_groups.contains_key(id));
         let kept = coverage::observed(round.context, round.link).kept_groups;
         let mut missing = Vec::new();
@@ -256,6 +272,8 @@ struct Round<'a> {
     is_last: bool,
     /// Unchanged offsets are committed too.
     is_renewal: bool,
+    keeps_unknown: bool,
+    synced_ms: i64,
 }
 
 impl Round<'_> {
@@ -294,6 +312,13 @@ impl Round<'_> {
             commits => commits?,
         };
         let mut changed = originals.clone();
+        if is_share && self.link.is_standby() {
+            // The link copies all of a queue's progress, not only its start.
+            changed.retain(|partition, _| !self.context.host.is_queue(id, &partition.topic));
+            if !self.is_last {
+                changed = written.release(changed, self.synced_ms);
+            }
+        }
         changed.retain(|partition, commit| {
             self.status(partition)
                 .map(|log| clamp(commit, log))
@@ -328,7 +353,7 @@ impl Round<'_> {
                 return !is_share || new.offset != own.offset;
             }
             let is_ahead = own.offset > originals[partition].offset.max(start(partition))
-                && (is_share || written.is_foreign(self.link, partition, own.offset));
+                && (is_share || written.is_foreign(self.keeps_unknown, partition, own.offset));
             is_kept |= is_ahead;
             // Setting a share group's start, even to the same offset, discards its acknowledgements.
             !is_ahead && (!is_share || new.offset > own.offset)

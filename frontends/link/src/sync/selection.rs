@@ -16,6 +16,8 @@ pub struct Unmirrored {
     pub new: Vec<Mirror>,
     /// The topics whose names belong to other topics here.
     pub taken: Vec<String>,
+    /// The topics that the source of a standby has created again, and whose old mirrors still exist.
+    pub replaced: Vec<String>,
     /// The mirrors that have fewer partitions than their sources.
     pub incomplete: Vec<String>,
     /// The selected topics that do have a mirror.
@@ -54,6 +56,9 @@ pub fn unmirrored(context: &Context, link: &Link, topology: &Topology) -> Result
                 if is_following && (local.partitions as usize) < topic.leaders.len() {
                     found.incomplete.push(name.clone());
                 }
+                if link.is_standby() && own.is_copying() && !is_following {
+                    found.replaced.push(name.clone());
+                }
                 if is_selected {
                     found.mirrored.insert(name.clone(), id);
                 }
@@ -82,7 +87,8 @@ impl Unmirrored {
     pub fn missing(&self) -> Vec<Missing> {
         let pending =
             |kind, name: &str, reason| Missing::new(Scope::Topics, kind, name, reason).pending();
-        let new = self.new.iter().map(|it| not_mirrored(&it.topic));
+        let new = self.new.iter().map(|it| &it.topic).chain(&self.replaced);
+        let new = new.map(|name| not_mirrored(name));
         let incomplete = self.incomplete.iter();
         let incomplete =
             incomplete.map(|it| pending(Missing::PARTITIONS, it, "the source has more"));

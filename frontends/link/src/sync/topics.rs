@@ -6,6 +6,7 @@ use crate::context::{Context, Warnings, mirrors_of};
 use crate::coverage::set_missing;
 use crate::error::{Error, Result};
 use crate::peer::{Peer, Topology, text};
+use crate::standby::deleted_topics;
 use crate::status::names;
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::link::{Settings, TopicShape};
 use tidelog_client::{Destination, ErrorCode};
-use tidelog_proto_link::{Failure, Link, Mirror, Missing, Scope, is_local_setting};
+use tidelog_proto_link::{Failure, Link, Mirror, MirrorState, Missing, Scope, is_local_setting};
 use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
 
@@ -97,7 +98,17 @@ impl TopicSync {
             is_source_deleted: false,
             ..mirror.clone()
         };
-        for mirror in mirrors_of(&view, link) {
+        let mut mirrors = mirrors_of(&view, link);
+        if link.is_standby() && topology.check_cluster(link).is_ok() {
+            // Such a mirror has not failed. The link deletes it behind the next barrier.
+            let mut gone = mirrors.clone();
+            gone.retain(|it| {
+                it.state() == MirrorState::Mirroring && topology.source_of(it).is_none()
+            });
+            let deleted = deleted_topics(source, link, &names(&gone)).await?;
+            mirrors.retain(|mirror| !deleted.contains(&mirror.topic));
+        }
+        for mirror in mirrors {
             let is_gone = mirror.failure() == Failure::SourceGone;
             match (topology.source_of(mirror), topology.check_cluster(link)) {
                 // Without an id, the topic may be a new one.

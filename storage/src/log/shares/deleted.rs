@@ -19,6 +19,10 @@ pub struct Deletion {
     /// The deleted record with the highest offset.
     #[prost(message, optional, tag = "3")]
     pub last: Option<LastDeleted>,
+    /// Replaces the set of a mirror with that of its source, and has no effect on another log.
+    /// Requires `metadata.version` 9.
+    #[prost(bool, tag = "4")]
+    pub is_copy: bool,
 }
 
 /// The offsets from `start` to before `end`.
@@ -48,6 +52,9 @@ pub struct DeletedRecords {
 impl DeletedRecords {
     /// Applies a deletion, and returns the number of records that were not in the set before.
     pub(super) fn apply(&mut self, deletion: &Deletion) -> u64 {
+        if deletion.is_copy {
+            *self = DeletedRecords::default();
+        }
         self.count -= self.count_within(Offset::MIN..deletion.log_start);
         self.spans.remove_below(deletion.log_start);
         let before = self.count;
@@ -64,7 +71,7 @@ impl DeletedRecords {
     }
 
     /// Returns the deletion that turns an empty set into this one, unless this one is empty too.
-    pub(super) fn to_deletion(&self) -> Option<Deletion> {
+    pub fn to_deletion(&self) -> Option<Deletion> {
         let ranges = self.spans.iter().map(|(start, last, ())| DeletedRange {
             start,
             end: last + 1,
@@ -73,6 +80,7 @@ impl DeletedRecords {
             log_start: 0,
             ranges: ranges.collect(),
             last: self.last,
+            is_copy: false,
         })
     }
 
@@ -159,6 +167,7 @@ mod tests {
                     log_start,
                     ranges: vec![DeletedRange { start, end: start + length }],
                     last: Some(LastDeleted { offset: start + length - 1, timestamp_ms: 7 }),
+                    is_copy: false,
                 });
                 let change = ShareChange::from_bytes(&change.to_bytes()).unwrap();
                 prop_assert_eq!(shares.apply(1, &change), Some(added as u64));

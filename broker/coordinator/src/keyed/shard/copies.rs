@@ -30,7 +30,6 @@ pub fn portable(key: Bytes, mut value: Option<Bytes>) -> Result<KeyedRecord, Dec
             due_ms: head.owner.map_or(head.due_ms, |_| Some(0)),
             owner: None,
             sequence: 0,
-            recovery: 0,
             ..head
         };
         *value = head.encode_to_vec().into();
@@ -77,7 +76,9 @@ impl KeyedShard {
                 // The ends of a view lie in the source's history, which no local recovery has cut.
                 let id = uuid::Uuid::from_slice(&head.topic_id).ok();
                 let topic = id.and_then(|id| turn.image.topic_by_id(id));
-                head.recovery = topic.map_or(0, |topic| turn.image.recovery_of(topic));
+                if !topic.is_some_and(|topic| turn.image.has_copied_cuts(topic)) {
+                    head.recovery = topic.map_or(0, |topic| turn.image.recovery_of(topic));
+                }
                 if self.head(key).as_ref() != Some(&head) {
                     self.set_head(turn, key, head, output);
                 }

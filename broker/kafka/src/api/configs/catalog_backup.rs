@@ -12,7 +12,7 @@ use tidelog_broker_cluster::audit::Change;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::catalog::change;
 use tidelog_broker_cluster::security::sealing::has_foreign_secret;
-use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
@@ -45,7 +45,10 @@ pub async fn handle(
 }
 
 fn export(context: &RequestContext) -> Result<CatalogResponse, ApiError> {
-    context.authorize_cluster(Operation::DescribeConfigs)?;
+    // The user of a link has Alter, with which it copies the same entries.
+    if !context.is_authorized_unaudited(Operation::Alter, ResourceType::Cluster, CLUSTER) {
+        context.authorize_cluster(Operation::DescribeConfigs)?;
+    }
     let catalog = &context.broker.cluster.metadata.load_full().catalog;
     // The parameters of a forwarder may hold a secret, such as the one that signs a webhook.
     if catalog.queues().any(|q| q.settings.forwarding.is_some()) {
@@ -95,7 +98,22 @@ async fn restore(context: &RequestContext, part: Bytes) -> Result<CatalogRespons
     }
     let mut part = CatalogRecord::decode(part).map_err(|error| invalid(error.to_string()))?;
     prepare(&mut part, &context.broker.cluster);
-    let restore = CatalogChange::Restore(Box::new(part));
+    let restore = match part.documents.pop() {
+        // The version 0 says that the client has translated the offsets. An older client sends the
+        // document as it was exported, and that has no effect.
+        Some(mut document)
+            if document.version == 0 && backup::EXPORTED_DOCUMENTS.contains(&&*document.name) =>
+        {
+            let image = context.broker.cluster.metadata.load();
+            document.version = image
+                .catalog
+                .document(&document.name)
+                .map_or(0, |it| it.version)
+                + 1;
+            CatalogChange::SetDocument(document)
+        }
+        _ => CatalogChange::Restore(Box::new(part)),
+    };
     let result = change(&context.broker.cluster, restore, None).await;
     let audit = &context.broker.audit;
     if audit.is_enabled() {

@@ -78,6 +78,7 @@ pub async fn try_handle(
     fields.extend(super::cluster_check::handle(context, tagged).await);
     fields.extend(super::inspection::handle(context, tagged).await);
     fields.extend(super::dead_letters::handle(context, tagged, true).await);
+    fields.extend(super::deleted_entries::handle(context, tagged, true).await);
     fields.extend(super::links::handle(context, tagged, true).await);
     let response = DescribeConfigsResponse::default().with_results(results);
     Ok(response.with_unknown_tagged_fields(fields))

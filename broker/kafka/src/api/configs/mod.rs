@@ -8,6 +8,7 @@ mod catalog_queues;
 mod cluster_balance;
 mod cluster_check;
 mod dead_letters;
+mod deleted_entries;
 mod describe_configs;
 mod force_recover;
 mod incremental_alter_configs;

@@ -131,6 +131,26 @@ pub fn authorize_create(context: &RequestContext, name: &str) -> Result<(), ApiE
     }
 }
 
+/// A topic that is created on a standby keeps the link from mirroring one of the same name.
+fn authorize_on_standby(context: &RequestContext) -> Result<(), ApiError> {
+    let is_standby = context
+        .broker
+        .cluster
+        .metadata
+        .load()
+        .standby_link()
+        .is_some();
+    if is_standby && context.authorize_cluster(Operation::Alter).is_err() {
+        let message =
+            "This cluster is a standby, on which creating a topic needs Alter on the cluster.";
+        return Err(ApiError::new(
+            ResponseError::ClusterAuthorizationFailed,
+            message,
+        ));
+    }
+    Ok(())
+}
+
 async fn create(
     context: &RequestContext,
     requested: &CreatableTopic,
@@ -138,6 +158,7 @@ async fn create(
     planned: &PlannedReplicas,
 ) -> Result<(CreatableTopicResult, Option<Arc<Topic>>), ApiError> {
     authorize_create(context, &requested.name)?;
+    authorize_on_standby(context)?;
     if is_reserved(&requested.name) {
         return Err(ApiError::new(
             ResponseError::InvalidRequest,

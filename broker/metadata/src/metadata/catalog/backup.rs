@@ -14,6 +14,7 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::state_machine::create_topic;
 use crate::topic_name::is_internal;
 use prost::Message as _;
+use tidelog_broker_api::link::CatalogContent;
 use tidelog_messaging::catalog::{Queue, QueueId, QueueKind, Storage, namespace_prefix};
 
 /// The size limit of a part, which ends with the entry that takes it past this size.
@@ -24,6 +25,9 @@ pub const PART_BYTES_MAX: usize = 2 * PART_BYTES;
 /// The largest original id that is accepted. A larger id in a backup is not genuine, and must not
 /// use up the catalog's ids.
 const ORIGINAL_ID_MAX: u64 = 1 << 48;
+
+/// The documents that a backup has. The others are keys that must not leave the brokers.
+pub const EXPORTED_DOCUMENTS: [&str; 1] = ["mqtt-layout"];
 
 /// Returns whether a backup has the queue.
 pub fn is_exported(queue: &Queue) -> bool {
@@ -71,7 +75,83 @@ pub fn export(catalog: &Catalog) -> Vec<Vec<u8>> {
             }
         }
     }
+    // A restore translates the offsets in a document, so each has a part of its own.
+    for document in EXPORTED_DOCUMENTS
+        .iter()
+        .filter_map(|name| catalog.document(name))
+    {
+        let record = CatalogRecord {
+            documents: vec![document.clone()],
+            ..CatalogRecord::default()
+        };
+        parts.push(record.encode_to_vec());
+    }
     parts
+}
+
+/// Returns the kind, the name and the content of each entry in one part of an export, without the
+/// fields that each cluster assigns for itself.
+///
+/// # Errors
+/// Fails if the part is malformed.
+pub fn contents(part: &[u8]) -> Result<Vec<CatalogContent>, String> {
+    let CatalogRecord {
+        namespaces,
+        namespace_attributes,
+        policies,
+        exchanges,
+        queues,
+        bindings,
+        documents,
+        last_id: _,
+        broker_sessions: _,
+    } = CatalogRecord::decode(part).map_err(|error| error.to_string())?;
+    let named = |namespace: &str, name: &str| format!("{name:?} in {namespace:?}");
+    let mut all = Vec::new();
+    for name in namespaces {
+        all.push(("namespace", format!("{name:?}"), Vec::new()));
+    }
+    for it in namespace_attributes {
+        all.push((
+            "namespace-settings",
+            format!("{:?}", it.name),
+            it.encode_to_vec(),
+        ));
+    }
+    for it in policies {
+        let kind = if it.is_operator {
+            "operator-policy"
+        } else {
+            "policy"
+        };
+        all.push((kind, named(&it.namespace, &it.name), it.encode_to_vec()));
+    }
+    for it in exchanges {
+        all.push((
+            "exchange",
+            named(&it.namespace, &it.name),
+            it.encode_to_vec(),
+        ));
+    }
+    for mut it in queues {
+        (it.id, it.original_id) = (0, it.original_id.or(Some(it.id)));
+        if let Some(subscription) = &mut it.subscription {
+            subscription.first_partitions = 0;
+        }
+        all.push(("queue", it.resource.clone(), it.encode_to_vec()));
+    }
+    for it in bindings {
+        let name = format!(
+            "{} in {:?}",
+            super::copies::binding_label(&it),
+            it.namespace
+        );
+        all.push(("binding", name, it.encode_to_vec()));
+    }
+    for it in documents {
+        all.push(("document", it.name, it.value.to_vec()));
+    }
+    Ok(all)
 }
 
 /// Adds the entries of one part that do not exist. A queue whose topic was deleted during the

@@ -96,7 +96,7 @@ pub fn export(catalog: &Catalog) -> Vec<Definition> {
     all
 }
 
-fn binding_label(binding: &BindingRecord) -> String {
+pub(super) fn binding_label(binding: &BindingRecord) -> String {
     let BindingRecord {
         source,
         destination,
@@ -131,6 +131,16 @@ fn portable(queue: &Queue) -> QueueRecord {
 /// Fails if the value is malformed.
 pub fn decode<T: Message + Default>(definition: &Definition) -> Result<T, String> {
     T::decode(definition.value.clone()).map_err(|error| format!("it is malformed: {error}"))
+}
+
+/// Returns whether two definitions of one name describe different queues.
+pub fn replaces_queue(stored: &Definition, wanted: &Definition) -> bool {
+    let id = |it| {
+        decode::<QueueRecord>(it)
+            .ok()
+            .map(|queue| queue.original_id)
+    };
+    stored.kind() == DefinitionKind::Queue && id(stored) != id(wanted)
 }
 
 fn explain((refusal, detail): (Refusal, String)) -> String {

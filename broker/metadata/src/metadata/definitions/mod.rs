@@ -12,6 +12,8 @@ use super::access::{Access, AccessRecord};
 use super::catalog::{self, copies::decode};
 use super::command::{GroupConfigs, Outcome, Rejection};
 use super::image::MetadataImage;
+use super::recoveries::lost_tails;
+use super::version::{self, FIRST_WITH_LINK_CHECKS};
 use crate::topic_name::is_internal;
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -28,6 +30,10 @@ pub fn export(image: &MetadataImage) -> Vec<Definition> {
             topic.name.clone(),
             id,
         ));
+        if let Some(tails) = image.lost_tails(topic) {
+            let (name, value) = (topic.name.clone(), tails.encode_to_vec());
+            all.push(Definition::new(DefinitionKind::LostTails, name, value));
+        }
     }
     export_access(&image.access, &mut all);
     for (group, configs) in image.group_configs.iter() {
@@ -133,6 +139,14 @@ fn apply(image: &mut MetadataImage, change: &Definition) -> Result<(), String> {
     let kind = DefinitionKind::try_from(change.kind);
     match kind.map_err(|_| "this cluster does not know its kind")? {
         DefinitionKind::Topic | DefinitionKind::Marks => {}
+        DefinitionKind::LostTails => {
+            version::require(image, FIRST_WITH_LINK_CHECKS)?;
+            lost_tails::copy(
+                image,
+                &change.name,
+                Some(decode(change)?).filter(|_| !is_removed),
+            )?;
+        }
         DefinitionKind::User => copy_user(image, decode(change)?, is_removed),
         DefinitionKind::AccessKey => {
             let key: AccessKeyRecord = decode(change)?;

@@ -2,12 +2,14 @@
 //!
 //! New records get the offsets of the lost ones. Kafka's consumers notice that by the leader epoch. A
 //! reader in the broker that keeps a plain offset keeps its topic's [latest
-//! recovery](MetadataImage::recovery_of) with it, and goes back if that has changed.
+//! recovery](MetadataImage::recovery_of) with it, and goes back if that has changed. A standby copies
+//! such offsets, and therefore also the cuts of its source.
 
-use super::{Beginning, Cut};
+use super::{Beginning, Cut, TopicTails};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::version::FIRST_WITH_CUT_TERMS;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tidelog_proto_recovery::{PartitionRecovery, SurvivingRecords};
 
 /// Records the ends that the running recovery has found, and forgets deleted topics.
@@ -25,15 +27,60 @@ pub(super) fn record(image: &mut MetadataImage) {
         }
     }
     let mut all = std::mem::take(&mut image.recoveries.change().lost_tails);
+    let copied = Arc::unwrap_or_clone(image.standby.lost_tails.clone());
+    for (name, tails) in copied
+        .into_iter()
+        .filter(|(name, _)| cuts.contains_key(name))
+    {
+        if image
+            .topic(&name)
+            .is_some_and(|topic| image.has_copied_cuts(topic))
+        {
+            Arc::make_mut(&mut image.standby.lost_tails).remove(&name);
+            all.insert(name, tails);
+        }
+    }
     let id_of = |name: &str| image.topic(name).map(|topic| topic.id.as_bytes().to_vec());
     all.retain(|name, tails| id_of(name).is_some_and(|id| id == tails.topic_id));
-    for (name, cut) in cuts {
+    for (name, mut cut) in cuts {
         let topic_id = id_of(&name).unwrap_or_default();
         let tails = all.entry(name).or_default();
         tails.topic_id = topic_id;
+        // The cuts of a former source have the numbers of that cluster.
+        if let Some(last) = tails
+            .cuts
+            .last()
+            .filter(|_| image.metadata_version() >= FIRST_WITH_CUT_TERMS)
+        {
+            cut.recovery = recovery.max(last.recovery.saturating_add(1));
+        }
         tails.cuts.push(cut);
     }
     image.recoveries.change().lost_tails = all;
+}
+
+/// Stores or removes the cuts of a mirror's source, and forgets those of deleted topics.
+pub fn copy(
+    image: &mut MetadataImage,
+    name: &str,
+    tails: Option<TopicTails>,
+) -> Result<(), String> {
+    let exists =
+        |name: &str, tails: &TopicTails| image.topic(name).is_some_and(|topic| tails.is_of(topic));
+    if tails.as_ref().is_some_and(|tails| !exists(name, tails)) {
+        return Err("the topic is not mirrored".to_owned());
+    }
+    let mut all = (*image.standby.lost_tails).clone();
+    all.retain(|other, tails| other != name && exists(other, tails));
+    all.extend(tails.map(|tails| (name.to_owned(), tails)));
+    image.standby.lost_tails = Arc::new(all);
+    Ok(())
+}
+
+impl TopicTails {
+    fn is_of(&self, topic: &Topic) -> bool {
+        self.topic_id == topic.id.as_bytes()
+    }
 }
 
 impl MetadataImage {
@@ -45,10 +92,24 @@ impl MetadataImage {
             .filter_map(|part| Some((part, part.records?)))
     }
 
+    /// Whether the topic's cuts are those that a link has copied.
+    pub fn has_copied_cuts(&self, topic: &Topic) -> bool {
+        self.standby
+            .lost_tails
+            .get(&topic.name)
+            .is_some_and(|tails| tails.is_of(topic))
+    }
+
+    pub(crate) fn lost_tails(&self, topic: &Topic) -> Option<&TopicTails> {
+        let all = match self.has_copied_cuts(topic) {
+            true => &*self.standby.lost_tails,
+            false => &self.recoveries.0.as_ref()?.lost_tails,
+        };
+        all.get(&topic.name).filter(|tails| tails.is_of(topic))
+    }
+
     fn cuts(&self, topic: &Topic) -> &[Cut] {
-        let tails = || self.recoveries.0.as_ref()?.lost_tails.get(&topic.name);
-        let tails = tails().filter(|tails| tails.topic_id == topic.id.as_bytes());
-        tails.map_or(&[], |tails| &tails.cuts)
+        self.lost_tails(topic).map_or(&[], |tails| &tails.cuts)
     }
 
     /// Identifies the latest recovery that may have lost records of the topic, and rises with each. It

@@ -7,7 +7,7 @@
 pub mod advance;
 pub mod begin;
 pub mod commands;
-mod lost_tails;
+pub(super) mod lost_tails;
 pub mod partitions;
 
 use prost::Message;
@@ -43,7 +43,7 @@ pub struct RecoveriesRecord {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct TopicTails {
+pub struct TopicTails {
     #[prost(bytes = "vec", tag = "1")]
     topic_id: Vec<u8>,
     /// Oldest first.

@@ -4,7 +4,7 @@ use crate::metadata::command::{
     Snapshot, TopicRecord, brokers_of,
 };
 use crate::metadata::state_machine::apply;
-use crate::metadata::{MetadataImage, features, version};
+use crate::metadata::{MetadataImage, definitions, features, version};
 use proptest::prelude::*;
 use prost::Message as _;
 use std::sync::Arc;
@@ -136,6 +136,31 @@ fn a_reader_goes_back_to_the_lowest_end_of_the_recoveries_that_it_has_missed() {
     assert_eq!(offsets(0, 15), [10, 15, 15]);
     assert_eq!(offsets(1, 50), [50, 20, 50]);
     assert_eq!(offsets(2, 50), [50, 50, 50]);
+}
+
+#[test]
+fn a_standby_takes_the_cuts_of_its_source_and_continues_them() {
+    let (mut source, mut standby) = (cluster(&[&[1, 2], &[1, 3]]), cluster(&[&[1, 2], &[1, 3]]));
+    for lost in [2, 3] {
+        begin(&mut source, &[lost]);
+        while advance(&mut source) == Rejection::None {}
+    }
+    definitions::copy(&mut standby, "source", &definitions::export(&source));
+    let mut standby = Snapshot::of(&standby).image();
+    assert_eq!(definitions::export(&standby), definitions::export(&source));
+    let offsets = |image: &MetadataImage, since| {
+        [0, 1].map(|at| image.surviving_offset(&image.topics["t"], at, since, 50))
+    };
+    assert_eq!(
+        [1, 2].map(|since| offsets(&standby, since)),
+        [[50, 20], [50, 50]]
+    );
+    begin(&mut standby, &[2]);
+    while advance(&mut standby) == Rejection::None {}
+    assert_eq!(
+        [1, 2].map(|since| offsets(&standby, since)),
+        [[10, 20], [10, 50]]
+    );
 }
 
 #[test]

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use tidelog_ops::link::{self, Failure, Link, TopicStatus, Warning};
+use tidelog_values::clock::now_ms;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/links", get(show))
@@ -37,6 +38,13 @@ impl Page {
     fn state_of(&self, link: &Link) -> &'static str {
         link.state_name(self.is_held)
     }
+}
+
+fn last_check(link: &Link) -> String {
+    link.last_check.as_ref().map_or("none".to_owned(), |check| {
+        let age = duration((now_ms() - check.checked_ms).max(0));
+        format!("{} ({age} ago)", check.summary())
+    })
 }
 
 fn is_stopped(topic: &TopicStatus) -> bool {

@@ -280,7 +280,12 @@ impl Follower {
                 offset - 1
             );
             self.restart();
-            return Effect::Change(self.replica.restart(offset), 0);
+            // The dead letters of a queue's earlier messages may not have been copied yet.
+            let change = match start < tail.end && self.replica.copied_progress().is_some() {
+                true => self.replica.skip_to(offset),
+                false => self.replica.restart(offset),
+            };
+            return Effect::Change(change, 0);
         }
         let bytes = fetched.records.len();
         let next = match batches::continue_log(tail, fetched.records) {

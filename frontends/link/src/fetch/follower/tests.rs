@@ -39,6 +39,9 @@ impl LedReplica for Compacted {
     fn restart(&self, _: i64) -> Change<'static> {
         unreachable!()
     }
+    fn skip_to(&self, _: i64) -> Change<'static> {
+        unreachable!()
+    }
     fn record_synced(&self, _: i64) -> Change<'static> {
         Box::pin(ready(Ok(())))
     }
