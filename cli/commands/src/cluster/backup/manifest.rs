@@ -39,6 +39,21 @@ pub struct Manifest {
     /// do not start its forwarders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topic_catalog: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted_entries: Vec<DeletedEntry>,
+    /// The history of MQTT's routes, in Base64. Absent in a backup of selected topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mqtt_layout: Option<String>,
+}
+
+/// The entries that Redis's `XDEL` has removed from a partition. Their records are in the backup.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeletedEntry {
+    pub topic: String,
+    pub partition: i32,
+    /// The first offset and the end of each range.
+    pub bounds: Vec<i64>,
+    pub last_timestamp_ms: i64,
 }
 
 pub type Configs = BTreeMap<String, String>;
@@ -116,6 +131,8 @@ impl Manifest {
             access: Access::default(),
             catalog: Vec::new(),
             topic_catalog: Vec::new(),
+            deleted_entries: Vec::new(),
+            mqtt_layout: None,
         }
     }
 
@@ -126,6 +143,8 @@ impl Manifest {
             ensure!(exists, "the backup has no topic {name:?}");
         }
         self.topics.retain(|topic| topics.contains(&topic.name));
+        self.deleted_entries
+            .retain(|entry| topics.contains(&entry.topic));
         for group in &mut self.groups {
             group.offsets.retain(|entry| topics.contains(&entry.topic));
             group.queue.retain(|entry| topics.contains(&entry.topic));
@@ -133,7 +152,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// The offsets of all groups and queues, by topic and partition.
+    /// The offsets of all groups, queues and deleted entries, by topic and partition.
     pub fn group_offsets(&self) -> HashMap<(&str, i32), Vec<i64>> {
         let mut offsets: HashMap<_, Vec<i64>> = HashMap::new();
         for group in &self.groups {
@@ -143,10 +162,20 @@ impl Manifest {
             }
             for entry in &group.queue {
                 let of_partition = offsets.entry((&*entry.topic, entry.partition));
-                of_partition
-                    .or_default()
-                    .extend(entry.unfinished.iter().chain([&entry.next]));
+                of_partition.or_default().extend(
+                    entry
+                        .unfinished
+                        .iter()
+                        .flat_map(|at| [*at, at + 1])
+                        .chain([entry.next]),
+                );
             }
+        }
+        for entry in &self.deleted_entries {
+            offsets
+                .entry((&*entry.topic, entry.partition))
+                .or_default()
+                .extend(&entry.bounds);
         }
         offsets
     }

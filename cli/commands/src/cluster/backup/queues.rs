@@ -11,6 +11,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_client::{Admin, QueueStatus, TopicInfo, TopicPartition};
 
+/// A broker lists at most this many ranges of one kind.
+const RANGES_MAX: usize = 100;
+/// Bounds the manifest, which names each unfinished record.
+const JOBS_MAX: i64 = 100_000;
+
 /// The progress of a share group in `topics`.
 pub async fn read(
     admin: &Admin,
@@ -41,12 +46,23 @@ pub async fn read(
 /// The first offset that was never delivered and the unfinished offsets before it, if all are
 /// listed.
 fn unfinished_jobs(status: &QueueStatus) -> Option<(i64, Vec<i64>)> {
-    let ranges = status.records.iter();
-    let jobs: Vec<i64> = ranges
-        .flat_map(|r| r.first_offset..=r.last_offset)
-        .collect();
-    let is_complete = status.dead == 0 && jobs.len() == (status.in_flight + status.tried) as usize;
-    Some((status.next_offset.filter(|_| is_complete)?, jobs))
+    let (mut listed, mut delivered) = (0, 0);
+    for range in &status.records {
+        let count = range.last_offset - range.first_offset + 1;
+        listed += count;
+        // Priorities, schedules and filters leave records behind that were never delivered.
+        delivered += if range.deliveries > 0 { count } else { 0 };
+    }
+    let is_complete = status.dead == 0
+        && status.records.len() < RANGES_MAX
+        && listed <= JOBS_MAX
+        && [listed, delivered].contains(&i64::from(status.in_flight + status.tried));
+    let next = status.next_offset.filter(|_| is_complete)?;
+    let jobs = status
+        .records
+        .iter()
+        .flat_map(|r| r.first_offset..=r.last_offset);
+    Some((next, jobs.collect()))
 }
 
 /// Sets the progress of the group's queue in the restored topics.
@@ -57,10 +73,11 @@ pub async fn restore(admin: &Admin, group: &GroupEntry, new_offsets: &NewOffsets
     for entry in &group.queue {
         let translate = |offset: i64| new_offsets.get(&entry.topic, entry.partition, offset);
         let next = translate(entry.next)?;
-        let jobs = entry.unfinished.iter().map(|offset| translate(*offset));
-        let mut jobs = jobs.collect::<Result<Vec<i64>>>()?;
-        jobs.retain(|offset| *offset < next);
-        jobs.dedup();
+        let mut jobs = Vec::new();
+        for offset in &entry.unfinished {
+            // The range is empty for a marker, or for another offset without a restored record.
+            jobs.extend(translate(*offset)?..translate(offset + 1)?.min(next));
+        }
         let partition = TopicPartition::new(&*entry.topic, entry.partition);
         first_unfinished.insert(partition.clone(), jobs.first().copied().unwrap_or(next));
         if !jobs.is_empty() {

@@ -3,12 +3,13 @@
 use super::access::{AccessCounts, AccessPlan};
 use super::broker_settings::{self, BrokerSetting};
 use super::catalog::{self, CatalogPlan};
-use super::groups;
 use super::limits::Limits;
 use super::manifest::{Configs, Manifest, TopicEntry};
+use super::mqtt_layout::History;
 use super::records::RecordsReader;
 use super::tiering;
 use super::translate::{NewOffsets, Translation};
+use super::{deleted, groups};
 use crate::output::Target;
 use crate::progress::ProgressLine;
 use anyhow::{Context, Result, bail, ensure};
@@ -111,8 +112,9 @@ impl Restore {
         } else {
             let mut new_offsets = NewOffsets::default();
             records = self
-                .topics((&manifest, &catalog), target, admin, &mut new_offsets)
+                .topics((&manifest, &mut catalog), target, admin, &mut new_offsets)
                 .await?;
+            deleted::restore(&manifest, admin, &new_offsets, &mut catalog.missing).await?;
             for group in &groups {
                 let restored = group.restore(admin, &new_offsets).await;
                 restored.with_context(|| format!("group {:?}", group.entry.group))?;
@@ -207,10 +209,37 @@ impl Restore {
         Ok(Vec::new())
     }
 
+    /// Restores the history of MQTT's routes, and returns the topics that were created for it.
+    async fn mqtt_layout<'a>(
+        &self,
+        manifest: &'a Manifest,
+        catalog: &mut CatalogPlan,
+        admin: &Admin,
+    ) -> Result<Vec<&'a TopicEntry>> {
+        let layout = match self.is_partial() {
+            true => None,
+            false => History::plan(manifest, admin, &mut catalog.missing).await?,
+        };
+        let Some(mut layout) = layout else {
+            return Ok(Vec::new());
+        };
+        let topics = layout.topics(manifest);
+        for topic in &topics {
+            let created = self
+                .create(topic, &Limits::of(&self.dir, topic)?, catalog, admin)
+                .await;
+            created.with_context(|| format!("topic {:?}", topic.name))?;
+        }
+        layout
+            .restore((&self.dir, &topics), admin, &mut catalog.missing)
+            .await?;
+        Ok(topics)
+    }
+
     /// Restores all topics and returns the number of records.
     async fn topics(
         &self,
-        (manifest, catalog): (&Manifest, &CatalogPlan),
+        (manifest, catalog): (&Manifest, &mut CatalogPlan),
         target: &Target,
         admin: &Admin,
         new_offsets: &mut NewOffsets,
@@ -218,6 +247,7 @@ impl Restore {
         let connect = async |config: ProducerConfig| -> Result<Producer> {
             Ok(Producer::new(target.client()?, config.with_create_topics(false)).await?)
         };
+        let existing = self.mqtt_layout(manifest, catalog, admin).await?;
         let default_producer = connect(ProducerConfig::default()).await?;
         let progress = ProgressLine::new();
         let count = manifest.topics.len();
@@ -234,8 +264,10 @@ impl Restore {
                 None => None,
             };
             let producer = own_producer.as_ref().unwrap_or(&default_producer);
-            let created = self.create(topic, &limits, catalog, admin).await;
-            created.with_context(|| format!("topic {name:?}"))?;
+            if !existing.iter().any(|it| it.name == *name) {
+                let created = self.create(topic, &limits, catalog, admin).await;
+                created.with_context(|| format!("topic {name:?}"))?;
+            }
             let restored = self
                 .topic(topic, &limits, &group_offsets, admin, producer, new_offsets)
                 .await;

@@ -2,8 +2,9 @@
 
 use super::access::Access;
 use super::manifest::{Configs, GroupEntry, Manifest, OffsetEntry, TopicEntry};
+use super::mqtt_layout::History;
 use super::records::RecordsWriter;
-use super::{catalog, private, queues};
+use super::{catalog, deleted, private, queues};
 use crate::output::Target;
 use crate::progress::ProgressLine;
 use crate::topic::names::doubt;
@@ -62,9 +63,12 @@ impl Backup {
         let cluster = admin.describe_cluster().await?;
         let mut manifest = Manifest::new(taken_ms, cluster.id.clone());
         // Before the topics, so that every queue of the catalog has its own.
-        let exported = admin.export_catalog().await?;
+        let mut exported = admin.export_catalog().await?;
+        let layout = History::take(&mut exported.parts)?.filter(|_| self.topic.is_empty());
         catalog::save(&mut manifest, &exported, &self.topic)?;
         let topics = self.topics(admin).await?;
+        manifest.mqtt_layout = layout.map(|layout| layout.saved(&topics));
+        manifest.deleted_entries = deleted::read(admin, &topics).await?;
         // Read committed offsets before the end offsets, so that they do not exceed them.
         manifest.groups = groups(admin, &topics, exported.groups).await?;
         let brokers: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
@@ -298,6 +302,16 @@ async fn groups(
         ignored.extend(queues.map(|queue| (queue.name, queue.ignored_settings)));
     }
     is_share.extend(declared.into_iter().map(|group| (group, true)));
+    // A group can have settings before it has members or offsets.
+    let resources = match admin.list_config_resources().await {
+        Err(Error::Unsupported { .. }) => Vec::new(),
+        listed => empty_if_rejected(listed.map_err(Into::into))?,
+    };
+    for resource in resources {
+        if let ConfigResource::Group(group) = resource {
+            is_share.entry(group).or_default();
+        }
+    }
     let mut groups = Vec::new();
     for (group, is_share) in is_share {
         let committed = admin.group_offsets(&group).await?;
@@ -338,11 +352,11 @@ async fn groups(
 
 /// Brokers without support for group settings reject the request, which means that there are none.
 /// After any other failure, such as a timeout, the backup would silently lack settings that exist.
-fn empty_if_rejected(configs: Result<Configs>) -> Result<Configs> {
+fn empty_if_rejected<T: Default>(configs: Result<T>) -> Result<T> {
     configs.or_else(|error| {
         let code = error.downcast_ref::<Error>().and_then(Error::code);
         match code {
-            Some(code) if !code.is_retriable() => Ok(Configs::new()),
+            Some(code) if !code.is_retriable() => Ok(T::default()),
             _ => Err(error),
         }
     })

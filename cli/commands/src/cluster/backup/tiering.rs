@@ -5,23 +5,22 @@ use anyhow::Result;
 use tidelog_client::{Admin, Error, ErrorCode, NewTopic};
 
 const ENABLE: &str = "remote.storage.enable";
+const REPLICATE: &str = "remote.replication.enable";
 
 /// Removes the tiering settings from the topics for which the cluster rejects tiering, with a
 /// warning, and returns the names of these topics. The backup has all their records.
 pub async fn remove_if_unsupported(manifest: &mut Manifest, admin: &Admin) -> Result<Vec<String>> {
     let mut untiered = Vec::new();
     for topic in &mut manifest.topics {
-        if !topic.is_enabled(ENABLE) {
-            continue;
+        if let Some(reason) = rejection(topic, REPLICATE, admin).await? {
+            eprintln!(
+                "tidelog: topic {:?} is restored without {REPLICATE}: {reason}",
+                topic.name
+            );
+            topic.configs.remove(REPLICATE);
         }
-        let reason = match admin.create_topic(&probe(topic), true).await {
-            Ok(()) => continue,
-            Err(Error::Broker {
-                code: ErrorCode::INVALID_CONFIG,
-                message,
-                ..
-            }) => message.unwrap_or_else(|| format!("{ENABLE} is rejected")),
-            Err(error) => return Err(error.into()),
+        let Some(reason) = rejection(topic, ENABLE, admin).await? else {
+            continue;
         };
         let bytes: u64 = topic.partitions.iter().map(|p| p.bytes).sum();
         eprintln!(
@@ -35,10 +34,28 @@ pub async fn remove_if_unsupported(manifest: &mut Manifest, admin: &Admin) -> Re
     Ok(untiered)
 }
 
+/// Why the cluster does not let a topic enable `setting`, if this one has it enabled.
+async fn rejection(topic: &TopicEntry, setting: &str, admin: &Admin) -> Result<Option<String>> {
+    if !topic.is_enabled(setting) {
+        return Ok(None);
+    }
+    match admin.create_topic(&probe(topic, setting), true).await {
+        Ok(()) => Ok(None),
+        Err(Error::Broker {
+            code: ErrorCode::INVALID_CONFIG,
+            message,
+            ..
+        }) => Ok(Some(
+            message.unwrap_or_else(|| format!("{setting} is rejected")),
+        )),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// A topic whose settings are valid in every cluster with tiered storage, whatever its defaults.
-fn probe(topic: &TopicEntry) -> NewTopic {
+fn probe(topic: &TopicEntry, setting: &str) -> NewTopic {
     let configs = [
-        (ENABLE, "true"),
+        (setting, "true"),
         ("cleanup.policy", "delete"),
         ("retention.ms", "-1"),
         ("retention.bytes", "-1"),

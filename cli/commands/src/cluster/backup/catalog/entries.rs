@@ -156,7 +156,7 @@ impl Queue {
 
 impl Forwarding {
     /// Whether this is Service Bus's forwarding to the queue that the parameters name, or without
-    /// them to the exchange of the queue's own name. No client can resume it after a pause.
+    /// them to the exchange of the queue's own name.
     pub fn is_relay(&self) -> bool {
         self.handler == "service-bus"
     }

@@ -73,15 +73,9 @@ pub fn for_restore(backup: &Entries, existing: &Existing, request: &Request<'_>)
         let running = queue
             .forwarding()
             .filter(|f| f.pause.is_none() && !request.starts_forwarders);
-        match running.map(|forwarding| forwarding.is_relay()) {
-            Some(true) => selection.warnings.push(format!(
-                "queue {name} forwards within the cluster and is not paused, so it may repeat messages"
-            )),
-            Some(false) => {
-                selection.paused.push(queue.resource.clone());
-                queue = queue.paused(PAUSE);
-            }
-            None => {}
+        if running.is_some() {
+            selection.paused.push(queue.resource.clone());
+            queue = queue.paused(PAUSE);
         }
         selection.entries.queues.push(queue);
     }

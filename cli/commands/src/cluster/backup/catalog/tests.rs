@@ -233,10 +233,14 @@ fn forwarders_are_paused_unless_they_are_started_or_skipped() {
     let selection = select(&backup, &[], &["events"]);
     assert_eq!(
         pauses(&selection),
-        [&*format!("webhook:{PAUSE}"), "webhook:410", "service-bus:"]
+        [
+            &*format!("webhook:{PAUSE}"),
+            "webhook:410",
+            &*format!("service-bus:{PAUSE}")
+        ]
     );
-    assert_eq!(selection.paused, ["hook"]);
-    assert_warns(&selection, &["is not paused"]);
+    assert_eq!(selection.paused, ["hook", "events"]);
+    assert_warns(&selection, &[]);
     let request = Request {
         starts_forwarders: true,
         skipped_groups: &["gone".to_owned()],
