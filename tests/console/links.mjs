@@ -27,6 +27,8 @@ export const links = (page, { address, tidelog, source }) =>
       }
     };
     await shows(/remote-a standby mirroring 0 .*remote-b standby mirroring 0 /);
+    await tidelog(["link", "check", "standby", "--timeout", "60s"]);
+    await shows(/standby far active .* complete \(/);
     await source.tidelog(["topic", "delete", "remote-b"]);
     await shows(/remote-b standby source-gone .*remote-a/);
     await source.tidelog(["produce", "remote-a"], `${"x".repeat(10_000)}\n`.repeat(2000));

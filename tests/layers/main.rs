@@ -2,6 +2,7 @@
 //! which, and that imports within `broker` and `replication` go from higher layers to lower ones.
 
 mod imports;
+mod state;
 
 use imports::{Graph, Module};
 use std::collections::BTreeSet;

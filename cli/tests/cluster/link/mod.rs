@@ -1,5 +1,7 @@
 //! Links between Tidelog clusters. `tests/interop/link` has those from Apache Kafka.
 
+mod barrier;
+mod completeness;
 mod divergence;
 mod mirroring;
 mod missing;

@@ -14,7 +14,7 @@ const OAUTH_FIXTURE: &str =
     include_str!("../../../../broker/cluster/src/security/oauth/known.json");
 
 /// Restarts the cluster's only broker with further settings, which replace those of the same names.
-async fn reconfigure(cluster: &mut Cluster, settings: &[(&str, String)]) -> Result<()> {
+pub(super) async fn reconfigure(cluster: &mut Cluster, settings: &[(&str, String)]) -> Result<()> {
     cluster.broker_mut(1).kill()?;
     let path = &cluster.broker(1).config_path;
     let is_kept = |line: &&str| {

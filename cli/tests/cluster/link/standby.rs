@@ -12,7 +12,7 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
 
-fn site(count: i32, secret_key: &str) -> ClusterOptions {
+pub(super) fn site(count: i32, secret_key: &str) -> ClusterOptions {
     let mut options = brokers(count);
     options.listeners = &[
         "amqp.listeners",
@@ -52,7 +52,7 @@ fn live(cluster: &Cluster) -> Result<i32> {
         .id)
 }
 
-async fn amqp(cluster: &Cluster) -> Result<Amqp> {
+pub(super) async fn amqp(cluster: &Cluster) -> Result<Amqp> {
     Amqp::connect(cluster.broker(live(cluster)?).listener("amqp.listeners")?).await
 }
 

@@ -1,0 +1,182 @@
+//! State that a standby or a backup could lack unnoticed, and the check that would notice it.
+//! `tests/interop/link/observed` generates many more cases.
+
+use super::standby::{amqp, site};
+use super::*;
+use crate::amqp::same;
+use crate::mqtt::client::{self as mqtt, Client as _};
+use crate::redis;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// Leaves `b` and `d` in a stream that no longer begins at offset 0.
+async fn fill_stream(cluster: &Cluster) -> Result<()> {
+    let mut client = redis::client::connect(cluster, 1).await?;
+    client.call("XGROUP CREATE feed readers $ MKSTREAM").await?;
+    let mut ids = Vec::new();
+    for body in ["a", "b", "c", "d"] {
+        ids.push(client.call(&format!("XADD feed * body {body}")).await?);
+    }
+    client.call("XTRIM feed MAXLEN 3").await?;
+    client
+        .call(&format!("XDEL feed {}", ids[2].as_str().context("no id")?))
+        .await
+        .map(drop)
+}
+
+async fn check_stream(cluster: &Cluster) -> Result<()> {
+    let mut client = redis::client::connect(cluster, 1).await?;
+    let read = client
+        .call("XREADGROUP GROUP readers one STREAMS feed >")
+        .await?;
+    let entries = read[0][1].as_array().context("no entries")?;
+    same(
+        json!(Vec::from_iter(entries.iter().map(|it| &it[1][1]))),
+        json!(["b", "d"]),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Result<()> {
+    let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
+    run(&east, "topic create t -p 1")?;
+    run(&east, "produce t 1 2 3")?;
+    run(&west, "link create l --source c0 --everything")?;
+    wait_until_complete(&west).await?;
+    run(&west, "link pause l")?;
+    crash(&mut west).await?;
+    same(
+        &report(&west, "link describe l")?.1["last_check"]["complete"],
+        &json!(true),
+    )?;
+
+    amqp(&east).await?.declare("billing", &[]).await?;
+    admin(&east)
+        .await?
+        .alter_group_offsets("billing", &at("t", 2))
+        .await?;
+    fill_stream(&east).await?;
+    run(&east, "user add ann --generate")?;
+    run(&east, "acl add --user ann --topic t --read")?;
+    run(&east, "quota set --user ann --changes 5")?;
+    let (is_complete, check) = report(&west, "link check l")?;
+    let differences = check["differences"].as_array().context("no differences")?;
+    let kinds = BTreeSet::from_iter(differences.iter().filter_map(|it| it["kind"].as_str()));
+    let expected = [
+        "acl",
+        "deleted-entries",
+        "offset",
+        "queue",
+        "quota",
+        "topic",
+        "user",
+    ];
+    ensure!(
+        !is_complete && kinds.is_superset(&expected.into()),
+        "{check}"
+    );
+    ensure!(
+        run(&west, "link describe l")?
+            .contains("offset of group \"billing\" in t-0: 2 in the source")
+    );
+    let (is_complete, failover) = report(&west, "link failover l --dry-run")?;
+    ensure!(
+        !is_complete && missing_in(&failover) == ["link "],
+        "{failover}"
+    );
+
+    run(&west, "link resume l")?;
+    wait_until_complete(&west).await?;
+    run(&west, "link promote l")?;
+    same(
+        committed(&admin(&west).await?, "billing", "t").await?,
+        Some(2),
+    )?;
+    check_stream(&west).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
+    let [a, mut b] = Cluster::start_linked([1, 1].map(brokers)).await?;
+    run(&a, "topic create t -p 1")?;
+    run(&a, "produce t 1 2 3")?;
+    run(&b, "link create l --source c0 --topics t --groups g")?;
+    for offset in [3, 1] {
+        b.broker_mut(1).kill()?;
+        admin(&a)
+            .await?
+            .alter_group_offsets("g", &at("t", offset))
+            .await?;
+        b.start_all().await?;
+        let local = admin(&b).await?;
+        wait::until("the offset", RECOVERY_TIMEOUT, async || {
+            Ok((committed(&local, "g", "t").await? == Some(offset)).then_some(()))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_has_deleted_entries_and_earlier_mqtt_routes() -> Result<()> {
+    let mut options = site(1, "shared");
+    options
+        .settings
+        .push(("mqtt.routes".to_owned(), "'#=third'".to_owned()));
+    let [mut old, new] = Cluster::start_linked([site(1, "shared"), options]).await?;
+    fill_stream(&old).await?;
+    let mut sender = mqtt::connect(&old, 1, mqtt::clean("sender")).await?;
+    for name in ["trimmed", "v/kept", "v/replaced"] {
+        sender.publish(mqtt::retained(name, "first")).await?;
+    }
+    let path = &old.broker(1).config_path;
+    std::fs::write(
+        path,
+        std::fs::read_to_string(path)? + "mqtt.routes = '#=second'\n",
+    )?;
+    crash(&mut old).await?;
+    let mut sender = mqtt::connect(&old, 1, mqtt::clean("sender")).await?;
+    sender
+        .publish(mqtt::retained("v/replaced", "second"))
+        .await?;
+    admin(&old)
+        .await?
+        .delete_records(&at("mqtt", Some(1)))
+        .await?;
+
+    let dir = tempfile::tempdir()?;
+    run(&old, &format!("cluster backup {}", dir.path().display()))?;
+    run(&new, &format!("cluster restore {}", dir.path().display()))?;
+    check_stream(&new).await?;
+    for (name, value) in [("v/kept", "first"), ("v/replaced", "second")] {
+        let mut reader = mqtt::subscriber(&new, 1, mqtt::clean(""), name, 1).await?;
+        same(reader.payloads(1).await?, [value])?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_lists_a_full_disk_and_creates_topics_only_for_its_administrators() -> Result<()>
+{
+    let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
+    run(&east, "queue create jobs")?;
+    run(&west, "link create l --source c0 --everything")?;
+    run(&west, "acl add --user ANONYMOUS --cluster --describe")?;
+    run(
+        &west,
+        "acl add --user ANONYMOUS --topic * --create --describe",
+    )?;
+    wait_until_complete(&west).await?;
+    let settings = [
+        ("super.users", "User:operator".to_owned()),
+        ("disk.reserve.bytes", (1_u64 << 50).to_string()),
+    ];
+    secured::reconfigure(&mut west, &settings).await?;
+    assert_fails(&west, "topic create early", "is a standby")?;
+    run(&east, "queue send jobs 1")?;
+    wait_for_link(&west, "the full disk", |link| {
+        missing_in(link) == ["partition jobs-0"]
+    })
+    .await
+    .map(drop)
+}
