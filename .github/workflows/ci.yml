@@ -33,6 +33,7 @@ jobs:
           - readme packages console
           - clients
           - compare differential
+          - observed
           - faults
           - upgrade
           - release
