@@ -1,5 +1,6 @@
 //! Turns the records from a queue's leader into deliveries, and charges their memory.
 
+use crate::access::DeliveryPermit;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::DeliveredRecord;
 use tidelog_broker_metadata::blocking::blocking;
@@ -17,7 +18,12 @@ pub fn memory_bytes(records: &[DeliveredRecord]) -> usize {
 }
 
 /// Decodes the records into deliveries. `charge` should cover the [`memory_bytes`] of the records.
-pub fn deliveries(partition: i32, records: Vec<DeliveredRecord>, charge: Charge) -> Vec<Delivery> {
+pub fn deliveries(
+    _: &DeliveryPermit,
+    partition: i32,
+    records: Vec<DeliveredRecord>,
+    charge: Charge,
+) -> Vec<Delivery> {
     let is_large = charge.bytes() > INLINE_BYTES_MAX;
     let memory = DeliveryMemory(Some(Arc::new(charge)));
     let decode = |record| delivery(partition, record, memory.clone());

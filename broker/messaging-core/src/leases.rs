@@ -19,7 +19,7 @@ use tidelog_broker_cluster::rpc::{
     ReceiveCall,
 };
 use tidelog_broker_queues::{TIMED_HOLDER_PREFIX, partitions_of, session_holder_prefix, windows};
-use tidelog_messaging::catalog::{Kind, Queue};
+use tidelog_messaging::catalog::{Kind, Queue, Use};
 use tidelog_messaging::{
     ANNOTATION_BYTES_MAX, ATTEMPT_ID_BYTES_MAX, Client, Connections as _, Delivery, Error,
     LEASE_CHANGES_MAX, LeaseChange, LeaseError, LeaseToken, Leases, Message, MessageState,
@@ -98,7 +98,7 @@ impl Attempt<'_> {
         let wait = |partition: i32| async move {
             loop {
                 let reply = core.request(queue, partition, call.clone()).await?;
-                core.check_read(client, queue)?;
+                core.permit_delivery(client, queue, Use::Consume)?;
                 if !reply.records.is_empty() {
                     return Ok::<_, Error>((partition, reply));
                 }
@@ -155,7 +155,10 @@ impl Core {
                  {ATTEMPT_ID_BYTES_MAX} bytes"
             )));
         }
-        let (queue, random) = (self.consumable_queue(client, name).await?, Uuid::new_v4());
+        let (queue, random) = (
+            self.consumable_queue(client, name, Use::Consume).await?.0,
+            Uuid::new_v4(),
+        );
         let partitions = partitions_of(&self.broker.cluster.metadata.load(), &queue);
         let mut partitions = rotated(partitions, random);
         partitions.retain(|at| selection.as_ref().is_none_or(|s| s.partition == *at));
@@ -214,7 +217,12 @@ impl Core {
             reply = again.unwrap_or_default().1;
             charge.set(memory_bytes(&reply.records));
         }
-        let deliveries = deliveries(partition, reply.records, charge);
+        let permit = self
+            .gate(&self.broker.cluster.metadata.load(), &client.user)
+            .permit_delivery(&attempt.queue, client.protocol, Use::Consume);
+        // The attempt returns the messages if the permission was revoked while it waited.
+        let permit = permit.inspect_err(|_| attempt.called.extend([partition]))?;
+        let deliveries = deliveries(&permit, partition, reply.records, charge);
         let throttle = self.record_deliveries(client, &attempt.queue, &deliveries);
         let messages = deliveries.into_iter().map(|delivery| {
             let token = LeaseToken {
@@ -249,7 +257,7 @@ impl Core {
         if annotations.map(|table| table.len() as u64).sum::<u64>() > RECEIVE_BYTES_MAX {
             return Err(oversized());
         }
-        let queue = &self.consumable_queue(client, name).await?;
+        let queue = &self.consumable_queue(client, name, Use::Settle).await?.0;
         let partitions = partitions_of(&self.broker.cluster.metadata.load(), queue);
         let mut by_partition = BTreeMap::<i32, Vec<usize>>::new();
         for (index, (token, _)) in changes.iter().enumerate() {

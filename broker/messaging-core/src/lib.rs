@@ -58,6 +58,7 @@ pub mod transactions;
 mod users;
 
 use std::sync::Arc;
+use tidelog_broker_metadata::config::feature_topics::FeatureTopics;
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;
 use tidelog_broker_services::broker::Broker;
 use tidelog_replication::tasks;
@@ -68,6 +69,7 @@ use tokio::sync::watch;
 pub struct Core {
     pub broker: Arc<Broker>,
     stop: watch::Receiver<bool>,
+    feature_topics: Arc<FeatureTopics>,
     publishers: Arc<publisher::Publishers>,
     definitions: Arc<definitions::State>,
     forwarders: Arc<forwarders::Registry>,
@@ -78,6 +80,7 @@ pub struct Core {
 impl Core {
     pub fn new(broker: Arc<Broker>, stop: watch::Receiver<bool>) -> Core {
         Core {
+            feature_topics: Arc::new(FeatureTopics::of(&broker.cluster.config)),
             broker,
             stop,
             publishers: Arc::default(),

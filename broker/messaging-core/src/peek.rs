@@ -4,6 +4,7 @@ use super::Core;
 use super::deliveries::{deliveries, memory_bytes};
 use tidelog_broker_cluster::rpc::{PeekCall, PeekedState, QueueCall, QueueReply};
 use tidelog_broker_queues::partitions_of;
+use tidelog_messaging::catalog::Use;
 use tidelog_messaging::{Client, Delivery, MessageState, PeekOptions, Result};
 
 const MESSAGES_MAX: u32 = 1000;
@@ -14,7 +15,7 @@ pub async fn peek(
     name: &str,
     options: PeekOptions,
 ) -> Result<Vec<(Delivery, MessageState)>> {
-    let queue = core.consumable_queue(client, name).await?;
+    let (queue, permit) = core.consumable_queue(client, name, Use::Browse).await?;
     let (first, messages) = (options.from, options.messages.clamp(1, MESSAGES_MAX));
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), &queue);
     for partition in partitions.start.max(first.partition)..partitions.end {
@@ -44,7 +45,7 @@ pub async fn peek(
                 PeekedState::Leased => MessageState::Leased,
                 PeekedState::Deferred => MessageState::Deferred,
             }));
-            let all = deliveries(partition, reply.records, charge);
+            let all = deliveries(&permit, partition, reply.records, charge);
             return Ok(all.into_iter().zip(states).collect());
         }
     }

@@ -1,19 +1,32 @@
 //! Implements [`Queues`]: publishes to the routed queues, starts consumers, counts, purges
 //! and seeks.
 
+use super::access::{DeliveryPermit, WritePermit};
+use super::route::route;
 use super::{Core, append, consumer, seek, stream};
 use futures_util::future::{BoxFuture, join_all, try_join_all};
 use std::borrow::Cow;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::{CountsRecord, QueueCall};
 use tidelog_broker_queues::partitions_of;
-use tidelog_messaging::catalog::{Queue, QueueKind, SERVICE_BUS_TTL};
-use tidelog_messaging::routing::delay_ms;
+use tidelog_messaging::catalog::{Queue, QueueKind, SERVICE_BUS_TTL, Use};
+use tidelog_messaging::routing::{Origin, Route, delay_ms};
 use tidelog_messaging::{
     Client, Consumer, ConsumerEvents, ConsumerOptions, Discards, Error, MESSAGE_BYTES_MAX, Message,
     Publication, QueueCounts, Queues, Result, SeekTarget, Sent, StreamStart, record,
 };
 use tidelog_values::clock::now_ms;
+
+pub(super) const API: &str = "Publish";
+
+/// Returns the keys by which a publish is routed.
+pub(super) fn keys_of<'a>(first: &'a [&'a str; 1], more: &'a [String]) -> Cow<'a, [&'a str]> {
+    let mut keys = Cow::Borrowed(&first[..]);
+    if !more.is_empty() {
+        keys.to_mut().extend(more.iter().map(String::as_str));
+    }
+    keys
+}
 
 pub(super) fn check_size(message: &Message) -> Result<()> {
     match message.body.len() {
@@ -102,7 +115,7 @@ impl Queues for Core {
         events: ConsumerEvents,
     ) -> BoxFuture<'a, Result<Box<dyn Consumer>>> {
         Box::pin(async move {
-            let queue = self.consumable_queue(client, queue).await?;
+            let (queue, _) = self.consumable_queue(client, queue, Use::Consume).await?;
             consumer::start(self, client, queue, options, events).await
         })
     }
@@ -147,7 +160,7 @@ impl Queues for Core {
 
     fn purge<'a>(&'a self, client: &'a Client, queue: &'a str) -> BoxFuture<'a, Result<u64>> {
         Box::pin(async move {
-            let queue = self.readable_queue(client, queue).await?;
+            let (queue, _) = self.open_queue(client, queue, Use::Purge).await?;
             let purged = self.counts_from(&queue, QueueCall::Purge(())).await?;
             Ok(purged.iter().map(|counts| counts.ready).sum())
         })
@@ -164,11 +177,49 @@ impl Queues for Core {
 }
 
 impl Core {
-    /// Like [`Core::readable_queue`], but refuses a stream.
-    pub(super) async fn consumable_queue(&self, client: &Client, name: &str) -> Result<Arc<Queue>> {
-        let queue = self.readable_queue(client, name).await?;
+    /// Authorizes a publish, and returns the queues that get a copy.
+    pub async fn publish_targets(
+        &self,
+        client: &Client,
+        message: &Message,
+        more_keys: &[String],
+    ) -> Result<Vec<WritePermit>> {
+        Ok(self.publish_route(client, message, more_keys).await?.queues)
+    }
+
+    /// Like [`Core::publish_targets`], but also says how the message reaches the queues.
+    pub(super) async fn publish_route(
+        &self,
+        client: &Client,
+        message: &Message,
+        more_keys: &[String],
+    ) -> Result<Route<WritePermit>> {
+        let (image, namespace) = (self.image().await?, &*client.namespace);
+        let exchange = message.exchange.as_deref().unwrap_or_default();
+        let key = [message.routing_key.as_deref().unwrap_or_default()];
+        let keys = keys_of(&key, more_keys);
+        let entrance =
+            self.with_gate(client, API, |gate| gate.enter((namespace, exchange), &keys))?;
+        let from = (namespace, (exchange, Origin::Publisher));
+        let route = route(&image.catalog, from, (&keys, message), &client.account).await?;
+        let is_by_name = route.is_by_name;
+        let queues = self.with_gate(client, API, |gate| gate.permit_route(entrance, route))?;
+        if queues.is_empty() {
+            self.broker.metrics.messaging.unroutable.inc();
+        }
+        Ok(Route { queues, is_by_name })
+    }
+
+    /// Like [`Core::open_queue`], but refuses a stream.
+    pub(super) async fn consumable_queue(
+        &self,
+        client: &Client,
+        name: &str,
+        how: Use,
+    ) -> Result<(Arc<Queue>, DeliveryPermit)> {
+        let (queue, permit) = self.open_queue(client, name, how).await?;
         match queue.definition.kind {
-            QueueKind::Queue => Ok(queue),
+            QueueKind::Queue => Ok((queue, permit)),
             _ => Err(Error::Invalid(format!(
                 "stream '{name}' can only be read by offset"
             ))),

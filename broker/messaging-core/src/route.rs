@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_budget::Account;
-use tidelog_messaging::catalog::Queue;
-use tidelog_messaging::routing::Origin;
+use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::routing::{Origin, Route, end_delay};
 use tidelog_messaging::{Error, Message, Result};
 
 /// The most steps that are taken inline, which is about a millisecond of work.
@@ -23,8 +23,37 @@ pub async fn route(
     from: (&str, (&str, Origin)),
     routed: (&[&str], &Message),
     account: &Account,
-) -> Result<Vec<Arc<Queue>>> {
-    within_steps(account, |steps| catalog.route(from, routed, steps)).await
+) -> Result<Route<Arc<Queue>>> {
+    within_steps(account, |steps| trace(catalog, from, routed, steps)).await
+}
+
+/// Like [`Catalog::trace`], but also follows a delayed message beyond the logs that will hold it,
+/// because its publisher is no longer known when it is due.
+pub fn trace(
+    catalog: &Catalog,
+    from: (&str, (&str, Origin)),
+    (keys, message): (&[&str], &Message),
+    steps: usize,
+) -> Option<Route<Arc<Queue>>> {
+    let mut route = catalog.trace(from, (keys, message), steps)?;
+    let logs = route
+        .queues
+        .iter()
+        .filter_map(|queue| match &queue.definition.kind {
+            QueueKind::Forwarder { exchange } => Some(&**exchange),
+            _ => None,
+        });
+    let Some(steps) = steps.checked_div(logs.clone().count()) else {
+        return Some(route);
+    };
+    let mut due = message.clone();
+    end_delay(&mut due);
+    for exchange in logs {
+        route.is_by_name |= catalog
+            .trace((from.0, (exchange, Origin::Log)), (keys, &due), steps)?
+            .is_by_name;
+    }
+    Some(route)
 }
 
 /// Calls `select` with a budget of steps. `select` returns `None` if they do not suffice.

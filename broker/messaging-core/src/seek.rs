@@ -4,13 +4,13 @@ use super::Core;
 use futures_util::future::try_join_all;
 use tidelog_broker_cluster::rpc::{QueueCall, SeekCall, StreamRead};
 use tidelog_broker_queues::partitions_of;
-use tidelog_messaging::catalog::{Kind, Queue};
+use tidelog_messaging::catalog::{Kind, Queue, Use};
 use tidelog_messaging::{Client, Error, Result, SeekTarget};
 
 /// Moves the partitions of a queue one by one. After a failure, repeating the seek moves the
 /// remaining ones.
 pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget) -> Result<()> {
-    let queue = &*core.consumable_queue(client, name).await?;
+    let queue = &*core.consumable_queue(client, name, Use::Purge).await?.0;
     if queue.definition.is_temporary {
         // The borrowed partition may still have the messages of an earlier queue.
         let reason = format!("queue '{name}' is temporary, and keeps no finished messages");
@@ -22,7 +22,7 @@ pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget)
                 namespace: namespace.clone(),
                 ..client.clone()
             };
-            Some(core.consumable_queue(&client, name).await?)
+            Some(core.consumable_queue(&client, name, Use::Browse).await?.0)
         }
         _ => None,
     };

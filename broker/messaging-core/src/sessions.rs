@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tidelog_broker_cluster::rpc::{QueueCall, SessionAction, SessionCall};
 use tidelog_broker_queues::partitions_of;
+use tidelog_messaging::catalog::Use;
 use tidelog_messaging::{
     Client, Error, Message, ReceiveOptions, Received, Result, SESSION_KEY_BYTES_MAX,
     SESSION_STATE_BYTES_MAX, SessionChange, SessionLock, Sessions,
@@ -44,7 +45,10 @@ impl Sessions for Core {
                 key.as_deref().unwrap_or_default(),
                 SESSION_KEY_BYTES_MAX,
             )?;
-            let (queue, random) = (self.consumable_queue(client, queue).await?, Uuid::new_v4());
+            let (queue, random) = (
+                self.consumable_queue(client, queue, Use::Consume).await?.0,
+                Uuid::new_v4(),
+            );
             // The variant bits of the UUID ensure that the id is not 0, which means no lock.
             let (_, id) = random.as_u64_pair();
             let call = call(SessionAction::Lock, id, key.clone(), duration);
@@ -88,7 +92,7 @@ impl Sessions for Core {
                     (SessionAction::SetState, Some(state), Duration::ZERO)
                 }
             };
-            let queue = self.consumable_queue(client, queue).await?;
+            let queue = self.consumable_queue(client, queue, Use::Consume).await?.0;
             let call = call(action, lock.id, state, duration);
             let mut reply = self.request(&queue, lock.partition, call).await?;
             Ok(reply.values.pop().unwrap_or_default())
@@ -116,7 +120,10 @@ impl Sessions for Core {
         queue: &'a str,
     ) -> BoxFuture<'a, Result<Vec<Bytes>>> {
         Box::pin(async move {
-            let (queue, mut keys) = (self.consumable_queue(client, queue).await?, BTreeSet::new());
+            let (queue, mut keys) = (
+                self.consumable_queue(client, queue, Use::Consume).await?.0,
+                BTreeSet::new(),
+            );
             let partitions = partitions_of(&self.broker.cluster.metadata.load(), &queue);
             for partition in partitions {
                 let call = call(SessionAction::List, 0, None, Duration::ZERO);

@@ -11,7 +11,7 @@ use std::future::ready;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::{QueueCall, QueueReply, StreamRead};
 use tidelog_broker_queues::partitions_of;
-use tidelog_messaging::catalog::Queue;
+use tidelog_messaging::catalog::{Queue, Use};
 use tidelog_messaging::{
     Client, Consumer, ConsumerEvent, ConsumerEvents, ConsumerOptions, Credit, Delivery, DeliveryId,
     EndReason, Error, Outcome, Result, StreamFilter, StreamStart,
@@ -122,8 +122,9 @@ async fn fetch(
     let request = || core.request(queue, partition, read.clone());
     let size_of = |reply: &QueueReply| memory_bytes(&reply.records);
     let reply = charge.read(request, size_of).await?;
+    let permit = core.permit_delivery(client, queue, Use::Browse)?;
     Ok((
-        deliveries(partition, reply.records, charge),
+        deliveries(&permit, partition, reply.records, charge),
         reply.next_offset,
     ))
 }
@@ -174,7 +175,7 @@ async fn read(
                 parked.push(surviving(partition, recovery, next_offset));
             }
         }
-        core.check_read(client, queue)?;
+        core.permit_delivery(client, queue, Use::Browse)?;
         let end = partitions_of(&core.broker.cluster.metadata.load(), queue).end;
         parked.extend((next_partition..end).map(|added| begin((added, 0))));
         next_partition = next_partition.max(end);

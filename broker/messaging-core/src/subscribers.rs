@@ -1,8 +1,8 @@
 //! Removes the bindings of subscribers who have lost Read on their exchange. A durable subscription
-//! would otherwise keep collecting its messages.
+//! would otherwise keep collecting its messages. The consumers that relied on such a binding end.
 
 use super::Core;
-use super::access::Subject;
+use super::access::{Subject, forbidden};
 use futures_util::future::join_all;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::BindingRecord;
-use tidelog_messaging::User;
+use tidelog_messaging::catalog::{Kind, Queue};
+use tidelog_messaging::{Client, ConsumerOptions, Result, User};
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,6 +26,50 @@ impl Core {
     pub fn follow_subscribers(&self) {
         if self.broker.access.is_enabled() {
             self.spawn(run(self.clone()));
+        }
+    }
+}
+
+/// The subscribers' bindings through which one consumer gets its messages.
+#[derive(Default)]
+pub struct Subscribed(Vec<BindingRecord>);
+
+impl Subscribed {
+    pub fn of(
+        core: &Core,
+        client: &Client,
+        queue: &Queue,
+        options: &ConsumerOptions,
+    ) -> Subscribed {
+        let (own, shared) = (options.exchange.as_deref(), queue.subscribed_exchange());
+        if !core.broker.access.is_enabled() || own.or(shared).is_none() {
+            return Subscribed::default();
+        }
+        let mut bindings = core
+            .broker
+            .cluster
+            .metadata
+            .load()
+            .catalog
+            .subscriber_bindings_to(queue);
+        bindings.retain(|it| {
+            shared == Some(&it.source)
+                || (own == Some(&it.source) && it.creator == client.user.name)
+        });
+        Subscribed(bindings)
+    }
+
+    /// Fails if a binding has been removed, even if the permission has returned since. The consumer
+    /// would otherwise miss all later messages without an error.
+    pub fn check(&self, core: &Core, queue: &Queue) -> Result<()> {
+        let image = core.broker.cluster.metadata.load();
+        let catalog = &image.catalog;
+        let removed = self.0.iter().find(|it| {
+            catalog.binding(it).is_none() && catalog.exchange(&it.namespace, &it.source).is_some()
+        });
+        match removed.filter(|_| catalog.queue_by_id(queue.id).is_some()) {
+            Some(binding) => Err(forbidden(Operation::Read, Kind::Exchange, &binding.source)),
+            None => Ok(()),
         }
     }
 }

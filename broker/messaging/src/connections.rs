@@ -1,6 +1,6 @@
 //! The connections of adapters: how they begin, authenticate, are listed, and end.
 
-use crate::catalog::{ConnectionId, DEFAULT_NAMESPACE, Queue};
+use crate::catalog::{ConnectionId, DEFAULT_NAMESPACE, Protocol, Queue};
 use crate::{Client, Delivery, Result, Table, User};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -145,9 +145,10 @@ impl ConnectionInfo {
     }
 
     /// Returns the client for the operations of this connection.
-    pub fn client(&self, id: ConnectionId, session: &dyn Session) -> Client {
+    pub fn client(&self, id: ConnectionId, session: &dyn Session, protocol: Protocol) -> Client {
         Client {
             user: self.user.clone(),
+            protocol,
             namespace: self.namespace.clone(),
             listener: self.listener.clone(),
             connection: Some(id),

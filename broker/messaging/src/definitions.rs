@@ -4,7 +4,8 @@
 //! nothing. Deleting what does not exist succeeds.
 
 use crate::catalog::{
-    Binding, ConnectionId, Exchange, Policy, Queue, QueueDefinition, QueueSettings,
+    Binding, ConnectionId, Exchange, Parent, Policy, Protocol, Queue, QueueDefinition,
+    QueueSettings,
 };
 use crate::{Result, Table, Topic, User};
 use futures_util::future::BoxFuture;
@@ -16,6 +17,8 @@ use tidelog_budget::Account;
 pub struct Client {
     pub user: User,
     pub namespace: String,
+    /// The protocol of the request, which limits the use of other protocols' entries.
+    pub protocol: Protocol,
     /// The listener's name, for the audit log.
     pub listener: String,
     /// The client's connection, if it can own queues. Operations on the queues of other owners fail
@@ -36,6 +39,14 @@ pub struct Declared<T> {
 pub struct DeleteConditions {
     pub if_unused: bool,
     pub if_empty: bool,
+}
+
+/// A queue or stream that a change would let discard messages which it keeps now.
+#[derive(Debug, Clone)]
+pub struct Shortened {
+    pub queue: Arc<Queue>,
+    /// The new settings that have this effect, such as `max-length 3`.
+    pub limits: Vec<String>,
 }
 
 pub trait Definitions: Send + Sync + 'static {
@@ -62,6 +73,12 @@ pub trait Definitions: Send + Sync + 'static {
         client: &'a Client,
         definition: QueueDefinition,
     ) -> BoxFuture<'a, Result<Declared<Queue>>>;
+    /// Validates and authorizes a declaration, but creates nothing.
+    fn check_declaration<'a>(
+        &'a self,
+        client: &'a Client,
+        definition: QueueDefinition,
+    ) -> BoxFuture<'a, Result<()>>;
     /// Like [`Definitions::declare_queue`], but for a subscription to a topic of `topic_namespace`.
     /// The subscription is deleted with either namespace.
     fn declare_subscription<'a>(
@@ -86,6 +103,10 @@ pub trait Definitions: Send + Sync + 'static {
     /// Looks an entry up for the adapter's own use, without authorization, in metadata that may be
     /// stale. To wait for fresh metadata, make a call such as [`Definitions::queue`] first.
     fn find_queue(&self, namespace: &str, name: &str) -> Option<Arc<Queue>>;
+    /// Like [`Definitions::find_queue`], but returns all queues that belong to `parent`.
+    fn children(&self, namespace: &str, parent: &Parent) -> Vec<Arc<Queue>>;
+    /// Returns whether the user has the permission to delete the queue. The check is not audited.
+    fn may_delete(&self, user: &User, queue: &Queue) -> bool;
     /// Returns whether the user may change the queue with this derived name. The check is not
     /// audited.
     fn may_alter(&self, user: &User, resource: &str) -> bool;
@@ -159,6 +180,9 @@ pub trait Definitions: Send + Sync + 'static {
         name: &'a str,
         is_operator: bool,
     ) -> BoxFuture<'a, Result<()>>;
+    /// Returns the queues that setting these policies would shorten, as far as the user may describe
+    /// them.
+    fn shortened_by(&self, user: &User, policies: Vec<Policy>) -> Vec<Shortened>;
     /// Returns the name of the operator policy that applies to the queue.
     fn operator_policy_of(&self, queue: &Queue) -> Option<String>;
 

@@ -28,6 +28,9 @@ pub enum ForwardResult {
     },
     /// The delivery has failed. In an ordered queue, the later messages of its key wait too.
     Retry { after: Duration, reason: String },
+    /// The message waits, for example for a permission, and the attempt does not count as a
+    /// delivery.
+    Wait { reason: String },
     /// Dead-letters the message with these additional properties. A queue without a dead-letter
     /// target drops it.
     Reject { reason: String, annotations: Table },
@@ -99,11 +102,16 @@ pub trait Forwarders: Send + Sync + 'static {
 
     /// Like [`Queues::publish`](crate::Queues::publish), and also queues a changed copy for each
     /// matching [rule with an action](crate::routing::ACTION_ARGUMENT) of the message's exchange.
+    /// A copy that a full subscription refuses becomes a dead letter of that subscription.
     fn publish_with_actions<'a>(
         &'a self,
         client: &'a Client,
         message: Message,
     ) -> BoxFuture<'a, Result<Publication>>;
+
+    /// Returns the reasons for which the queue's forwarder or its dead letters are held up now. The
+    /// queue must come from [`Definitions`](crate::Definitions), which has authorized the user.
+    fn obstacles<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<Vec<String>>>;
 
     /// Returns the queue's latest forwarding failure under the current leaders. The queue must come
     /// from [`Definitions`](crate::Definitions), which has authorized the user.

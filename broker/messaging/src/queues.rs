@@ -123,6 +123,9 @@ pub struct ConsumerOptions {
     /// Whether the consumer owns message groups, as in JMS. Among the consumers with this option,
     /// the messages with one key go to one consumer for as long as it lasts.
     pub owns_groups: bool,
+    /// The exchange that the client has subscribed to by way of the queue. The consumer ends when
+    /// its user loses Read on that exchange.
+    pub exchange: Option<String>,
 }
 
 #[derive(Debug)]

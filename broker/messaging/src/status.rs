@@ -1,5 +1,6 @@
 //! Shows a connection to operators and to other connections, and lets them reach it.
 
+use crate::catalog::Protocol;
 use crate::socket::Output;
 use crate::{
     ChannelInfo, Client, Connection, ConnectionInfo, ConsumerInfo, Messaging, Registration, Result,
@@ -17,6 +18,7 @@ use tokio::sync::{Notify, watch};
 #[derive(Debug, Clone, Default)]
 pub struct Negotiated {
     pub protocol: String,
+    pub family: Protocol,
     pub namespace: String,
     pub mechanism: String,
     pub client_properties: Table,
@@ -64,7 +66,7 @@ impl Status {
         });
         let registration = core.register(self.clone()).await?;
         Ok((
-            Arc::new(opened.client(registration.id, session)),
+            Arc::new(opened.client(registration.id, session, negotiated.family)),
             registration,
         ))
     }

@@ -6,12 +6,30 @@ use crate::{Message, Result, Topic};
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
+/// The queues to which a message of a transaction has been routed. The commit authorizes them again.
+#[derive(Debug, Clone, Default)]
+pub struct Targets {
+    pub queues: Vec<QueueId>,
+    /// The keys with which the message has passed through the default exchange.
+    pub names: Vec<String>,
+}
+
+impl Targets {
+    pub fn memory_bytes(&self) -> usize {
+        let names = self
+            .names
+            .iter()
+            .map(|name| size_of::<String>() + name.len());
+        size_of_val(&self.queues[..]) + names.sum::<usize>()
+    }
+}
+
 /// One message of a transaction.
 #[derive(Debug, Clone, Default)]
 pub struct TransactionalMessage {
     pub message: Message,
     /// The result of [`Transactions::route`]. If it is `None`, the commit routes the message.
-    pub targets: Option<Vec<QueueId>>,
+    pub targets: Option<Targets>,
     /// Whether the transaction fails with `NotFound` if the message matches no queue.
     pub needs_route: bool,
 }
@@ -37,7 +55,7 @@ pub trait Transactions: Send + Sync + 'static {
         client: &'a Client,
         message: &'a Message,
         more_keys: &'a [String],
-    ) -> BoxFuture<'a, Result<Vec<QueueId>>>;
+    ) -> BoxFuture<'a, Result<Targets>>;
 
     /// Publishes the messages together, and resolves when consumers can get the messages. They
     /// follow the publishes that were queued before, and keep their order in each queue. Duplicates

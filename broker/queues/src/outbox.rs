@@ -17,6 +17,7 @@ const BATCH_MAX: usize = 1024;
 const LANES_MAX: usize = 256;
 const PARKED_SPANS_MAX: usize = 100_000;
 const RUNNING_LANES_MAX: usize = 4;
+const REASONS_MAX: usize = 4;
 const RETRY_MIN_MS: i64 = 100;
 const RETRY_MAX_MS: i64 = 5_000;
 const REJECTED_RETRY_MAX_MS: i64 = 60_000;
@@ -57,13 +58,15 @@ pub enum Obstacle {
     /// The targets reject these messages, for example for their size. Later ones may pass.
     Rejected(Vec<QueueId>),
     Unrouted,
+    /// The owner of the messages lacks a permission. They are routed again for each attempt.
+    Forbidden,
 }
 
 impl Obstacle {
     pub fn targets(&self) -> Option<&[QueueId]> {
         match self {
             Obstacle::Blocked(targets) | Obstacle::Rejected(targets) => Some(targets),
-            Obstacle::Unrouted => None,
+            Obstacle::Unrouted | Obstacle::Forbidden => None,
         }
     }
 }
@@ -126,6 +129,8 @@ struct Lane {
     /// Whether the messages count as in transit. This is false once an attempt has shown that the
     /// obstacle is more than an unavailable target.
     is_in_transit: bool,
+    /// The explanation of the obstacle for operators.
+    reason: Option<String>,
 }
 
 impl Lane {
@@ -197,6 +202,31 @@ impl Outbox {
         self.new.messages() + waiting.map(Lane::messages).sum::<u64>()
     }
 
+    /// Returns the number of messages that are not in transit, and whose obstacle matches.
+    pub fn stalled(&self, matches: impl Fn(&Obstacle) -> bool) -> u64 {
+        let stalled = self
+            .lanes
+            .iter()
+            .filter(|(obstacle, lane)| !lane.is_in_transit && matches(obstacle));
+        stalled.map(|(_, lane)| lane.messages()).sum()
+    }
+
+    pub fn explain(&mut self, obstacle: &Obstacle, reason: String) {
+        if let Some(lane) = self.lanes.get_mut(obstacle) {
+            lane.reason = Some(reason);
+        }
+    }
+
+    /// Returns why messages wait. A missing permission comes first.
+    pub fn reasons(&self) -> Vec<String> {
+        let all = self
+            .lanes
+            .values()
+            .rev()
+            .filter_map(|lane| lane.reason.clone());
+        all.take(REASONS_MAX).collect()
+    }
+
     /// Gives every lane another attempt at once, because its obstacle may be gone.
     pub fn retry_all(&mut self) {
         for lane in self.lanes.values_mut() {
@@ -259,7 +289,7 @@ impl Outbox {
         let (obstacle, lane) = self.next_retry()?;
         let batch = match obstacle {
             Obstacle::Blocked(_) => lane.batch,
-            Obstacle::Rejected(_) | Obstacle::Unrouted => BATCH_MAX,
+            Obstacle::Rejected(_) | Obstacle::Unrouted | Obstacle::Forbidden => BATCH_MAX,
         };
         (lane.retry_ms <= now_ms).then(|| (Some(obstacle.clone()), batch))
     }

@@ -11,8 +11,8 @@ use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::topic_name::TEMPORARY_QUEUES;
 use tidelog_messaging::catalog::{
-    Binding, ConnectionId, DEFAULT_NAMESPACE, Destination, Exchange, ExchangeKind, QueueDefinition,
-    Storage,
+    Binding, ConnectionId, DEFAULT_NAMESPACE, Destination, Exchange, ExchangeKind, Protocol,
+    QueueDefinition, Storage,
 };
 use tidelog_messaging::{
     Client, Definitions as _, DeleteConditions, Error, Message, Result, Table, User,
@@ -67,6 +67,7 @@ pub fn client(user: &str) -> Client {
         },
         namespace: DEFAULT_NAMESPACE.to_owned(),
         listener: "AMQP".to_owned(),
+        protocol: Protocol::Amqp,
         connection: None,
         account: Default::default(),
     }

@@ -156,6 +156,13 @@ fn print_report(report: &Value, out: &mut impl Write) -> Result<()> {
         let [section, name, vhost, reason] = fields.map(|field| text(&skipped[field]));
         writeln!(out, "skipped: {section} {name} in {vhost}: {reason}")?;
     }
+    for queue in list("shortened") {
+        let [name, vhost, limits] = ["name", "vhost", "limits"].map(|field| text(&queue[field]));
+        writeln!(
+            out,
+            "can lose messages: queue {name} in {vhost} gets {limits}"
+        )?;
+    }
     for user in list("users_needing_password") {
         let user = text(&user);
         writeln!(out, "needs a password from `tidelog user add`: {user}")?;

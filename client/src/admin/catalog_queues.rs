@@ -100,6 +100,13 @@ pub struct DeclaredQueue {
     pub dead_letter_topics: Vec<String>,
     /// The stored settings of the queue's share group that have no effect on a declared queue.
     pub ignored_settings: BTreeMap<String, String>,
+    /// What another protocol has created the queue as, such as `Service Bus topic`.
+    pub role: Option<String>,
+    /// The exchange, topic or queue of the same namespace that the queue belongs to.
+    pub parent: Option<String>,
+    /// The reasons for which the queue's forwarder or its dead letters are held up, such as a
+    /// missing permission. Only [`Admin::describe_queue`] returns them.
+    pub obstacles: Vec<String>,
 }
 
 /// The records and consumers of a declared queue.
@@ -156,6 +163,9 @@ fn declared(queue: &DescribedQueue) -> DeclaredQueue {
         namespace: queue.namespace.to_string(),
         declared_name: queue.declared_name.to_string(),
         is_temporary: queue.is_temporary,
+        role: Some(queue.role.to_string()).filter(|role| !role.is_empty()),
+        parent: Some(queue.parent.to_string()).filter(|name| !name.is_empty()),
+        obstacles: queue.obstacles.iter().map(ToString::to_string).collect(),
         policy: queue.policy.as_ref().map(ToString::to_string),
         settings: queue.settings.iter().filter_map(pair).collect(),
         ignored_settings: queue.ignored_settings.iter().filter_map(pair).collect(),

@@ -9,6 +9,8 @@ use kafka_protocol::protocol::StrBytes;
 
 /// Far above the tags that Kafka assigns.
 pub const TAG: i32 = 10_001;
+/// The empty field of an UpdateFeatures request which accepts that the new level shortens queues.
+pub const SHORTEN_TAG: i32 = 10_040;
 
 pub const DESCRIBE: i8 = 0;
 /// Lists the queues without their settings and counts.
@@ -94,6 +96,12 @@ tables! {
         dead_letter_topics: Vec<StrBytes>, 0+, tag 4;
         /// The stored settings of the queue's share group that have no effect.
         ignored_settings: Vec<QueueSetting>, 0+, tag 5;
+        /// The reasons for which the forwarder or the dead letters are held up.
+        obstacles: Vec<StrBytes>, 0+, tag 6;
+        /// What the queue is for another protocol, and the entry that it belongs to. Either may be
+        /// empty.
+        role: StrBytes, 0+, tag 7;
+        parent: StrBytes, 0+, tag 8;
     }
 
     /// The messages that a queue has discarded for one reason.

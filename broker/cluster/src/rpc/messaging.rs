@@ -152,6 +152,12 @@ pub struct ForwarderStatus {
     /// A time such that no message which was appended up to it is left to forward.
     #[prost(int64, optional, tag = "3")]
     pub finished_ms: Option<i64>,
+    /// Whether no message has been forwarded since the last failure.
+    #[prost(bool, tag = "4")]
+    pub is_failing: bool,
+    /// The reasons for which messages wait in the outbox.
+    #[prost(string, repeated, tag = "5")]
+    pub obstacles: Vec<String>,
 }
 
 /// Takes timed leases, or returns those that the holder has already.

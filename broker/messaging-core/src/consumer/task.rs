@@ -4,7 +4,9 @@ use super::intake::Intake;
 use super::link::{Demand, Link};
 use super::{Allowance, Request, Responder};
 use crate::Core;
+use crate::access::DeliveryPermit;
 use crate::deliveries::{deliveries, memory_bytes};
+use crate::subscribers::Subscribed;
 use crate::target::{UNREACHABLE_TIMEOUT, not_found, unavailable};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -21,8 +23,8 @@ use tidelog_broker_queues::{Notice, partitions_of};
 use tidelog_budget::Charge;
 use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::{
-    Client, ConsumerEvent, ConsumerEvents, ConsumerOptions, Delivery, EndReason, Error, Outcome,
-    Result,
+    Client, ConsumerEvent, ConsumerEvents, ConsumerOptions, Delivery, DeliveryId, EndReason, Error,
+    Outcome, Result,
 };
 use tidelog_values::clock::now_ms;
 use tokio::sync::{mpsc, oneshot};
@@ -35,6 +37,8 @@ const CREDIT_MAX: Allowance = Allowance {
 };
 
 const RECHECK: Duration = Duration::from_millis(20);
+/// How often an idle subscriber of an exchange is authorized again.
+const SUBSCRIBER_CHECK: Duration = Duration::from_secs(2);
 const LAPSED: &str = "the consumer has been out of touch with its leader for too long";
 
 pub struct Identity {
@@ -48,6 +52,7 @@ pub struct Identity {
 pub struct Task {
     core: Core,
     identity: Identity,
+    subscribed: Subscribed,
     since_ms: i64,
     events: ConsumerEvents,
     started: Option<Responder<()>>,
@@ -80,6 +85,7 @@ impl Task {
         let mut intake = Intake::default();
         intake.check_quota(&core, &identity.client);
         Task {
+            subscribed: Subscribed::of(&core, &identity.client, &identity.queue, &identity.options),
             core,
             since_ms: now_ms(),
             events,
@@ -113,6 +119,9 @@ impl Task {
             .open(&self.identity.holder, &groups);
         let mut alarm = pin!(sleep_until(Instant::now()));
         let mut has_handle = true;
+        let Identity { queue, options, .. } = &self.identity;
+        let is_subscriber = self.core.broker.access.is_enabled()
+            && (options.exchange.is_some() || queue.subscribed_exchange().is_some());
         while !self.links.iter().all(Link::has_ended) {
             for at in 0..self.links.len() {
                 if self.links[at].has_lapsed(Instant::now()) {
@@ -126,6 +135,7 @@ impl Task {
                 .iter()
                 .filter(|link| !link.is_closed)
                 .map(Link::next_due)
+                .chain(is_subscriber.then(|| Instant::now() + SUBSCRIBER_CHECK))
                 .min();
             // A link that is overdue is waiting for a reply, so it is checked again after a pause.
             let due = due
@@ -238,8 +248,8 @@ impl Task {
         match request {
             Request::Grant(credit) => self.credit.add(credit),
             Request::Drain(responder) => self.drains.push(responder),
-            Request::Get(responder) => match self.check_read() {
-                Ok(()) => {
+            Request::Get(responder) => match self.permit() {
+                Ok(_) => {
                     self.check();
                     self.intake.check_quota(&self.core, &self.identity.client);
                     self.gets.push_back(responder);
@@ -286,9 +296,16 @@ impl Task {
         (self.links.iter_mut()).for_each(|link| link.return_held(|_| true));
     }
 
-    fn check_read(&self) -> Result<()> {
-        self.core
-            .check_read(&self.identity.client, &self.identity.queue)
+    fn permit(&self) -> Result<DeliveryPermit> {
+        let Identity {
+            client,
+            queue,
+            options,
+            ..
+        } = &self.identity;
+        self.core.with_gate(client, "Consume", |gate| {
+            gate.permit_consumer(queue, client.protocol, options.exchange.as_deref())
+        })
     }
 
     /// Ends the subscription, and the requests that wait, with an error.
@@ -331,7 +348,11 @@ impl Task {
         if !self.is_closing {
             self.follow_growth();
         }
-        if let (true, Err(error)) = (self.is_subscribed, self.check_read()) {
+        if self.is_subscribed
+            && let Err(error) = self
+                .permit()
+                .and_then(|_| self.subscribed.check(&self.core, &self.identity.queue))
+        {
             self.fail(error);
         }
         for at in 0..self.links.len() {
@@ -382,7 +403,12 @@ impl Task {
     }
 
     fn on_get(&mut self, at: usize, mut reply: QueueReply) {
-        let Some(mut found) = self.accept(at, std::mem::take(&mut reply.records)) else {
+        let records = std::mem::take(&mut reply.records);
+        let permit = match self.permit() {
+            Ok(permit) => permit,
+            Err(error) => return self.refuse(at, &records, error),
+        };
+        let Some(mut found) = self.accept(&permit, at, records) else {
             return;
         };
         let found = found.pop();
@@ -404,10 +430,30 @@ impl Task {
         }
     }
 
+    /// Returns records that the client may no longer get, and ends the consumer.
+    fn refuse(&mut self, at: usize, records: &[DeliveredRecord], error: Error) {
+        let link = &mut self.links[at];
+        for record in records {
+            let id = DeliveryId {
+                partition: link.partition,
+                offset: record.offset,
+                count: record.deliveries as u16,
+            };
+            link.hold(id);
+            link.settle(id, Outcome::Unsent);
+        }
+        self.fail(error);
+    }
+
     /// Turns pushed records into deliveries. Returns `None` if there is no memory for them. The
     /// link's next session then returns these records and all later ones to the queue, so that the
     /// messages keep their order.
-    fn accept(&mut self, at: usize, records: Vec<DeliveredRecord>) -> Option<Vec<Delivery>> {
+    fn accept(
+        &mut self,
+        permit: &DeliveryPermit,
+        at: usize,
+        records: Vec<DeliveredRecord>,
+    ) -> Option<Vec<Delivery>> {
         if records.is_empty() {
             return Some(Vec::new());
         }
@@ -417,7 +463,7 @@ impl Task {
             link.has_refused = true;
             return None;
         };
-        Some(deliveries(link.partition, records, charge))
+        Some(deliveries(permit, link.partition, records, charge))
     }
 
     fn on_notice(&mut self, notice: Notice) {
@@ -441,15 +487,23 @@ impl Task {
     }
 
     fn deliver(&mut self, at: usize, push: Push) {
-        let denied = self.check_read().err();
-        let Some(mut deliveries) = self.accept(at, push.records) else {
+        let permit = match self.permit() {
+            Ok(permit) => permit,
+            Err(error) => {
+                for record in &push.records {
+                    self.links[at].spend(record.fields.len() as u64);
+                }
+                return self.refuse(at, &push.records, error);
+            }
+        };
+        let Some(mut deliveries) = self.accept(&permit, at, push.records) else {
             return;
         };
         let link = &mut self.links[at];
         deliveries.retain(|delivery| {
             link.spend(delivery.bytes);
             link.hold(delivery.id);
-            let is_wanted = self.credit.is_left() && denied.is_none() && !self.is_closing;
+            let is_wanted = self.credit.is_left() && !self.is_closing;
             match is_wanted {
                 true => self.credit.spend(delivery.bytes),
                 false => link.settle(delivery.id, Outcome::Unsent),
@@ -458,9 +512,6 @@ impl Task {
         });
         if !deliveries.is_empty() {
             self.emit(ConsumerEvent::Deliveries(deliveries));
-        }
-        if let Some(error) = denied {
-            self.fail(error);
         }
     }
 }

@@ -12,14 +12,14 @@ use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::OwnerRecord;
 use tidelog_broker_queues::partitions_of;
-use tidelog_messaging::catalog::{ConnectionId, Kind, Queue, QueueKind, Storage};
+use tidelog_messaging::catalog::{ConnectionId, Kind, Queue, QueueKind, Storage, Use};
 use tidelog_messaging::{
     Client, Cursor, DeleteConditions, Error, QueueCounts, Queues as _, Result, Streams as _,
 };
 use tidelog_replication::tasks;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Waits until the queue's dead letters have reached the targets that accept them. A partition
+/// Waits until the queue's dead letters have reached their targets. A partition
 /// without a leader does not prevent the deletion, because that may be the only way to repair the
 /// queue.
 async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
@@ -29,8 +29,17 @@ async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
     let deadline = Instant::now() + UNREACHABLE_TIMEOUT;
     let flush = |partition| async move {
         while let Ok(reply) = core.request(queue, partition, QueueCall::Flush(())).await
-            && let Some(counts) = reply.counts.filter(|c| c.waiting_dead_letters > 0)
+            && let Some(counts) = reply
+                .counts
+                .filter(|c| c.waiting_dead_letters + c.delayed > 0)
         {
+            if counts.delayed > 0 {
+                return Err(Error::Invalid(format!(
+                    "queue '{}' has {} dead letters that wait for a full target or for a permission; \
+                     purge the queue to discard them",
+                    queue.definition.name, counts.delayed
+                )));
+            }
             if Instant::now() >= deadline {
                 let reason = format!(
                     "{} dead letters wait for a target that is unavailable; purge the queue to \
@@ -94,7 +103,13 @@ pub async fn delete(
         return Ok(0);
     };
     check_owner(client, queue)?;
-    flush_dead_letters(core, queue).await?;
+    core.check_use(client, queue, Use::Delete)?;
+    match flush_dead_letters(core, queue).await {
+        Err(Error::Invalid(_)) if conditions.if_empty => {
+            return Err(Error::NotEmpty(name.to_owned()));
+        }
+        flushed => flushed?,
+    }
     let counts = if conditions.if_unused || conditions.if_empty {
         match count_for_deletion(core, queue, conditions).await {
             Err(Error::NotFound { .. }) => return Ok(0),

@@ -1,6 +1,6 @@
 //! Declares and deletes exchanges and bindings.
 
-use super::{contended, limits, rules};
+use super::{contended, limits, reserved, rules};
 use crate::Core;
 use crate::access::{Subject, check_owner, forbidden, not_found};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, DeleteExchange};
 use tidelog_broker_metadata::metadata::catalog::records::{BindingRecord, ExchangeRecord};
 use tidelog_messaging::catalog::{
-    Binding, Destination, Exchange, Kind, QueueKind, is_built_in_exchange,
+    Binding, Destination, Exchange, Kind, QueueKind, Use, is_built_in_exchange,
 };
 use tidelog_messaging::{Client, Declared, Result};
 use tokio::time::Instant;
@@ -65,6 +65,7 @@ async fn create(
     let mut log = None;
     if exchange.is_logged {
         let resource = storage::unused_resource(image, namespace, name);
+        reserved::check_free(core, &resource)?;
         log = storage::plan(cluster, &resource, &QueueKind::Queue, 1)?;
         if log.is_none() {
             return Ok(Proposed::Stale);
@@ -106,6 +107,9 @@ pub async fn delete(core: &Core, client: &Client, name: &str, if_unused: bool) -
     if image.catalog.exchange(&client.namespace, name).is_none() {
         core.confirm_unchanged(&image).await;
         return Ok(());
+    }
+    if let Some(topic) = rules::topic_of(&image.catalog, &client.namespace, name) {
+        core.check_use(client, topic, Use::Delete)?;
     }
     let delete = CatalogChange::DeleteExchange(DeleteExchange {
         namespace: client.namespace.clone(),
@@ -156,6 +160,13 @@ pub async fn set_binding(
     if is_unchanged {
         core.confirm_unchanged(&image).await;
         return Ok(());
+    }
+    // The bindings between a topic and its subscriptions are part of those subscriptions.
+    if let Destination::Queue(name) = &binding.destination
+        && let Some(queue) = image.catalog.queue(&binding.namespace, name)
+        && queue.subscribed_exchange() == Some(&binding.source)
+    {
+        core.check_use(client, queue, Use::Change)?;
     }
     Box::pin(rules::await_earlier_messages(core, &image, &binding)).await?;
     let record = BindingRecord {

@@ -5,7 +5,9 @@ mod deletion;
 mod exchanges;
 mod limits;
 mod namespaces;
+mod owners;
 mod queues;
+mod reserved;
 mod rules;
 
 use super::Core;
@@ -25,11 +27,12 @@ use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_messaging::catalog::{
-    Binding, ConnectionId, DEFAULT_NAMESPACE, Destination, Exchange, Policy, Queue,
+    Binding, ConnectionId, DEFAULT_NAMESPACE, Destination, Exchange, Parent, Policy, Queue,
     QueueDefinition, QueueSettings, namespace_prefix,
 };
 use tidelog_messaging::{
-    Client, Declared, Definitions, DeleteConditions, Error, Result, Table, Topic, Topics as _, User,
+    Client, Declared, Definitions, DeleteConditions, Error, Result, Shortened, Table, Topic,
+    Topics as _, User,
 };
 use tokio::sync::RwLock;
 
@@ -126,6 +129,14 @@ impl Definitions for Core {
         self.declare_subscription(client, definition, &client.namespace)
     }
 
+    fn check_declaration<'a>(
+        &'a self,
+        client: &'a Client,
+        definition: QueueDefinition,
+    ) -> BoxFuture<'a, Result<()>> {
+        queues::check_declaration(self, client, definition).boxed()
+    }
+
     fn declare_subscription<'a>(
         &'a self,
         client: &'a Client,
@@ -163,6 +174,17 @@ impl Definitions for Core {
     fn find_queue(&self, namespace: &str, name: &str) -> Option<Arc<Queue>> {
         let image = self.broker.cluster.metadata.load();
         image.catalog.queue(namespace, name).cloned()
+    }
+
+    fn children(&self, namespace: &str, parent: &Parent) -> Vec<Arc<Queue>> {
+        let image = self.broker.cluster.metadata.load();
+        let all = image.catalog.queues_in(namespace);
+        let children = all.filter(|queue| queue.definition.parent.as_ref() == Some(parent));
+        blocking(|| children.cloned().collect())
+    }
+
+    fn may_delete(&self, user: &User, queue: &Queue) -> bool {
+        self.may(user, Operation::Delete, &Subject::of(queue))
     }
 
     fn may_alter(&self, user: &User, resource: &str) -> bool {
@@ -280,6 +302,21 @@ impl Definitions for Core {
         is_operator: bool,
     ) -> BoxFuture<'a, Result<()>> {
         namespaces::delete_policy(self, client, name, is_operator).boxed()
+    }
+
+    fn shortened_by(&self, user: &User, mut policies: Vec<Policy>) -> Vec<Shortened> {
+        // The work is that of setting the policies, so it needs the same permission.
+        policies.retain(|policy| {
+            self.is_allowed(
+                user,
+                namespaces::operation_for(policy.is_operator),
+                (ResourceType::Cluster, CLUSTER),
+            )
+        });
+        let image = self.broker.cluster.metadata.load_full();
+        let mut all = blocking(|| image.catalog.shortened_by(policies));
+        all.retain(|it| self.may_describe(user, &it.queue.resource));
+        all
     }
 
     fn operator_policy_of(&self, queue: &Queue) -> Option<String> {

@@ -73,7 +73,7 @@ pub async fn delete(core: &Core, client: &Client) -> Result<()> {
 
 /// Returns the operation that a change of a policy needs. An operator policy restricts the users
 /// who may set the other policies, so it needs a different permission.
-fn operation_for(is_operator: bool) -> Operation {
+pub fn operation_for(is_operator: bool) -> Operation {
     if is_operator {
         Operation::Alter
     } else {

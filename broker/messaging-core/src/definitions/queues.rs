@@ -1,6 +1,7 @@
 //! Declares and changes queues.
 
-use super::{contended, limits};
+use super::exchanges::{Bound, set_binding};
+use super::{contended, limits, owners, reserved};
 use crate::Core;
 use crate::access::{Subject, check_owner, not_found};
 use std::sync::Arc;
@@ -10,13 +11,12 @@ use tidelog_broker_cluster::controller::changes::wait_for_leaders;
 use tidelog_broker_cluster::rpc::QueueCall;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::access::Access;
-use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
 use tidelog_broker_queues::{group_settings, partitions_of};
 use tidelog_messaging::catalog::{
-    Forwarding, Kind, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings, Storage,
+    Binding, Destination, Kind, Parent, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings,
+    Role, Storage, TOPIC_EXCHANGE, Use, topic_key, virtual_topic,
 };
 use tidelog_messaging::{Client, Declared, Error, Queues as _, Result, Table};
 use tidelog_replication::tasks;
@@ -38,6 +38,14 @@ pub async fn declare(
     if let Some(forwarding) = &mut definition.settings.forwarding {
         forwarding.owner = Some(client.user.clone());
     }
+    if virtual_topic(&definition.name).is_some()
+        && definition.kind == QueueKind::Queue
+        && definition.subscription.is_none()
+    {
+        definition
+            .parent
+            .get_or_insert_with(|| Parent::Exchange(TOPIC_EXCHANGE.to_owned()));
+    }
     let Some(owner) = definition.owner else {
         return find_or_create(core, client, &definition, topic_namespace).await;
     };
@@ -57,6 +65,19 @@ pub async fn declare(
     task.await.unwrap_or_else(stopped)
 }
 
+pub async fn check_declaration(
+    core: &Core,
+    client: &Client,
+    mut definition: QueueDefinition,
+) -> Result<()> {
+    definition.namespace.clone_from(&client.namespace);
+    let image = core.image().await?;
+    match image.catalog.queue(&client.namespace, &definition.name) {
+        Some(entry) => core.authorize_redeclaration(client, DECLARE, &Subject::of(entry)),
+        None => plan(core, client, &image, &definition, &client.namespace).map(drop),
+    }
+}
+
 async fn find_or_create(
     core: &Core,
     client: &Client,
@@ -72,6 +93,13 @@ async fn find_or_create(
                 core.authorize_redeclaration(client, DECLARE, &Subject::of(&entry))?;
                 check_owner(client, &entry)?;
                 core.confirm_unchanged(&image).await;
+                Box::pin(owners::after_redeclaration(
+                    core,
+                    client,
+                    &image,
+                    (&entry, definition),
+                ))
+                .await?;
                 match note_redeclaration(core, &image, &entry).await {
                     Err(Error::NotFound { .. }) if Instant::now() < deadline => continue,
                     noted => noted?,
@@ -80,6 +108,9 @@ async fn find_or_create(
                 && let Some(topic) = image.topic(&entry.resource)
             {
                 wait_for_leaders(cluster, topic, 0, LEADER_WAIT).await;
+            }
+            if is_new {
+                Box::pin(bind_virtual_topic(core, client, &entry)).await?;
             }
             if entry.definition.subscription.is_some() {
                 // Each leader fixes the subscription's start when it first opens it.
@@ -92,6 +123,27 @@ async fn find_or_create(
         }
         is_new =
             create(core, client, &image, definition, topic_namespace).await? == Proposed::Changed;
+    }
+}
+
+/// Binds a new queue of a virtual topic, if its creator may do that.
+async fn bind_virtual_topic(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
+    let name = &queue.definition.name;
+    let Some(topic) =
+        virtual_topic(name).filter(|_| queue.subscribed_exchange() == Some(TOPIC_EXCHANGE))
+    else {
+        return Ok(());
+    };
+    let binding = Binding {
+        namespace: client.namespace.clone(),
+        source: TOPIC_EXCHANGE.to_owned(),
+        destination: Destination::Queue(name.clone()),
+        key: topic_key(topic),
+        arguments: Table::new(),
+    };
+    match set_binding(core, client, binding, Bound::WhileAllowed).await {
+        Err(Error::Forbidden { .. }) => Ok(()),
+        bound => bound,
     }
 }
 
@@ -150,6 +202,8 @@ fn plan(
         topic_id: adopted.map_or([0; 16], |topic| topic.id.into_bytes()),
         storage: adopted.map_or(Storage::Own, |_| Storage::Adopted),
     };
+    queue.definition.dead_letter_owner =
+        owners::are_stored(core, image).then(|| client.user.clone());
     let subject = Subject::of(&queue);
     core.authorize(client, DECLARE, Operation::Create, &subject)?;
     if definition.subscription.is_some()
@@ -159,8 +213,20 @@ fn plan(
         // The queue takes over the share group of its name, and its settings can discard messages.
         core.authorize_read(client, DECLARE, &subject)?;
     }
-    let target = (&image.catalog, &definition.settings);
-    authorize_dead_letters(core, client, DECLARE, &subject, target)?;
+    core.with_gate(client, DECLARE, |gate| {
+        if definition.role == Role::ServiceBusSubscription
+            && let Some(topic) = queue.subscribed_exchange()
+        {
+            // Its rules will need these permissions.
+            gate.authorize(
+                Operation::Read,
+                &Subject::exchange(&image.catalog, namespace, topic),
+            )?;
+            gate.authorize(Operation::Write, &subject)?;
+        }
+        gate.authorize_dead_letters(&queue)?;
+        gate.authorize_relay(definition)
+    })?;
     if definition.subscription.is_some() {
         subscribe(image, &mut queue, topic_namespace)?;
     }
@@ -203,6 +269,9 @@ async fn create(
 ) -> Result<Proposed> {
     let cluster = &core.broker.cluster;
     let mut queue = plan(core, client, image, definition, topic_namespace)?;
+    if reserved::provide_topic(core, (client, DECLARE), &queue).await? {
+        return Ok(Proposed::Stale);
+    }
     let (mut topic, mut reservation) = (None, None);
     if definition.is_temporary {
         let charge = |partitions| core.partitions_throttle(client, partitions);
@@ -236,27 +305,6 @@ async fn create(
         core.record_change(client, DECLARE, entry, (requested, &result));
     }
     result
-}
-
-/// Authorizes the client for the queue's dead-letter target, because the broker will move dead
-/// letters there on the client's behalf.
-fn authorize_dead_letters(
-    core: &Core,
-    client: &Client,
-    api: &str,
-    queue: &Subject,
-    (catalog, settings): (&Catalog, &QueueSettings),
-) -> Result<()> {
-    let key = settings.dead_letter_routing_key.as_deref();
-    let topic = settings.dead_letter_topic.as_ref();
-    let namespace = topic.map_or(&client.namespace, |topic| &topic.namespace);
-    let target = match (settings.dead_letter_exchange.as_deref(), key) {
-        (None, _) => return Ok(()),
-        (Some(""), Some(key)) => Subject::routed_queue(catalog, namespace, key),
-        (Some(name), _) => Subject::exchange(catalog, namespace, name),
-    };
-    core.authorize(client, api, Operation::Read, queue)?;
-    core.authorize(client, api, Operation::Write, &target)
 }
 
 pub async fn describe(core: &Core, client: &Client, name: &str) -> Result<Arc<Queue>> {
@@ -294,28 +342,6 @@ pub async fn alter(
     Err(contended(name))
 }
 
-/// Sets the owner of the queue's forwarding. A forwarder has the permissions of the user who last
-/// set its handler or parameters, or who resumed it after its owner was removed.
-fn set_owner(
-    client: &Client,
-    access: &Access,
-    earlier: &QueueSettings,
-    settings: &mut QueueSettings,
-) {
-    let Some(new) = &mut settings.forwarding else {
-        return;
-    };
-    let same = earlier.forwarding.as_ref().filter(|old| {
-        let is_orphan = (old.owner.as_ref()).is_some_and(|owner| access.is_removed(&owner.name, 0))
-            || (old.pause.as_ref())
-                .is_some_and(|reason| reason.starts_with(Forwarding::OWNER_REMOVED));
-        let is_resumed = old.pause.is_some() && new.pause.is_none();
-        (&old.handler, &old.parameters) == (&new.handler, &new.parameters)
-            && !(is_orphan && is_resumed)
-    });
-    new.owner = same.map_or_else(|| Some(client.user.clone()), |old| old.owner.clone());
-}
-
 pub async fn update(
     core: &Core,
     client: &Client,
@@ -329,8 +355,16 @@ pub async fn update(
     let queue = image.catalog.queue_by_id(current.id);
     let queue = queue.ok_or_else(|| not_found(Kind::Queue, name))?;
     check_owner(client, queue)?;
-    set_owner(client, &image.access, earlier, &mut settings);
-    if queue.definition.settings == settings && queue.definition.attributes == attributes {
+    core.check_use(client, queue, Use::Change)?;
+    owners::set_forwarder(core, client, &image, (current, &mut settings));
+    let mut changed = current.clone();
+    changed.definition.settings = settings.clone();
+    let owner = owners::takes_dead_letters(core, client, &image, (current, &changed))
+        .then_some(&client.user);
+    if queue.definition.settings == settings
+        && queue.definition.attributes == attributes
+        && owner.is_none()
+    {
         core.confirm_unchanged(&image).await;
         return Ok(true);
     }
@@ -346,12 +380,17 @@ pub async fn update(
             return Err(Error::Invalid(reason));
         }
         limits::check_settings(&settings)?;
-        authorize_dead_letters(core, client, ALTER, &subject, (&image.catalog, &settings))?;
+        core.with_gate(client, ALTER, |gate| gate.authorize_dead_letters(&changed))?;
     }
     if settings.forwarding.is_some() {
         core.authorize_read(client, ALTER, &subject)?;
     }
-    let update = CatalogChange::update(current, &settings, &attributes);
+    if settings.forwarding != earlier.forwarding {
+        core.with_gate(client, ALTER, |gate| {
+            gate.authorize_relay(&changed.definition)
+        })?;
+    }
+    let update = CatalogChange::update_with_owner(current, &settings, &attributes, owner);
     let result = match change_as(&core.broker.cluster, &client.user.name, (update, None)).await {
         Ok(Proposed::Stale) => return Ok(false),
         result => result.map(|_| true),

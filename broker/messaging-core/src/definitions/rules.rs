@@ -8,12 +8,19 @@ use crate::target::{UNREACHABLE_TIMEOUT, unavailable};
 use tidelog_broker_cluster::controller::catalog::RETRY_BACKOFF;
 use tidelog_broker_cluster::rpc::{DeliveredRecord, PeekCall, PeekedState, QueueCall, StreamRead};
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_queues::partitions_of;
 use tidelog_messaging::Result;
 use tidelog_messaging::catalog::{Binding, Queue};
 use tokio::time::{Instant, sleep};
 
 const PEEKED_MAX: u32 = 64;
+
+/// Returns the topic that forwards its messages to this exchange.
+pub fn topic_of<'a>(catalog: &'a Catalog, namespace: &str, exchange: &str) -> Option<&'a Queue> {
+    let queue = catalog.queue(namespace, exchange)?;
+    queue.is_service_bus_topic().then_some(queue)
+}
 
 /// Waits until the topic has forwarded the messages that it has accepted. Returns at once unless
 /// the binding is a rule of a topic.
@@ -22,8 +29,7 @@ pub async fn await_earlier_messages(
     image: &MetadataImage,
     binding: &Binding,
 ) -> Result<()> {
-    let topic = image.catalog.queue(&binding.namespace, &binding.source);
-    if let Some(topic) = topic.filter(|queue| queue.is_service_bus_topic()) {
+    if let Some(topic) = topic_of(&image.catalog, &binding.namespace, &binding.source) {
         let deadline = Instant::now() + UNREACHABLE_TIMEOUT;
         for partition in partitions_of(image, topic) {
             await_partition(core, (topic, partition), deadline).await?;

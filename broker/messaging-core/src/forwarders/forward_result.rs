@@ -1,6 +1,7 @@
 //! Gets a forwarder's forward result for one message, and carries it out.
 
 use crate::Core;
+use crate::access::DeliveryPermit;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::controller::catalog::change;
@@ -21,6 +22,8 @@ pub struct Assignment {
     pub forwarding: Forwarding,
     pub forwarder: Arc<dyn Forwarder>,
     pub owner: Client,
+    /// The permit for the messages of one round.
+    pub permit: DeliveryPermit,
 }
 
 fn shortened(reason: &str) -> Option<String> {
@@ -59,6 +62,10 @@ impl Assignment {
                         shortened(&reason),
                     );
                 }
+                ForwardResult::Wait { reason } => {
+                    sleep(RETRY_PAUSE).await;
+                    return (settle(Outcome::Unsent), shortened(&reason));
+                }
                 ForwardResult::Pause { reason } => {
                     let paused = Forwarding {
                         pause: shortened(&reason),
@@ -76,8 +83,9 @@ impl Assignment {
                     match self.copy(core, &queue, *message).await {
                         Ok(()) => ForwardResult::Done,
                         Err(error @ (Error::Unavailable(_) | Error::Overflow(_))) => {
-                            sleep(RETRY_PAUSE).await;
-                            return (settle(Outcome::Unsent), shortened(&error.to_string()));
+                            ForwardResult::Wait {
+                                reason: error.to_string(),
+                            }
                         }
                         Err(error) => self.forwarder.copy_failed(&error),
                     }

@@ -97,6 +97,21 @@ impl Forwarders for Core {
         handlers.insert(handler, forwarder);
     }
 
+    fn obstacles<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let (forwarding, mut all) = (queue.settings.forwarding.as_ref(), BTreeSet::new());
+            let pause = forwarding.and_then(|it| it.pause.as_ref());
+            all.extend(pause.map(|reason| format!("the forwarder is paused: {reason}")));
+            for status in statuses(self, queue).await? {
+                if status.is_failing && forwarding.is_some() && pause.is_none() {
+                    all.insert(format!("the forwarder fails: {}", status.failure));
+                }
+                all.extend(status.obstacles);
+            }
+            Ok(all.into_iter().collect())
+        })
+    }
+
     fn last_failure<'a>(
         &'a self,
         queue: &'a Arc<Queue>,

@@ -23,7 +23,7 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_queues::{Engine, QueuePartition, partitions_of, served_replica};
 use tidelog_budget::Account;
-use tidelog_messaging::catalog::{Forwarding, Queue};
+use tidelog_messaging::catalog::{Forwarding, Protocol, Queue, Use};
 use tidelog_messaging::{Client, Delivery, DeliveryId, LeaseChange, LeaseToken};
 use tidelog_values::clock::now_ms;
 use tokio::sync::Notify;
@@ -171,6 +171,7 @@ impl Task {
         self.held.remove(&token.delivery);
         self.unsettled
             .extend(changes.iter().map(|change| encoded(&token, change)));
+        self.status.is_failing = false;
         if let Some(reason) = failure {
             self.note_failure(reason);
         }
@@ -178,6 +179,7 @@ impl Task {
 
     fn note_failure(&mut self, reason: String) {
         (self.status.failed_ms, self.status.failure) = (now_ms(), reason);
+        self.status.is_failing = true;
     }
 
     /// Returns the assignment for the queue, or `None` if the forwarding is paused, held or
@@ -207,20 +209,31 @@ impl Task {
                 .clone()
                 .ok_or("the forwarder has no owner")?,
             namespace: queue.definition.namespace.clone(),
+            protocol: queue.definition.role.protocol().unwrap_or(Protocol::Kafka),
             listener: LISTENER.to_owned(),
             connection: None,
             account: self.account.clone(),
         };
         let principal = Principal::named(&owner.user.name);
         (self.account).set_owner(budget::owner_of(&principal, owner.user.address.ip()));
+        let name = &owner.user.name;
+        let explain = |error| format!("{error} for its owner User:{name}");
+        // The roles that keep consumers away do so for the sake of this forwarder.
+        let permit = self
+            .core
+            .permit_delivery(&owner, queue, Use::Browse)
+            .map_err(explain)?;
+        let image = self.core.broker.cluster.metadata.load();
         self.core
-            .check_read(&owner, queue)
-            .map_err(|error| error.to_string())?;
+            .gate(&image, &owner.user)
+            .authorize_relay(&queue.definition)
+            .map_err(explain)?;
         Ok(Some(Arc::new(Assignment {
             queue: queue.clone(),
             forwarding: forwarding.clone(),
             forwarder,
             owner,
+            permit,
         })))
     }
 
@@ -276,7 +289,7 @@ impl Task {
             usage.record_fetch(bytes)
         });
         let charge = self.account.allocated(memory_bytes(&round.records));
-        for delivery in deliveries(self.key.1, round.records, charge) {
+        for delivery in deliveries(&assignment.permit, self.key.1, round.records, charge) {
             self.start(assignment.clone(), round.generation, delivery);
         }
         if round.is_finished {

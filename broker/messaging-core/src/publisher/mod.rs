@@ -10,6 +10,7 @@ mod split;
 pub(super) use sink::{Sink, SinkId};
 
 use super::Core;
+use super::access::WritePermit;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
@@ -137,12 +138,12 @@ impl Core {
     /// committed.
     pub(super) async fn enqueue(
         &self,
-        queue: &Arc<Queue>,
+        queue: &WritePermit,
         (message, fields): (&Message, &[u8]),
         account: &Account,
     ) -> impl Future<Output = Result<()>> + Send + use<> {
         let publisher = self.publisher(
-            Sink::Queue(queue.clone()),
+            queue.clone().convert(),
             self.choose_partition(queue, message),
         );
         let permits = publisher.reserve(account, fields.len()).await;
@@ -160,11 +161,11 @@ impl Core {
     /// Like [`Core::enqueue`], but for a plain topic. The result is the offset.
     pub(super) async fn enqueue_to_topic(
         &self,
-        (topic, partition): (&Topic, usize),
+        (topic, partition): (WritePermit<Topic>, usize),
         fields: &[u8],
         account: &Account,
     ) -> BoxFuture<'static, Result<i64>> {
-        let publisher = self.publisher(Sink::Topic(topic.clone()), partition as i32);
+        let publisher = self.publisher(topic.convert(), partition as i32);
         let permits = publisher.reserve(account, fields.len()).await;
         let (outcome, index) = publisher.add(&[fields], Packing::default(), permits);
         Box::pin(outcome.map(move |outcome| offset_of(&outcome.map_err(stopped)?, index)))
@@ -175,7 +176,7 @@ impl Core {
     pub(super) async fn enqueue_for(
         &self,
         addressee: QueueId,
-        (sink, partition): (Sink, i32),
+        (sink, partition): (WritePermit<Sink>, i32),
         fields: &[u8],
         account: &Account,
     ) -> BoxFuture<'static, Result<i64>> {
@@ -193,12 +194,12 @@ impl Core {
     /// Like [`Core::enqueue_to_topic`], but for several messages.
     pub(super) async fn enqueue_to_stream(
         &self,
-        stream: &Stream,
+        (topic, stream): (WritePermit<Topic>, &Stream),
         records: &[Bytes],
         is_atomic: bool,
         account: &Account,
     ) -> BoxFuture<'static, Vec<Result<EntryId>>> {
-        let publisher = self.publisher(Sink::Topic(stream.topic.clone()), stream.partition as i32);
+        let publisher = self.publisher(topic.convert(), stream.partition as i32);
         let bytes = records.iter().map(Bytes::len).sum();
         let permits = publisher.reserve(account, bytes).await;
         let records: Vec<&[u8]> = records.iter().map(|fields| &fields[..]).collect();
@@ -225,12 +226,12 @@ impl Core {
     /// Appends the encoded messages in one batch, and returns their offsets.
     pub(super) async fn append_together(
         &self,
-        (queue, partition): (&Arc<Queue>, i32),
+        (queue, partition): (&WritePermit, i32),
         messages: &[&[u8]],
         has_ids: bool,
         account: &Account,
     ) -> Vec<Result<i64>> {
-        let publisher = self.publisher(Sink::Queue(queue.clone()), partition);
+        let publisher = self.publisher(queue.clone().convert(), partition);
         let bytes = messages.iter().map(|fields| fields.len()).sum();
         let permits = publisher.reserve(account, bytes).await;
         let (outcome, first) = publisher.add(
@@ -251,7 +252,7 @@ impl Core {
     /// Queues records for one batch, which the partition accepts or rejects as a whole.
     pub(super) async fn enqueue_batch(
         &self,
-        (sink, partition): (Sink, i32),
+        (sink, partition): (WritePermit<Sink>, i32),
         records: &[Bytes],
         account: &Account,
     ) -> BoxFuture<'static, Result<()>> {
@@ -301,7 +302,7 @@ impl Core {
 
     /// Returns the publisher for a partition. Its task keeps running while the caller holds the
     /// result.
-    fn publisher(&self, sink: Sink, partition: i32) -> Arc<Publisher> {
+    fn publisher(&self, sink: WritePermit<Sink>, partition: i32) -> Arc<Publisher> {
         let mut all = self.publishers.all.lock();
         let publisher = all.entry((sink.id(), partition)).or_insert_with(|| {
             let publisher = Arc::new(Publisher {
@@ -312,7 +313,7 @@ impl Core {
             self.spawn(sender::run(
                 self.clone(),
                 publisher.clone(),
-                sink,
+                Sink::clone(&sink),
                 partition,
             ));
             publisher

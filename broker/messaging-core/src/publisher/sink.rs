@@ -23,6 +23,18 @@ pub enum SinkId {
     Topic([u8; 16]),
 }
 
+impl From<Arc<Queue>> for Sink {
+    fn from(queue: Arc<Queue>) -> Sink {
+        Sink::Queue(queue)
+    }
+}
+
+impl From<Topic> for Sink {
+    fn from(topic: Topic) -> Sink {
+        Sink::Topic(topic)
+    }
+}
+
 impl Sink {
     pub fn id(&self) -> SinkId {
         match self {

@@ -3,17 +3,16 @@
 use super::API;
 use super::history::preferred_original;
 use crate::Core;
-use crate::access::forbidden;
+use crate::access::WritePermit;
 use crate::publish::stored_in;
 use crate::publisher::Sink;
 use crate::target::{not_found, unavailable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::{Offsets, QueueOperation, SharePartitionRequest};
-use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_services::shares::leaders::call_leaders;
-use tidelog_messaging::catalog::{DEAD_LETTER_REASON, Kind, Queue};
+use tidelog_messaging::catalog::{DEAD_LETTER_REASON, Queue, Use};
 use tidelog_messaging::{
     Client, DeadLetters as _, Message, REDRIVE_GROUP_EXTENSION, RedrivenDeadLetters, Result,
     Topics as _, record,
@@ -62,7 +61,7 @@ impl Destination<'_> {
             }
         }
         for (partition, pairs) in by_partition {
-            core.check_read(self.client, queue)?;
+            core.permit_delivery(self.client, queue, Use::Browse)?;
             let offsets = pairs.iter().map(|(_, original)| *original).collect();
             let request = SharePartitionRequest {
                 topic: queue.topic().to_owned(),
@@ -84,21 +83,18 @@ impl Destination<'_> {
 
     async fn copy(&self, messages: Vec<(i64, Message)>, done: &mut Vec<i64>) -> Result<()> {
         let (core, client, queue) = (self.core, self.client, self.queue);
-        if !core.decide(
-            client,
-            API,
-            Operation::Write,
-            (ResourceType::Topic, queue.topic()),
-        ) {
-            return Err(forbidden(Operation::Write, Kind::Queue, queue.topic()));
-        }
-        let sink = match queue.definition.subscription {
-            Some(_) => Sink::Topic(
-                core.find_topic(queue.topic())
-                    .ok_or_else(|| not_found(queue))?,
-            ),
-            None => Sink::Queue(Arc::new(queue.clone())),
-        };
+        let sink: WritePermit<Sink> =
+            core.with_gate(client, API, |gate| match queue.definition.subscription {
+                Some(_) => {
+                    let topic = core
+                        .find_topic(queue.topic())
+                        .ok_or_else(|| not_found(queue))?;
+                    gate.permit_topic_write(&topic).map(WritePermit::convert)
+                }
+                None => gate
+                    .permit_queue_write(Arc::new(queue.clone()))
+                    .map(WritePermit::convert),
+            })?;
         let (mut commits, mut bytes) = (Vec::new(), 0);
         for (offset, mut message) in messages {
             restore(&mut message, queue);

@@ -2,16 +2,14 @@
 //! keeps them.
 
 use crate::Core;
-use crate::access::{check_owner, forbidden};
+use crate::access::{DeliveryPermit, check_owner};
 use std::sync::Arc;
 use tidelog_broker_cluster::partitions::find::find_leader;
 use tidelog_broker_cluster::rpc::Disposition;
-use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_broker_queues::{LogSource, Receive, Record, Source as _};
-use tidelog_messaging::catalog::{Kind, Queue};
+use tidelog_messaging::catalog::{Queue, Use};
 use tidelog_messaging::{Client, Error, Message, Result, StoredDeadLetters, record};
 use tidelog_replication::Partition;
 use tidelog_storage::log::ShareProgress;
@@ -29,6 +27,7 @@ pub struct Store {
     /// The dead-letter queue, if the topic is that of one.
     pub queue: Option<Arc<Queue>>,
     holder: Arc<str>,
+    _permit: DeliveryPermit,
 }
 
 fn not_leader() -> Error {
@@ -43,16 +42,13 @@ impl Store {
         stored: StoredDeadLetters<'_>,
     ) -> Result<Store> {
         let name = stored.topic;
-        if !core.decide(client, api, Operation::Read, (ResourceType::Topic, name))
-            || is_internal(name)
-        {
-            return Err(forbidden(Operation::Read, Kind::Queue, name));
-        }
+        let permit = core.with_gate(client, api, |gate| gate.permit_topic_read(name))?;
         let topic = image.topic(name).ok_or_else(not_leader)?;
         let found = find_leader(&core.broker.cluster, topic, stored.partition, -1);
         let queue = image.catalog.queue_of_group(name);
         Ok(Store {
             core: core.clone(),
+            _permit: permit,
             topic: name.to_owned(),
             partition: found.map_err(|_| not_leader())?.partition,
             queue: queue.filter(|queue| queue.has_share_group()).cloned(),
@@ -65,7 +61,7 @@ impl Store {
         let Some(queue) = &self.queue else {
             return Ok(());
         };
-        self.core.check_read(client, queue)?;
+        self.core.permit_delivery(client, queue, Use::Consume)?;
         check_owner(client, queue)?;
         let refusal = image
             .passive_mirror(&self.topic)

@@ -13,14 +13,20 @@ use async_recursion::async_recursion as boxed;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use origin::Origin;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_queues::{
-    Obstacle, RepublishBatch, RepublishJob, RepublishOutcome, RepublishReport,
+    Obstacle, OutboxMessage, Record, RepublishBatch, RepublishJob, RepublishOutcome,
+    RepublishReport,
 };
 use tidelog_broker_services::dead_letters::signature::SigningKey;
 use tidelog_messaging::catalog::{Overflow, Queue, QueueKind};
-use tidelog_messaging::{DiscardReason, Error, Position, Result, SIGNATURE_EXTENSION, record};
+use tidelog_messaging::{
+    DiscardReason, Error, Message, Position, Result, SIGNATURE_EXTENSION, record,
+};
+use tidelog_storage::log::DeadReason;
+use tidelog_values::clock::now_ms;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -48,6 +54,24 @@ async fn run_job(core: Core, mut job: RepublishJob) {
     }
 }
 
+/// Publishes a message that `source` has refused as its dead letter. Returns whether the targets
+/// have committed it.
+pub(crate) async fn dead_letter_refused(core: &Core, source: &Queue, message: &Message) -> bool {
+    let record = Record {
+        offset: 0,
+        timestamp_ms: now_ms(),
+        fields: record::encode(message),
+    };
+    let batch = RepublishBatch {
+        messages: vec![OutboxMessage {
+            record,
+            reason: Some(DeadReason::Overflow),
+        }],
+        ..RepublishBatch::default()
+    };
+    attempt(core, source, None, batch).await.outcomes == [RepublishOutcome::Committed]
+}
+
 async fn attempt(
     core: &Core,
     source: &Queue,
@@ -62,12 +86,23 @@ async fn attempt(
         }
         sleep(METADATA_RETRY).await;
     };
-    let pending = batch.lane.as_ref().and_then(Obstacle::targets);
+    // The queue may have got another owner since its leader opened it.
+    let current = image
+        .catalog
+        .queue_by_id(source.id)
+        .filter(|it| it.settings == source.settings);
+    let source = current.map_or(source, |current| current);
+    let (mut report, mut failure) = (RepublishReport::default(), None);
     let (mut all, mut bytes) = (Vec::new(), 0);
     for forwarded in batch.messages {
         let (stored, is_dead_letter) = (forwarded.record.clone(), forwarded.reason.is_some());
-        let (mut message, targets) =
-            routes::address((core, &image.catalog), source, forwarded, pending).await;
+        let (mut message, targets) = routes::address(
+            (core, &image),
+            source,
+            forwarded,
+            (batch.lane.as_ref(), &mut report.reasons),
+        )
+        .await;
         match &key {
             Some(key) if is_dead_letter => {
                 let offset = stored.offset;
@@ -99,14 +134,13 @@ async fn attempt(
                         .boxed(),
                 );
             }
-            copies.push((target.clone(), committed));
+            copies.push((Arc::clone(target), committed));
         }
         all.push(targets.map(|_| (copies, message.body.len() as u64)));
     }
-    let (mut report, mut failure) = (RepublishReport::default(), None);
     for copies in all {
         report.outcomes.push(match copies {
-            Ok(copies) => outcome_of(source, copies, &mut failure).await,
+            Ok(copies) => outcome_of(source, copies, &mut failure, &mut report.reasons).await,
             Err(outcome) => outcome,
         });
     }
@@ -132,9 +166,10 @@ async fn outcome_of(
     source: &Queue,
     (copies, body_bytes): (Vec<Sent>, u64),
     failure: &mut Option<Error>,
+    reasons: &mut BTreeMap<Obstacle, String>,
 ) -> RepublishOutcome {
     let (mut pending, mut is_blocked) = (Vec::new(), false);
-    let mut outcome = RepublishOutcome::Committed;
+    let (mut outcome, mut reason) = (RepublishOutcome::Committed, None);
     for (target, committed) in copies {
         let Some(committed) = committed else {
             is_blocked = true;
@@ -162,6 +197,7 @@ async fn outcome_of(
                     _ => true,
                 };
                 pending.push(target.id);
+                reason = Some(routes::explanation(source, &error));
                 if failure.is_none() || matches!(error, Error::Unavailable(_)) {
                     *failure = Some(error);
                 }
@@ -169,9 +205,11 @@ async fn outcome_of(
         }
     }
     pending.sort_unstable();
-    match (pending.is_empty(), is_blocked) {
-        (true, _) => outcome,
-        (false, true) => RepublishOutcome::Waiting(Obstacle::Blocked(pending)),
-        (false, false) => RepublishOutcome::Waiting(Obstacle::Rejected(pending)),
-    }
+    let obstacle = match (pending.is_empty(), is_blocked) {
+        (true, _) => return outcome,
+        (false, true) => Obstacle::Blocked(pending),
+        (false, false) => Obstacle::Rejected(pending),
+    };
+    reasons.extend(reason.map(|reason| (obstacle.clone(), reason)));
+    RepublishOutcome::Waiting(obstacle)
 }

@@ -3,27 +3,78 @@
 use super::deaths::{
     add_death, add_properties, has_too_many_hops, is_cycle, limit_copies, routing_keys,
 };
+use crate::access::{WritePermit, outbox_owner};
 use crate::{Core, route};
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
+use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_queues::{Obstacle, OutboxMessage, RepublishOutcome};
 use tidelog_messaging::catalog::{NAME_BYTES_MAX, PARKING_QUEUE, Queue, QueueId, QueueKind};
-use tidelog_messaging::routing::{Origin, end_delay};
+use tidelog_messaging::routing::{Origin, Route, end_delay};
 use tidelog_messaging::{DiscardReason, Message, record};
 use tidelog_storage::log::DeadReason;
 use tidelog_values::clock::now_ms;
 
 /// The targets, of which there is at least one, or else the message's outcome.
-pub type Targets = Result<Vec<Arc<Queue>>, RepublishOutcome>;
+type Targets<T> = Result<T, RepublishOutcome>;
 
-/// Returns the message as its targets get it, and those targets. `pending` has the targets that an
-/// earlier attempt has not reached.
+/// Says for operators why the queue's messages wait.
+pub fn explanation(source: &Queue, cause: impl Display) -> String {
+    match source.definition.kind {
+        QueueKind::Forwarder { .. } => format!("due messages wait: {cause}"),
+        _ => format!("dead letters wait: {cause}"),
+    }
+}
+
+/// Returns the message as its targets get it, and the permits for those targets. `lane` is the
+/// obstacle that an earlier attempt has met, and `reasons` gets the explanation of a new one.
 pub async fn address(
+    (core, image): (&Core, &MetadataImage),
+    source: &Queue,
+    forwarded: OutboxMessage,
+    (lane, reasons): (Option<&Obstacle>, &mut BTreeMap<Obstacle, String>),
+) -> (Message, Targets<Vec<WritePermit>>) {
+    let (catalog, pending) = (&image.catalog, lane.and_then(Obstacle::targets));
+    let (message, route) = find_route((core, catalog), source, forwarded, pending).await;
+    if let Err(RepublishOutcome::Waiting(obstacle)) = &route {
+        reasons.insert(obstacle.clone(), explanation(source, "they have no route"));
+    }
+    let permits = route.and_then(|route| {
+        let keys = match parking_queue(catalog, source, &message) {
+            Some(parking) => vec![&*parking.definition.name],
+            None => routing_keys(&message),
+        };
+        let owner = outbox_owner(source);
+        core.gate(image, &owner)
+            .permit_republish(source, route, &keys)
+            .map_err(|error| {
+                // A message that some targets have already stays in the lane of the others.
+                let obstacle = lane
+                    .filter(|_| pending.is_some())
+                    .cloned()
+                    .unwrap_or(Obstacle::Forbidden);
+                reasons.insert(
+                    obstacle.clone(),
+                    explanation(
+                        source,
+                        format_args!("{error} for their owner User:{}", owner.name),
+                    ),
+                );
+                RepublishOutcome::Waiting(obstacle)
+            })
+    });
+    (message, permits)
+}
+
+/// `pending` has the targets that an earlier attempt has not reached.
+async fn find_route(
     (core, catalog): (&Core, &Catalog),
     source: &Queue,
     forwarded: OutboxMessage,
     pending: Option<&[QueueId]>,
-) -> (Message, Targets) {
+) -> (Message, Targets<Route<Arc<Queue>>>) {
     let mut message = record::decode(forwarded.record.fields);
     (message.due_ms, message.dedup_id) = (None, None);
     match forwarded.reason {
@@ -38,9 +89,10 @@ pub async fn address(
         ids.clone()
             .filter_map(|id| catalog.queue_by_id(*id).cloned()),
     );
+    let Route { queues, is_by_name } =
+        route_from((core, catalog), source, forwarded.reason, &message).await;
     if targets.is_empty() {
-        targets = route_from((core, catalog), source, forwarded.reason, &message).await;
-        core.restrict_dead_letters(catalog, source, &mut targets);
+        targets = queues;
         // The pending targets have been deleted. A newer queue may be a replacement, but may also
         // have the message already, unless the route names only one.
         if let Some(deleted) = ids.max().filter(|_| !targets.is_empty()) {
@@ -72,7 +124,13 @@ pub async fn address(
             if left < routed && is_dead_letter {
                 core.broker.metrics.messaging.dropped_dead_letters.inc();
             }
-            return (message, Ok(targets));
+            return (
+                message,
+                Ok(Route {
+                    queues: targets,
+                    is_by_name,
+                }),
+            );
         }
     };
     if is_dead_letter {
@@ -95,27 +153,37 @@ fn waits_for_route(source: &Queue) -> bool {
         || (!source.definition.is_amqp() && declared.dead_letter_exchange.as_deref() == Some(""))
 }
 
+/// Returns the queue for a dead letter that has been passed on too often.
+fn parking_queue<'a>(
+    catalog: &'a Catalog,
+    source: &Queue,
+    message: &Message,
+) -> Option<&'a Arc<Queue>> {
+    let name = source.definition.attribute(PARKING_QUEUE)?.as_str()?;
+    catalog
+        .queue(&source.definition.namespace, name)
+        .filter(|_| has_too_many_hops(&message.deaths))
+}
+
 async fn route_from(
     (core, catalog): (&Core, &Catalog),
     source: &Queue,
     reason: Option<DeadReason>,
     message: &Message,
-) -> Vec<Arc<Queue>> {
-    let definition = &source.definition;
-    if has_too_many_hops(&message.deaths)
-        && let Some(name) = (definition.attribute(PARKING_QUEUE)).and_then(|name| name.as_str())
-        && let Some(parking) = catalog.queue(&definition.namespace, name)
-    {
-        return vec![parking.clone()];
+) -> Route<Arc<Queue>> {
+    if let Some(parking) = parking_queue(catalog, source, message) {
+        return Route {
+            queues: vec![parking.clone()],
+            is_by_name: true,
+        };
     }
-    let topic = source.settings.dead_letter_topic.as_ref();
-    let namespace = topic.map_or(&definition.namespace, |topic| &topic.namespace);
+    let (definition, namespace) = (&source.definition, source.dead_letter_namespace());
     let start = match (&definition.kind, &message.exchange) {
         (QueueKind::Forwarder { exchange }, _) if reason.is_none() => (&**exchange, Origin::Log),
         (_, Some(exchange)) => (&**exchange, Origin::Publisher),
-        (_, None) => return Vec::new(),
+        (_, None) => return Route::bound(Vec::new()),
     };
-    let (from, keys) = ((&**namespace, start), routing_keys(message));
+    let (from, keys) = ((namespace, start), routing_keys(message));
     let account = &core.broker.own_account;
     if let Ok(targets) = route::route(catalog, from, (&keys, message), account).await {
         return targets;
@@ -123,6 +191,11 @@ async fn route_from(
     // A message cannot be refused here, so one that takes too many steps is routed by the start of
     // its first key.
     let first = [&keys[0][..keys[0].floor_char_boundary(NAME_BYTES_MAX)]];
-    let routed = account.work(|| catalog.route(from, (&first, message), usize::MAX));
-    routed.await.unwrap_or_default()
+    let routed = account.work(|| route::trace(catalog, from, (&first, message), usize::MAX));
+    let mut route = routed.await.unwrap_or(Route::bound(Vec::new()));
+    // The shortened key is not authorized, so it must not name a queue.
+    route.queues.retain(|queue| {
+        !route.is_by_name || first[0] == keys[0] || queue.definition.name != first[0]
+    });
+    route
 }

@@ -4,10 +4,10 @@ mod members;
 mod sharing;
 mod streams;
 
-use super::access::{Subject, forbidden, not_found};
+use super::access::{WritePermit, not_found};
 use super::{Core, serve_topic, traces};
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, ready};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,6 @@ use tidelog_broker_cluster::controller::changes::{NewTopic, create_topic};
 use tidelog_broker_cluster::rpc::topics::{AppendOnce, Scan, TopicCall};
 use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
-use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_messaging::catalog::{Kind, Queue};
 use tidelog_messaging::{
     Client, Delivery, Error, LogRecord, Message, MqttDiscard, MqttSkip, Produced, Result, Scanned,
@@ -35,7 +34,11 @@ const SETTINGS: [(&str, &str); 2] = [
 
 impl Core {
     /// Opens a topic that this broker's metadata does not have.
-    async fn open_unknown_topic(&self, name: &str, is_configured: bool) -> Result<Topic> {
+    pub(super) async fn open_unknown_topic(
+        &self,
+        name: &str,
+        is_configured: bool,
+    ) -> Result<Topic> {
         let cluster = &self.broker.cluster;
         let caught_up = cluster.node.catch_up_with_metadata(CATCH_UP_WAIT).await;
         caught_up
@@ -62,6 +65,16 @@ impl Core {
             }
         }
         self.find_topic(name).ok_or(error)
+    }
+
+    /// Authorizes a write to a topic that the client has opened, which the audit log has recorded.
+    pub(super) fn permit_topic_write(
+        &self,
+        client: &Client,
+        topic: &Topic,
+    ) -> Result<WritePermit<Topic>> {
+        self.gate(&self.broker.cluster.metadata.load(), &client.user)
+            .permit_topic_write(topic)
     }
 
     async fn request_topic(
@@ -145,22 +158,14 @@ impl Topics for Core {
     }
 
     fn authorize_topic(&self, client: &Client, name: &str, access: TopicAccess) -> Result<()> {
-        let (api, operation) = match access {
-            TopicAccess::Read => ("Consume", Operation::Read),
-            TopicAccess::Write => ("Publish", Operation::Write),
-        };
-        if is_internal(name) {
-            return Err(forbidden(operation, Kind::Queue, name));
+        match access {
+            TopicAccess::Read => self.with_gate(client, "Consume", |gate| {
+                gate.permit_topic_read(name).map(drop)
+            }),
+            TopicAccess::Write => self.with_gate(client, "Publish", |gate| {
+                gate.authorize_topic(Operation::Write, name)
+            }),
         }
-        let subject = Subject {
-            kind: Kind::Queue,
-            name,
-            resource: name.into(),
-            subscribed: None,
-            namespace: None,
-            permission_name: name,
-        };
-        self.authorize(client, api, operation, &subject)
     }
 
     fn administers_topic(&self, user: &User, name: &str) -> bool {
@@ -181,7 +186,13 @@ impl Topics for Core {
         Box::pin(async move {
             let fields = record::encode(message);
             let throttle = self.charge_publish(client, fields.len());
-            let committed = self.enqueue_to_topic(to, &fields, &client.account).await;
+            let committed = match self.permit_topic_write(client, to.0) {
+                Ok(topic) => {
+                    self.enqueue_to_topic((topic, to.1), &fields, &client.account)
+                        .await
+                }
+                Err(error) => ready(Err(error)).boxed(),
+            };
             Produced {
                 throttle,
                 committed,
@@ -206,9 +217,10 @@ impl Topics for Core {
             .map(|fields| self.charge_publish(client, fields.len()));
         let throttle = delays.max().unwrap_or_default();
         Box::pin(async move {
+            let topic = self.permit_topic_write(client, to.0)?;
             loop {
                 let reply = self
-                    .request_topic(to, TopicCall::AppendOnce(call.clone()))
+                    .request_topic((&topic, to.1), TopicCall::AppendOnce(call.clone()))
                     .await?;
                 if let Some(end) = reply.offsets.first() {
                     return Ok((*end, throttle));

@@ -11,7 +11,8 @@ use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_DOCUMENTS;
 use tidelog_messaging::catalog::{
-    DEFAULT_NAMESPACE, Kind, Queue, QueueDefinition, QueueId, QueueSettings, Storage, Subscription,
+    DEFAULT_NAMESPACE, Kind, Queue, QueueDefinition, QueueId, QueueSettings, Role, Storage,
+    Subscription,
 };
 use tidelog_messaging::{
     Client, Error, MqttDiscard, Queues as _, Result, SeekTarget, SharedSubscription, SharingMember,
@@ -207,6 +208,7 @@ fn plan(
     let definition = QueueDefinition {
         namespace: namespace.to_owned(),
         name: shared.name.clone(),
+        role: Role::MqttSubscription,
         subscription: Some(Subscription {
             topic: topic.name.clone(),
             filter: shared.filter.clone(),

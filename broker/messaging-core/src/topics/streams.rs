@@ -4,7 +4,7 @@ use crate::Core;
 use crate::access::{Subject, check_owner, forbidden, not_found};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, ready};
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_DELETED_ENTRIES};
 use tidelog_broker_metadata::metadata::{self, MetadataImage};
 use tidelog_broker_metadata::topic_name::is_internal;
-use tidelog_messaging::catalog::{Kind, Queue, Storage, namespace_prefix};
+use tidelog_messaging::catalog::{Kind, Queue, Storage, Use, namespace_prefix};
 use tidelog_messaging::{
     AppendedEntries, Client, Cursor, DeletedEntries, EntryId, EntryIds, Error, NAMED_LEASES,
     NamedCall, NamedReply, Result, Stream, StreamAccess, Streams, Topic, Trim,
@@ -64,12 +64,11 @@ impl Core {
             StreamAccess::Write => ("Publish", Operation::Write),
             StreamAccess::Delete => ("DeleteRecords", Operation::Delete),
         };
-        self.authorize(
-            client,
-            api,
-            operation,
-            &Subject::queue(&image.catalog, namespace, name),
-        )?;
+        let subject = Subject::queue(&image.catalog, namespace, name);
+        self.with_gate(client, api, |gate| match access {
+            StreamAccess::Read => gate.permit_stream_read(&subject).map(drop),
+            _ => gate.authorize(operation, &subject),
+        })?;
         let Some(topic) = topic_of(image, namespace, name) else {
             return Ok(None);
         };
@@ -84,6 +83,11 @@ impl Core {
         }
         if is_internal(&topic.name) {
             return Err(forbidden(operation, Kind::Queue, name));
+        }
+        if operation == Operation::Delete
+            && let Some(queue) = image.catalog.queue_of_group(&topic.name)
+        {
+            self.check_use(client, queue, Use::Trim)?;
         }
         let partitions = topic.partitions.len();
         if partition.map_or(partitions > 1, |partition| partition >= partitions) {
@@ -138,6 +142,7 @@ impl Streams for Core {
         const API: &str = "DeleteQueue";
         Box::pin(async move {
             self.authorize(client, API, Operation::Delete, &Subject::of(entry))?;
+            self.check_use(client, entry, Use::Delete)?;
             // The second round finds the subscriptions that were created during the first.
             for last in [Some(entry), None] {
                 let mut groups = self.entries_with(client, NAMED_LEASES);
@@ -166,9 +171,16 @@ impl Streams for Core {
             let throttle = self.charge_publish(client, records.iter().map(Bytes::len).sum());
             let others = records.len().saturating_sub(1) as u64;
             self.broker.metrics.messaging.published.inc_by(others);
-            let committed = self
-                .enqueue_to_stream(stream, records, is_atomic, &client.account)
-                .await;
+            let permit = self
+                .gate(&self.broker.cluster.metadata.load(), &client.user)
+                .permit_stream_write(stream);
+            let committed = match permit {
+                Ok(topic) => {
+                    self.enqueue_to_stream((topic, stream), records, is_atomic, &client.account)
+                        .await
+                }
+                Err(error) => ready(vec![Err(error); records.len()]).boxed(),
+            };
             AppendedEntries {
                 throttle,
                 committed,
@@ -275,13 +287,17 @@ impl Streams for Core {
     ) -> BoxFuture<'a, Result<NamedReply>> {
         Box::pin(async move {
             let (image, missing) = (self.image().await?, || not_found(Kind::Queue, subscription));
-            let mut subject = Subject::queue(&image.catalog, &client.namespace, subscription);
-            subject.subscribed = Some(&stream.topic.name);
-            self.authorize_read(client, "Consume", &subject)?;
             let queue = image.catalog.queue(&client.namespace, subscription);
-            let queue = &**queue
+            let Some(queue) = queue
+                .map(Arc::as_ref)
                 .filter(|queue| queue.topic_id == stream.topic.id)
-                .ok_or_else(missing)?;
+            else {
+                let mut subject = Subject::queue(&image.catalog, &client.namespace, subscription);
+                subject.subscribed = Some(&stream.topic.name);
+                self.authorize_read(client, "Consume", &subject)?;
+                return Err(missing());
+            };
+            self.permit_delivery(client, queue, Use::Consume)?;
             let first_cursor =
                 Cursor::of_attributes(&queue.definition.attributes).ok_or_else(missing)?;
             let (attempt, was_sent) = (

@@ -8,21 +8,22 @@ mod producer;
 pub use producer::Producers;
 
 use super::Core;
-use super::access::not_found;
-use super::publish::{check_size, stored_in};
+use super::access::{WritePermit, not_found};
+use super::publish::{check_size, keys_of, stored_in};
 use super::publisher::{Sink, SinkId};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, ready};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_queues::needs_admission;
 use tidelog_budget::Account;
-use tidelog_messaging::catalog::{Kind, Queue, QueueId, QueueKind};
+use tidelog_messaging::catalog::{Kind, QueueKind};
+use tidelog_messaging::routing::Route;
 use tidelog_messaging::{
-    Client, Committed, Error, Message, Result, Topic, TransactionalMessage, Transactions, record,
+    Client, Committed, Error, Message, Result, Targets, Topic, TransactionalMessage, Transactions,
+    record,
 };
 use uuid::Uuid;
 
@@ -32,7 +33,7 @@ const RECORD_OVERHEAD_BYTES: usize = 24;
 
 /// The records that a transaction writes to one partition.
 struct Part {
-    sink: Sink,
+    sink: WritePermit<Sink>,
     partition: i32,
     records: Vec<Bytes>,
 }
@@ -75,12 +76,30 @@ impl Part {
 }
 
 impl Core {
-    /// Returns the queues with these ids that are neither deleted nor retired.
-    async fn surviving(&self, ids: &[QueueId]) -> Result<Vec<Arc<Queue>>> {
+    /// Authorizes the targets again, and returns those that are neither deleted nor retired.
+    async fn surviving(
+        &self,
+        client: &Client,
+        message: &Message,
+        targets: Targets,
+    ) -> Result<Vec<WritePermit>> {
         let image = self.image().await?;
-        let queues = ids.iter().filter_map(|id| image.catalog.queue_by_id(*id));
+        let queues = targets
+            .queues
+            .iter()
+            .filter_map(|id| image.catalog.queue_by_id(*id));
         let open = queues.filter(|queue| queue.definition.kind != QueueKind::Retired);
-        Ok(open.cloned().collect())
+        let route = Route {
+            queues: open.cloned().collect(),
+            is_by_name: !targets.names.is_empty(),
+        };
+        let exchange = (
+            &*client.namespace,
+            message.exchange.as_deref().unwrap_or_default(),
+        );
+        let keys = Vec::from_iter(targets.names.iter().map(String::as_str));
+        self.gate(&image, &client.user)
+            .permit_commit(exchange, route, &keys)
     }
 
     /// Queues the parts, or runs their transaction. The result resolves when they are committed.
@@ -112,10 +131,16 @@ impl Transactions for Core {
         client: &'a Client,
         message: &'a Message,
         more_keys: &'a [String],
-    ) -> BoxFuture<'a, Result<Vec<QueueId>>> {
+    ) -> BoxFuture<'a, Result<Targets>> {
         Box::pin(async move {
-            let targets = self.publish_targets(client, message, more_keys).await?;
-            Ok(targets.iter().map(|queue| queue.id).collect())
+            let route = self.publish_route(client, message, more_keys).await?;
+            let key = [message.routing_key.as_deref().unwrap_or_default()];
+            let keys = keys_of(&key, more_keys);
+            let names = keys.iter().filter(|_| route.is_by_name);
+            Ok(Targets {
+                queues: route.queues.iter().map(|queue| queue.id).collect(),
+                names: names.map(|name| (*name).to_owned()).collect(),
+            })
         })
     }
 
@@ -137,7 +162,7 @@ impl Transactions for Core {
             {
                 check_size(&message)?;
                 let targets = match targets {
-                    Some(ids) => self.surviving(&ids).await?,
+                    Some(routed) => self.surviving(client, &message, routed).await?,
                     None => self.publish_targets(client, &message, &[]).await?,
                 };
                 if targets.is_empty() && needs_route {
@@ -161,7 +186,7 @@ impl Transactions for Core {
                         Cow::Borrowed(_) => fields.clone(),
                         Cow::Owned(changed) => changed.into(),
                     };
-                    let (sink, records) = (Sink::Queue(queue), Vec::new());
+                    let (sink, records) = (queue.convert::<Sink>(), Vec::new());
                     let part = parts.entry((sink.id(), partition));
                     part.or_insert(Part {
                         sink,
@@ -186,13 +211,17 @@ impl Transactions for Core {
         messages: &'a [Message],
     ) -> BoxFuture<'a, (Duration, BoxFuture<'static, Result<()>>)> {
         Box::pin(async move {
+            let sink = match self.permit_topic_write(client, topic) {
+                Ok(topic) => topic.convert(),
+                Err(error) => return (Duration::ZERO, ready(Err(error)).boxed()),
+            };
             let records = Vec::from_iter(messages.iter().map(record::encode));
             let throttles = records
                 .iter()
                 .map(|fields| self.charge_publish(client, fields.len()));
             let throttle = throttles.max().unwrap_or_default();
             let part = (!records.is_empty()).then(|| Part {
-                sink: Sink::Topic(topic.clone()),
+                sink,
                 partition: partition as i32,
                 records,
             });

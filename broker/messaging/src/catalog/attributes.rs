@@ -2,7 +2,9 @@
 //! them. All releases store them alike, so these rules also cover the entries that older releases
 //! made.
 
-use super::{Exchange, Policy, Queue, QueueDefinition, QueueKind};
+use super::{
+    Exchange, ExchangeKind, Policy, Queue, QueueDefinition, QueueKind, Role, is_built_in_exchange,
+};
 use crate::value::{Table, Value};
 
 /// The attribute with the arguments of a queue or exchange that an AMQP or STOMP client has
@@ -14,6 +16,13 @@ pub const AMQP_APPLY_TO: &str = "amqp.apply-to";
 /// Marks a policy that skips each type of queue which does not support one of its keys, as in
 /// RabbitMQ. Older releases applied every policy, and theirs keep their effect.
 pub const AMQP_CHECKS_KEYS: &str = "amqp.checks-keys";
+/// Marks a policy that applies to the queues of other protocols only if its `apply-to` is
+/// [`ALL_PROTOCOLS`]. It needs `metadata.version` 9, and the policies from before keep their effect.
+pub const AMQP_CHECKS_ROLES: &str = "amqp.checks-roles";
+pub const ALL_PROTOCOLS: &str = "all_protocols";
+/// The attribute that names the dead-letter queue which Service Bus has given to another protocol's
+/// queue. That target applies only while no policy sets one.
+pub const FALLBACK_TARGET: &str = "fallback-target";
 /// The argument that gives a priority to the messages without one.
 pub const DEFAULT_PRIORITY_ARGUMENT: &str = "x-default-priority";
 /// The attribute of a queue that names the queue for the dead letters which have been passed on too
@@ -71,6 +80,14 @@ pub fn age_ms(text: &str) -> Option<u64> {
 }
 
 impl Exchange {
+    /// Returns whether the exchange was created for the rules of a Service Bus topic. Every other
+    /// declaration stores its arguments.
+    pub fn is_for_rules(&self) -> bool {
+        self.kind == ExchangeKind::Fanout
+            && self.attributes.is_empty()
+            && !is_built_in_exchange(&self.name)
+    }
+
     pub fn amqp_argument(&self, name: &str) -> Option<&Value> {
         find_within(&self.attributes, AMQP_ARGUMENTS, name)
     }
@@ -88,6 +105,18 @@ impl QueueDefinition {
 
     pub fn amqp_argument(&self, name: &str) -> Option<&Value> {
         find_within(&self.attributes, AMQP_ARGUMENTS, name)
+    }
+
+    /// Returns the queue that the declared settings name as the target for dead letters.
+    pub fn dead_letter_queue(&self) -> Option<&str> {
+        let key = self.settings.dead_letter_routing_key.as_deref();
+        key.filter(|_| self.settings.dead_letter_exchange.as_deref() == Some(""))
+    }
+
+    /// Returns whether the declared target for dead letters is only a [`FALLBACK_TARGET`].
+    pub fn has_fallback_target(&self) -> bool {
+        let fallback = self.attribute(FALLBACK_TARGET).and_then(Value::as_str);
+        !self.is_role_inferred && fallback.is_some() && fallback == self.dead_letter_queue()
     }
 
     pub fn is_quorum(&self) -> bool {
@@ -112,9 +141,7 @@ impl Queue {
     /// Returns whether the queue is a topic of Service Bus, which forwards to the exchange of its
     /// name.
     pub fn is_service_bus_topic(&self) -> bool {
-        self.settings.forwarding.as_ref().is_some_and(|forwarding| {
-            forwarding.handler == SERVICE_BUS_FORWARDER && forwarding.parameters.is_empty()
-        })
+        self.definition.role == Role::ServiceBusTopic
     }
 }
 
@@ -128,8 +155,25 @@ impl Policy {
         find(&self.attributes, AMQP_CHECKS_KEYS).is_some()
     }
 
-    /// Returns whether `apply-to` includes the queue's type. A queue of another protocol counts as
-    /// a classic queue.
+    pub fn checks_roles(&self) -> bool {
+        find(&self.attributes, AMQP_CHECKS_ROLES).is_some()
+    }
+
+    /// Returns whether the policy is meant for queues of this role.
+    pub fn covers_role(&self, role: Role) -> bool {
+        match role {
+            _ if !self.checks_roles() => true,
+            Role::General => true,
+            // These hold the messages that have nowhere else to go.
+            Role::ServiceBusTopic | Role::ServiceBusDeadLetters => false,
+            _ => {
+                find(&self.attributes, AMQP_APPLY_TO).and_then(Value::as_str) == Some(ALL_PROTOCOLS)
+            }
+        }
+    }
+
+    /// Returns whether `apply-to` includes the queue's type. A queue without a type counts as a
+    /// classic queue.
     pub fn covers_type_of(&self, queue: &QueueDefinition) -> bool {
         match find(&self.attributes, AMQP_APPLY_TO).and_then(Value::as_str) {
             Some("classic_queues") => !queue.is_quorum(),

@@ -1,8 +1,9 @@
 //! The entries of the catalog.
 
-use super::QueueSettings;
+use super::{Parent, QueueSettings, Role};
+use crate::User;
 use crate::filter::Filter;
-use crate::value::{Table, Value};
+use crate::value::Table;
 use std::fmt;
 use std::sync::Arc;
 
@@ -55,6 +56,14 @@ pub struct QueueDefinition {
     pub namespace: String,
     pub name: String,
     pub kind: QueueKind,
+    pub role: Role,
+    pub parent: Option<Parent>,
+    /// Whether the catalog infers `role` and `parent` instead of storing them. It does so below
+    /// `metadata.version` 9, and for a standby's copy from such a cluster.
+    pub is_role_inferred: bool,
+    /// The user with whose permissions the dead letters are published. The broker sets it from
+    /// `metadata.version` 9 on, if it has an authorizer.
+    pub dead_letter_owner: Option<User>,
     /// The only connection that may use the queue, other than to publish. The queue is deleted when
     /// this connection ends.
     pub owner: Option<ConnectionId>,
@@ -148,18 +157,16 @@ impl Queue {
     /// Returns the exchange that the queue's consumers need Read on too, because the queue only
     /// stands for their subscription to it.
     pub fn subscribed_exchange(&self) -> Option<&str> {
-        let definition = &self.definition;
-        if !definition.is_temporary && !definition.name.starts_with(NAMED_SUBSCRIPTION_PREFIX) {
-            return None;
-        }
-        match definition
-            .attributes
-            .iter()
-            .find(|(name, _)| name == SUBSCRIBED)?
-        {
-            (_, Value::List(parts)) => parts.first()?.as_str(),
+        match &self.definition.parent {
+            Some(Parent::Exchange(name)) => Some(name),
             _ => None,
         }
+    }
+
+    /// Returns the namespace of the target for dead letters.
+    pub fn dead_letter_namespace(&self) -> &str {
+        let topic = self.settings.dead_letter_topic.as_ref();
+        topic.map_or(&self.definition.namespace, |topic| &topic.namespace)
     }
 
     /// Returns whether Kafka's share consumers can read the queue, as the group [`Queue::resource`].

@@ -312,11 +312,41 @@ pub enum Origin {
 /// cycles end. Returns `None` if the steps do not suffice.
 pub fn route(
     topology: &impl Topology,
+    start: (&str, Origin),
+    keys: &[&str],
+    message: &Message,
+    steps: Steps,
+) -> Option<Vec<QueueId>> {
+    Some(trace(topology, start, keys, message, steps)?.queues)
+}
+
+/// The queues that a message reaches, and how it gets there.
+#[derive(Debug, Clone)]
+pub struct Route<Q> {
+    pub queues: Vec<Q>,
+    /// Whether the message passes through the default exchange, where its keys choose the queues
+    /// without any binding.
+    pub is_by_name: bool,
+}
+
+impl<Q> Route<Q> {
+    /// Returns a route that only follows bindings.
+    pub fn bound(queues: Vec<Q>) -> Route<Q> {
+        Route {
+            queues,
+            is_by_name: false,
+        }
+    }
+}
+
+/// Like [`route`], but also says how the message reaches the queues.
+pub fn trace(
+    topology: &impl Topology,
     (exchange, origin): (&str, Origin),
     keys: &[&str],
     message: &Message,
     mut steps: Steps,
-) -> Option<Vec<QueueId>> {
+) -> Option<Route<QueueId>> {
     steps.take(keys.len())?;
     // A repeated key must not multiply the work.
     let distinct = (keys.len() > 1).then(|| {
@@ -327,7 +357,7 @@ pub fn route(
     let keys = distinct.as_deref().unwrap_or(keys);
     let (mut queues, mut targets) = (Vec::new(), Vec::new());
     let (mut pending, mut visited) = (Vec::new(), BTreeSet::new());
-    let mut next = Some(exchange);
+    let (mut next, mut is_by_name) = (Some(exchange), false);
     while let Some(name) = next {
         let mut follow = |other| {
             if other != exchange && visited.insert(other) {
@@ -335,6 +365,7 @@ pub fn route(
             }
         };
         if name.is_empty() {
+            is_by_name = true;
             queues.extend(keys.iter().filter_map(|key| topology.queue_id(key)));
         } else if let Some(hop) = topology.hop(name) {
             let is_logged_already = name == exchange && origin == Origin::Log;
@@ -361,5 +392,5 @@ pub fn route(
     }
     queues.sort_unstable();
     queues.dedup();
-    Some(queues)
+    Some(Route { queues, is_by_name })
 }

@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod collector;
 pub mod connections;
 pub mod endpoint;
+pub mod feature_topics;
 mod file;
 pub mod group;
 mod java_pattern;

@@ -77,8 +77,13 @@ impl Actor {
         }
         self.count_iterations = 0;
         for responder in std::mem::take(&mut self.counts) {
+            let (mut forwarder, obstacles) =
+                (self.engine.forwarder.clone(), self.engine.obstacles());
+            if !obstacles.is_empty() {
+                forwarder.get_or_insert_default().obstacles = obstacles;
+            }
             let reply = QueueReply {
-                forwarder: self.engine.forwarder.clone(),
+                forwarder,
                 ..QueueReply::with_counts(self.engine.counts())
             };
             self.reply(responder, reply);

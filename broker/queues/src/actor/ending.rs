@@ -1,7 +1,7 @@
 //! Deletes a queue at its leader, after its dead letters have left.
 //!
-//! If a target is unavailable, a queue that is due for automatic deletion *lingers*: it is served
-//! as before, until the target returns or a client uses it again.
+//! If a target is unavailable, full or forbidden, a queue that is due for automatic deletion
+//! *lingers*: it is served as before, until its dead letters have left or a client uses it again.
 
 use super::{Actor, DELETE_RETRY, End, PUSH_TIMEOUT, Responder};
 use futures_util::StreamExt as _;
@@ -49,7 +49,9 @@ impl Actor {
     pub(super) fn check_ending(&mut self) {
         let is_abandoned = self.engine.is_abandoned();
         self.ending.is_lingering &= is_abandoned;
-        if is_abandoned && !(self.ending.is_lingering && self.engine.in_transit() > 0) {
+        if is_abandoned
+            && !(self.ending.is_lingering && self.engine.in_transit() + self.engine.refused() > 0)
+        {
             self.end = self.end.or(Some(End::Abandoned));
         } else if !self.ending.flushes.is_empty() && !self.engine.is_behind() {
             self.end = self.end.or(Some(End::Flush));
@@ -67,10 +69,12 @@ impl Actor {
             return self.end;
         }
         self.end = None;
-        let is_flushed = self.flush().await;
+        let is_flushed = self.flush().await && self.engine.refused() == 0;
         for responder in std::mem::take(&mut self.ending.flushes) {
             let counts = CountsRecord {
                 waiting_dead_letters: self.engine.in_transit(),
+                // As in a deletion, the refused dead letters count as delayed.
+                delayed: self.engine.refused(),
                 ..CountsRecord::default()
             };
             self.reply(responder, QueueReply::with_counts(counts));

@@ -6,10 +6,10 @@ use super::annotations::annotated;
 use crate::outbox::{Attempt, LaneId, Obstacle, Span};
 use crate::outcomes::count_discards;
 use crate::source::{Record, Source, Unreadable};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_messaging::DiscardReason;
-use tidelog_messaging::catalog::QueueId;
+use tidelog_messaging::catalog::{QueueId, QueueKind};
 use tidelog_storage::log::{DeadReason, QueuedPhase, QueuedState, ShareState};
 
 /// The size limit of a forwarded batch. The last message of a batch may exceed it.
@@ -51,6 +51,8 @@ pub struct RepublishReport {
     pub outcomes: Vec<RepublishOutcome>,
     /// Whether a target was unavailable, rather than full.
     pub is_unavailable: bool,
+    /// The explanations of the obstacles among the outcomes.
+    pub reasons: BTreeMap<Obstacle, String>,
 }
 
 /// Returns the replicated state of messages in the outbox. The state has no counts, so that many
@@ -159,10 +161,26 @@ impl<S: Source> Engine<S> {
     }
 
     /// Returns the number of dead letters that will reach their targets once those are available. A
-    /// queue must not be deleted before these are forwarded. As in RabbitMQ, the dead letters that
-    /// a target refuses are deleted with the queue.
+    /// queue must not be deleted before these are forwarded.
     pub fn in_transit(&self) -> u64 {
         self.outbox.in_transit()
+    }
+
+    /// Returns the number of dead letters that a target refuses or that lack a permission. They keep
+    /// the queue from being deleted, unlike those without any target.
+    pub fn refused(&self) -> u64 {
+        // No client can purge a retired queue, so it waits only for targets that are full.
+        let is_retired = self.queue.definition.kind == QueueKind::Retired;
+        self.outbox.stalled(|obstacle| match obstacle {
+            Obstacle::Blocked(_) => true,
+            Obstacle::Rejected(_) | Obstacle::Forbidden => !is_retired,
+            Obstacle::Unrouted => false,
+        })
+    }
+
+    /// Returns the reasons for which messages wait in the outbox.
+    pub fn obstacles(&self) -> Vec<String> {
+        self.outbox.reasons()
     }
 
     /// Counts all waiting dead letters as in transit, until their next attempt has failed.
@@ -275,6 +293,9 @@ impl<S: Source> Engine<S> {
                     self.outbox.park(obstacle, span);
                 }
             }
+        }
+        for (obstacle, reason) in report.reasons {
+            self.outbox.explain(&obstacle, reason);
         }
         let attempt = Attempt {
             has_progressed: failed.len() < count,

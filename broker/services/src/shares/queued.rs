@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::{DeliveredRecord, Disposition};
 use tidelog_broker_queues::{Engine, QueuePartition, Receive};
-use tidelog_messaging::catalog::{QueueKind, Storage};
+use tidelog_messaging::catalog::{Protocol, QueueKind, Storage, Use};
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::log::{
     ArchiveReason, DeadReason, QueuedPhase, ShareProgress, ShareState, ShareStep, StateBatch,
@@ -41,6 +41,17 @@ impl Shares {
         is_its_own.then_some((queue.id, partition))
     }
 
+    /// Fails if another protocol's guarantees depend on the queue's messages.
+    fn check_consumable(&self, (id, _): QueuePartition) -> Result<(), ShareError> {
+        let image = self.cluster.metadata.load();
+        let queue = image.catalog.queue_by_id(id);
+        queue
+            .map_or(Ok(()), |queue| {
+                queue.check_use(Protocol::Kafka, Use::Consume)
+            })
+            .map_err(ShareError::InvalidRequest)
+    }
+
     fn lease_ms(&self, group: &str) -> u64 {
         self.cluster
             .settings()
@@ -58,6 +69,10 @@ impl Shares {
     ) -> Vec<PartitionResult> {
         let mut results = Vec::new();
         for (key, queue) in partitions {
+            if let Err(error) = self.check_consumable(*queue) {
+                results.push((*key, Err(error)));
+                continue;
+            }
             let Some(mut tracked) = session.lock_acquired().await else {
                 return Vec::new();
             };

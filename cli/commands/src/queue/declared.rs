@@ -12,6 +12,12 @@ pub fn print(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> {
         let (name, namespace) = (plain(&queue.declared_name), plain(&queue.namespace));
         writeln!(out, "declared as   {name} in {namespace}")?;
     }
+    if let Some(role) = &queue.role {
+        writeln!(out, "created as    {}", plain(role))?;
+    }
+    if let Some(parent) = &queue.parent {
+        writeln!(out, "belongs to    {}", plain(parent))?;
+    }
     if queue.topic != queue.name {
         writeln!(out, "subscribes to {}", plain(&queue.topic))?;
     }
@@ -27,6 +33,9 @@ pub fn print(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> {
     for (name, value) in &queue.ignored_settings {
         writeln!(out, "no effect     {}={}", plain(name), plain(value))?;
     }
+    for obstacle in &queue.obstacles {
+        writeln!(out, "held up       {}", plain(obstacle))?;
+    }
     Ok(())
 }
 
@@ -35,6 +44,7 @@ pub fn as_json(queue: &DeclaredQueue) -> Value {
     json!({
         "namespace": queue.namespace, "name": queue.declared_name, "policy": queue.policy,
         "topic": queue.topic, "filter": queue.filter,
+        "role": queue.role, "parent": queue.parent, "obstacles": queue.obstacles,
         "settings": queue.settings, "ready": counts.map(|c| c.ready),
         "delayed": counts.map(|c| c.delayed), "in_flight": counts.map(|c| c.in_flight),
         "consumers": counts.map(|c| c.consumers),

@@ -172,13 +172,13 @@ async fn waiting_dead_letters_follow_their_target(cluster: &Cluster) -> Result<(
     let (queue, no_wait) = ("narrow".to_owned(), false);
     client.call(QueuePurge { queue, no_wait }).await?;
     let queue = "feeder".to_owned();
-    client
-        .call(QueueDelete {
-            queue,
-            ..Default::default()
-        })
-        .await?;
-    same(client.drain("narrow").await?, ["4"])
+    let delete = QueueDelete {
+        queue,
+        ..Default::default()
+    };
+    // The large dead letter keeps the queue.
+    same(client.call(delete).await.is_err(), true)?;
+    same(connect(cluster, 2).await?.drain("narrow").await?, ["4"])
 }
 
 async fn discards_are_counted_by_reason(cluster: &Cluster) -> Result<()> {

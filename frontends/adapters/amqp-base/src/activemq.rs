@@ -1,11 +1,11 @@
 //! Recognizes the destination names that have a special meaning in the default configuration of
 //! ActiveMQ Classic.
 
+pub use tidelog_messaging::catalog::virtual_topic;
 use tidelog_messaging::{Error, Result};
 
 /// The maximum number of members of a composite destination.
 pub const MEMBERS_MAX: usize = 100;
-const VIRTUAL_TOPIC_PREFIX: &str = "VirtualTopic.";
 
 /// One member of a composite destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,13 +70,6 @@ pub fn mixed_consumer() -> Error {
     Error::Invalid(
         "the composite destination of a consumer must have only queues, or only topics".to_owned(),
     )
-}
-
-/// Returns the topic, or the pattern of topics, whose messages the queue
-/// `Consumer.NAME.VirtualTopic.X` gets copies of.
-pub fn virtual_topic(queue: &str) -> Option<&str> {
-    let (_, topic) = queue.strip_prefix("Consumer.")?.split_once('.')?;
-    topic.starts_with(VIRTUAL_TOPIC_PREFIX).then_some(topic)
 }
 
 /// Returns whether ActiveMQ would treat the name as a pattern of queues.

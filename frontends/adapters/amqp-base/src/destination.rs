@@ -6,12 +6,12 @@ use crate::arguments::{QueueDeclaration, QueueType, find};
 use crate::error::{Exception, precondition};
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
-    Binding, Destination, NAMED_SUBSCRIPTION_PREFIX, Queue, SUBSCRIBED,
+    Binding, Destination, NAMED_SUBSCRIPTION_PREFIX, Parent, Queue, SUBSCRIBED,
 };
 use tidelog_messaging::routing::FILTER_ARGUMENT;
 use tidelog_messaging::{Client, DeleteConditions, Error, Filter, Messaging, Result, User, Value};
 
-pub const TOPIC_EXCHANGE: &str = "amq.topic";
+pub use tidelog_messaging::catalog::{TOPIC_EXCHANGE, topic_key};
 
 /// The core, and the client on whose behalf an adapter calls it.
 #[derive(Clone)]
@@ -34,14 +34,6 @@ pub struct Interest<'a> {
 pub fn subscription_queue(client_id: &str, name: &str) -> String {
     let client_id = client_id.replace('%', "%25").replace('.', "%2E");
     format!("{NAMED_SUBSCRIPTION_PREFIX}{client_id}.{name}")
-}
-
-/// Returns the binding key for a topic name, in which ActiveMQ's final `>` becomes `#`.
-pub fn topic_key(name: &str) -> String {
-    match name.strip_suffix('>') {
-        Some(start) if start.is_empty() || start.ends_with('.') => format!("{start}#"),
-        _ => name.to_owned(),
-    }
 }
 
 /// Checks the user id that a publisher has put into a message.
@@ -158,6 +150,9 @@ impl Caller {
         // Only the queue of a named subscription is replaced, because a queue that the client has
         // named itself may have several bindings.
         let is_replaceable = name.starts_with(NAMED_SUBSCRIPTION_PREFIX);
+        if is_replaceable || definition.is_temporary {
+            definition.parent = Some(Parent::Exchange(interest.exchange.to_owned()));
+        }
         definition
             .attributes
             .push((SUBSCRIBED.to_owned(), wanted.clone()));

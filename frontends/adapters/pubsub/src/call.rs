@@ -6,7 +6,7 @@ use crate::status::{Result, needs_version_8};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::budget::Account;
-use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::{Client, Messaging, Throttles, User};
 
 #[derive(Debug, Clone)]
@@ -64,6 +64,7 @@ impl Call {
             }
             .to_owned(),
             listener: self.listener.clone(),
+            protocol: Protocol::PubSub,
             connection: None,
             account: self.account.clone(),
         }

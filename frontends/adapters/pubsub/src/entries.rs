@@ -9,7 +9,7 @@ use crate::status::{Code, Result, Status, invalid, require};
 use crate::wire::{FieldMask, ListRequest, NameRequest};
 use prost::Message;
 use std::sync::Arc;
-use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueSettings, Storage};
+use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueSettings, Role, Storage};
 use tidelog_messaging::{DeleteConditions, Table, Value};
 
 /// The maximum number of attempts to change an entry while other callers change it.
@@ -197,6 +197,12 @@ impl Call {
         resource: Vec<u8>,
     ) -> Result<Arc<Queue>> {
         definition.name = name.entry();
+        definition.role = match name.collection {
+            Collection::Topics => Role::PubSubTopic,
+            Collection::Subscriptions => Role::PubSubSubscription,
+            Collection::Snapshots => Role::PubSubSnapshot,
+            Collection::Schemas => Role::PubSubSchema,
+        };
         store(&mut definition.attributes, name.collection, resource);
         let (core, client) = (self.core(), self.client(name.project));
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tidelog_messaging::budget::{BudgetError, Charge, Owner, Places, SMALL_BYTES_MAX};
-use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind, REDIS_STREAM};
+use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind, REDIS_STREAM, Role};
 use tidelog_messaging::{Client, Delivery, DeliveryId, EntryId, Messaging, Stream, StreamAccess};
 use tokio::sync::{Mutex, watch};
 
@@ -126,6 +126,7 @@ impl Context {
                 max_age_ms: None,
                 max_bytes: None,
             },
+            role: Role::RedisStream,
             ..QueueDefinition::default()
         };
         self.core().declare_queue(&self.client, definition).await?;

@@ -7,7 +7,7 @@ use crate::context::{Context, Server, name};
 use crate::error::{Failure, Result, failure, quoted, syntax};
 use crate::reply::{OK, Reply, Version};
 use std::sync::Arc;
-use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::status::{Negotiated, Status};
 use tidelog_messaging::{Registration, Session};
 
@@ -73,6 +73,7 @@ impl ClientSession {
         if !self.is_authenticated() {
             let negotiated = Negotiated {
                 protocol: "Redis".to_owned(),
+                family: Protocol::Redis,
                 namespace: DEFAULT_NAMESPACE.to_owned(),
                 mechanism: "PLAIN".to_owned(),
                 ..Negotiated::default()

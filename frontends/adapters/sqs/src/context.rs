@@ -6,7 +6,7 @@ use crate::wire::{Input, from_hex, hex};
 use serde_json::Value as Json;
 use std::sync::Arc;
 use tidelog_messaging::budget::Account;
-use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Queue, QueueSettings};
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol, Queue, QueueSettings};
 use tidelog_messaging::{Client, Messaging, Permission, Throttles, User};
 
 /// The maximum number of attempts to change an entry while other callers change it.
@@ -63,6 +63,7 @@ pub fn client(user: User, listener: &str, account: Account) -> Client {
         user,
         namespace: DEFAULT_NAMESPACE.to_owned(),
         listener: listener.to_owned(),
+        protocol: Protocol::Aws,
         connection: None,
         account,
     }

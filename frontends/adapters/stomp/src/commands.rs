@@ -333,8 +333,12 @@ impl Commands {
     }
 
     /// Finds or creates the queues that a subscription consumes. If a binding applies the selector,
-    /// it is taken out of `selector`.
-    async fn open(&self, frame: &Frame, selector: &mut Option<Filter>) -> Result<Vec<Arc<Queue>>> {
+    /// it is taken out of `selector`. Also returns the exchange that the client subscribes to.
+    async fn open(
+        &self,
+        frame: &Frame,
+        selector: &mut Option<Filter>,
+    ) -> Result<(Vec<Arc<Queue>>, Option<String>)> {
         let (caller, destination) = (&self.caller, frame.required("destination")?);
         let all = Destination::parse_all(destination, caller)?;
         let is_exchange = |member: &Destination| matches!(member, Destination::Exchange { .. });
@@ -373,7 +377,7 @@ impl Commands {
             };
             queues.push(caller.subscribe(&declaration, interest).await?);
         }
-        Ok(queues)
+        Ok((queues, (!keys.is_empty()).then_some(exchange)))
     }
 
     /// Starts a subscription, and returns the name of its first queue.
@@ -395,7 +399,7 @@ impl Commands {
         let memory = account.reserve(bytes).map_err(Error::from)?;
         let selector = frame.get("selector").filter(|sql| !sql.trim().is_empty());
         let mut selector = selector.map(Filter::parse).transpose()?;
-        let queues = self.open(frame, &mut selector).await?;
+        let (queues, exchange) = self.open(frame, &mut selector).await?;
         let (name, tag) = (
             queues[0].definition.name.clone(),
             frame.required("destination")?.to_owned(),
@@ -405,6 +409,7 @@ impl Commands {
             priority: frame.parsed("x-priority")?.unwrap_or(0),
             selector,
             owns_groups: true,
+            exchange,
             stream_filter: stream_filter(frame)?,
             ..ConsumerOptions::default()
         };

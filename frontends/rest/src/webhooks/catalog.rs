@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_api::User;
-use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueKind, QueueSettings, Subscription};
+use tidelog_messaging::catalog::{
+    Queue, QueueDefinition, QueueKind, QueueSettings, Role, Subscription,
+};
 use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, Table, Vault};
 use tokio::time::{Instant, timeout_at};
 
@@ -110,6 +112,7 @@ impl<'a> Catalog<'a> {
                 filter: None,
             }),
             settings: webhook.queue_settings(QueueSettings::default(), &*self.vault),
+            role: Role::Webhook,
             ..QueueDefinition::default()
         };
         match self

@@ -5,7 +5,7 @@ use super::signature::Secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidelog_broker_api::User;
-use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Forwarding, Queue, QueueSettings};
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Forwarding, Protocol, Queue, QueueSettings};
 use tidelog_messaging::{Client, SEALED_PREFIX, Vault};
 use tidelog_push::PushError;
 
@@ -93,6 +93,7 @@ pub fn client_of(user: &User) -> Client {
         user: user.clone(),
         namespace: DEFAULT_NAMESPACE.to_owned(),
         listener: "HTTP".to_owned(),
+        protocol: Protocol::Rest,
         connection: None,
         account: Default::default(),
     }

@@ -81,9 +81,13 @@ pub async fn change_as(
     let bytes_max = fixed.catalog_max_bytes;
     let has_owners = version::require(&image, FIRST_WITH_OWNERS).is_ok();
     let is_full = image.catalog.usage().bytes as u64 >= bytes_max;
+    let has_roles = image.metadata_version() >= version::FIRST_WITH_ROLES;
     drop(image);
     let creator = match &mut change {
-        CatalogChange::CreateQueue(queue) => Some(&mut queue.creator),
+        CatalogChange::CreateQueue(queue) => {
+            queue.role.take_if(|_| !has_roles);
+            Some(&mut queue.creator)
+        }
         CatalogChange::CreateExchange(exchange) => Some(&mut exchange.creator),
         CatalogChange::Bind(binding) => {
             binding.subscriber_address.take_if(|_| !has_owners);

@@ -12,10 +12,12 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use tidelog_broker_cluster::controller::changes::propose;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::command::{Command, FeatureUpdate, UpdateFeatures};
 use tidelog_broker_metadata::metadata::features::{self, FEATURES};
 use tidelog_broker_metadata::metadata::version::{FIRST_WITH_FEATURES, METADATA_VERSION, NEWEST};
+use tidelog_proto_kafka::catalog_queues::SHORTEN_TAG;
 use tidelog_replication::BrokerId;
 
 /// The first version with an upgrade type. Version 0 has a flag instead.
@@ -102,9 +104,37 @@ async fn apply(
     // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     features::check(&image, &command)
         .map_err(|(_, message)| ApiError::new(ResponseError::InvalidUpdateVersion, message))?;
+    if !request.unknown_tagged_fields.contains_key(&SHORTEN_TAG) {
+        check_queues(&image, &command.updates)?;
+    }
     propose(&context.broker.cluster, Command::UpdateFeatures(command))
         .await
         .map(|_| ())
+}
+
+/// Refuses a `metadata.version` under which other policies would shorten queues.
+fn check_queues(image: &MetadataImage, updates: &[FeatureUpdate]) -> Result<(), ApiError> {
+    const NAMED_MAX: usize = 50;
+    let Some(update) = updates
+        .iter()
+        .find(|update| update.name == METADATA_VERSION)
+    else {
+        return Ok(());
+    };
+    let all = blocking(|| image.catalog.shortened_at(update.level.unsigned_abs()));
+    if all.is_empty() {
+        return Ok(());
+    }
+    let named = all.iter().take(NAMED_MAX);
+    let mut named =
+        Vec::from_iter(named.map(|it| format!("{} ({})", it.queue.resource, it.limits.join(", "))));
+    named.extend((all.len() > NAMED_MAX).then(|| format!("and {} more", all.len() - NAMED_MAX)));
+    let message = format!(
+        "at this level, these queues come under policies that can discard their messages: {}; change \
+         the policies, or run `tidelog cluster feature set` with --force",
+        named.join(", ")
+    );
+    Err(ApiError::new(ResponseError::InvalidUpdateVersion, message))
 }
 
 /// Translates `kafka-features upgrade --release-version`. Each feature that Tidelog has gets the

@@ -6,13 +6,13 @@ use super::commands::{
     StartBrokerSession,
 };
 use super::policy::check_settings;
-use super::records::{ExchangeRecord, SettingsRecord};
+use super::records::{ExchangeRecord, SettingsRecord, UserRecord};
 use super::usage::creator;
-use super::{Catalog, stream_retention};
+use super::{Catalog, roles, stream_retention};
 use crate::metadata::command::{AlterCatalog, DeleteTopic, Rejection, Reply, TopicRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::state_machine::{create_topic, delete_topic};
-use crate::metadata::version::FIRST_WITH_QUEUE_GROUPS;
+use crate::metadata::version::{FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_ROLES};
 use crate::topic_name::TEMPORARY_QUEUES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -309,6 +309,7 @@ fn create_queue(
     check_settings(&queue).map_err(|reason| (Refusal::Invalid, reason))?;
     provide_storage(image, &queue, topic)?;
     queue.id = QueueId(image.catalog.next_id());
+    roles::conform(image, &mut queue.definition);
     stream_retention::after_creation(image, &queue);
     image.catalog.put_queue(queue);
     Ok(true)
@@ -386,6 +387,7 @@ fn create_exchange(
         creator: creator(&exchange.creator),
     };
     provide_storage(image, &forwarder, topic)?;
+    roles::conform(image, &mut forwarder.definition);
     forwarder.id = QueueId(image.catalog.next_id());
     image.catalog.add_exchange(exchange);
     image.catalog.put_queue(forwarder);
@@ -446,6 +448,10 @@ fn end_owned_queues(image: &mut MetadataImage, ids: &[QueueId]) -> bool {
         let mut queue = Arc::unwrap_or_clone(queue);
         let definition = &mut queue.definition;
         (definition.kind, definition.owner) = (QueueKind::Retired, None);
+        if definition.settings.dead_letter_exchange.is_none() {
+            // The target is a policy's, for which the owner has never needed a permission.
+            definition.dead_letter_owner = None;
+        }
         // No policy applies to a retired queue.
         definition.settings = SettingsRecord::settings(Some(&SettingsRecord::of(&queue.settings)));
         image.catalog.put_queue(queue);
@@ -546,7 +552,12 @@ fn alter_queue(image: &mut MetadataImage, alter: AlterQueue) -> Applied {
     let definition = &mut queue.definition;
     let settings = Some(SettingsRecord::of(&definition.settings));
     let current = (&settings, &encode_table(&definition.attributes));
-    if current == (&alter.settings, &alter.attributes) {
+    let owner = alter.dead_letter_owner.as_ref().and_then(UserRecord::user);
+    let owner = owner.filter(|owner| {
+        image.metadata_version() >= FIRST_WITH_ROLES
+            && definition.dead_letter_owner.as_ref() != Some(owner)
+    });
+    if current == (&alter.settings, &alter.attributes) && owner.is_none() {
         return Ok(false);
     }
     if alter.expected_settings.is_some()
@@ -554,6 +565,8 @@ fn alter_queue(image: &mut MetadataImage, alter: AlterQueue) -> Applied {
     {
         return Err(stale("the queue was changed"));
     }
+    roles::conform(image, definition);
+    definition.dead_letter_owner = owner.or(definition.dead_letter_owner.take());
     definition.settings = SettingsRecord::settings(alter.settings.as_ref());
     definition.attributes = decode_table(alter.attributes);
     check_settings(&queue).map_err(|reason| (Refusal::Invalid, reason))?;

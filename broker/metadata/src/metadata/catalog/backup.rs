@@ -261,6 +261,7 @@ fn linked(image: &MetadataImage, record: &QueueRecord) -> Result<Option<Queue>, 
     };
     check_count(image.catalog.queues.len(), QUEUES_MAX, "queues")?;
     check_prefix(image, namespace, resource)?;
+    super::roles::conform(image, &mut queue.definition);
     queue.topic_id = topic.id.into_bytes();
     if topic.partitions.len() > 1 {
         queue.definition.partitions = topic.partitions.len() as u32;

@@ -77,6 +77,7 @@ impl Catalog {
 
     /// Adds a queue, or replaces the one with its id, and applies the policies.
     pub(super) fn put_queue(&mut self, mut queue: Queue) {
+        super::roles::infer(&mut queue.definition);
         self.derive_settings(&mut queue);
         let Some(namespace) = self.namespaces.get_mut(&*queue.definition.namespace) else {
             return;

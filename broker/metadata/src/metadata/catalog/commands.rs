@@ -3,14 +3,15 @@
 
 use super::records::{
     BindingRecord, ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord,
+    UserRecord,
 };
 use super::snapshot::CatalogRecord;
 use bytes::Bytes;
 use prost::{Message, Oneof};
-use tidelog_messaging::Table;
 use tidelog_messaging::catalog::{Queue, QueueSettings};
 use tidelog_messaging::record::encode_table;
 use tidelog_messaging::routing::HashedValue;
+use tidelog_messaging::{Table, User};
 
 #[derive(Clone, PartialEq, Oneof)]
 pub enum CatalogChange {
@@ -93,6 +94,9 @@ pub struct AlterQueue {
     pub expected_settings: Option<SettingsRecord>,
     #[prost(bytes = "bytes", tag = "5")]
     pub expected_attributes: Bytes,
+    /// The new owner of the dead letters. It has no effect below `metadata.version` 9.
+    #[prost(message, optional, tag = "6")]
+    pub dead_letter_owner: Option<UserRecord>,
 }
 
 impl CatalogChange {
@@ -116,11 +120,32 @@ impl CatalogChange {
         }
     }
 
+    /// Returns whether the change has a policy that leaves the queues of other protocols alone.
+    pub fn has_policy_for_roles(&self) -> bool {
+        let checks_roles = |record: &PolicyRecord| record.policy().checks_roles();
+        match self {
+            CatalogChange::SetPolicy(policy) => checks_roles(policy),
+            CatalogChange::Restore(part) => part.policies.iter().any(checks_roles),
+            _ => false,
+        }
+    }
+
     /// Returns the change that replaces a queue's settings and attributes. It is stale unless the
     /// queue is still as in `current`.
     pub fn update(current: &Queue, settings: &QueueSettings, attributes: &Table) -> CatalogChange {
+        CatalogChange::update_with_owner(current, settings, attributes, None)
+    }
+
+    /// Like [`CatalogChange::update`], and makes `owner` the owner of the queue's dead letters.
+    pub fn update_with_owner(
+        current: &Queue,
+        settings: &QueueSettings,
+        attributes: &Table,
+        owner: Option<&User>,
+    ) -> CatalogChange {
         CatalogChange::AlterQueue(Box::new(AlterQueue {
             id: current.id.0,
+            dead_letter_owner: owner.map(UserRecord::of),
             settings: Some(SettingsRecord::of(settings)),
             attributes: encode_table(attributes),
             expected_settings: Some(SettingsRecord::of(&current.definition.settings)),

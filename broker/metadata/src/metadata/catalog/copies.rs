@@ -284,6 +284,8 @@ fn copy_queue(image: &mut MetadataImage, mut queue: Queue, is_removed: bool) -> 
         return Err(format!("its topic {} is not mirrored", queue.topic()));
     }
     check_settings(&queue)?;
+    // The role of an older source's queue stays inferred, so that both clusters export the same.
+    super::roles::restrict(image, &mut queue.definition);
     let catalog = &mut image.catalog;
     let identity = |it: &Queue| (original_id(it), it.topic_id, it.resource.clone());
     match stored {

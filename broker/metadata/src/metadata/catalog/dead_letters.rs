@@ -15,11 +15,10 @@ impl Catalog {
         let Some(exchange) = settings.dead_letter_exchange.as_deref() else {
             return Vec::new();
         };
-        let topic = settings.dead_letter_topic.as_ref();
-        let namespace = topic.map_or(&source.definition.namespace, |topic| &topic.namespace);
+        let namespace = source.dead_letter_namespace();
         let (mut targets, is_routed_by_key) = self.bound_queues(namespace, exchange);
         if is_routed_by_key && let Some(key) = settings.dead_letter_routing_key.as_deref() {
-            let from = (&**namespace, (exchange, Origin::Publisher));
+            let from = (namespace, (exchange, Origin::Publisher));
             let routed = self.route(from, (&[key], &Message::default()), usize::MAX);
             targets = routed.unwrap_or_default();
         }

@@ -18,6 +18,9 @@ mod namespace;
 mod policy;
 mod queue_types;
 pub mod records;
+mod role_records;
+mod roles;
+mod shortening;
 mod snapshot;
 mod stream_retention;
 mod subscriptions;
@@ -38,7 +41,7 @@ use tidelog_messaging::catalog::{
     Binding, BrokerSessionId, ConnectionId, DEFAULT_NAMESPACE, Exchange, Policy, Queue, QueueId,
 };
 use tidelog_messaging::persistent::PersistentMap;
-use tidelog_messaging::routing::{self, Origin, Steps};
+use tidelog_messaging::routing::{self, Origin, Route, Steps, Target};
 use tidelog_replication::BrokerId;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -224,6 +227,20 @@ impl Catalog {
         })
     }
 
+    /// Returns the bindings that adapters have made for the subscribers of one queue.
+    pub fn subscriber_bindings_to(&self, queue: &Queue) -> Vec<BindingRecord> {
+        let (name, target) = (&*queue.definition.namespace, Target::Queue(queue.id));
+        let Some(namespace) = self.namespaces.get(name) else {
+            return Vec::new();
+        };
+        let records = namespace.bindings_to(&target).filter_map(|key| {
+            let entry = namespace.bindings.get(key)?;
+            entry.subscriber_address.as_ref()?;
+            key.record((name, entry), &self.queues)
+        });
+        records.collect()
+    }
+
     /// Returns the bindings of a namespace, by source.
     pub fn bindings_in(&self, namespace: &str) -> impl Iterator<Item = Binding> {
         let records = self.binding_records(namespace);
@@ -250,19 +267,32 @@ impl Catalog {
     /// yields its forwarder. Returns `None` if the steps do not suffice.
     pub fn route(
         &self,
+        from: (&str, (&str, Origin)),
+        routed: (&[&str], &Message),
+        steps: usize,
+    ) -> Option<Vec<Arc<Queue>>> {
+        Some(self.trace(from, routed, steps)?.queues)
+    }
+
+    /// Like [`Catalog::route`], but also says how the message reaches the queues.
+    pub fn trace(
+        &self,
         (namespace, start): (&str, (&str, Origin)),
         (keys, message): (&[&str], &Message),
         steps: usize,
-    ) -> Option<Vec<Arc<Queue>>> {
+    ) -> Option<Route<Arc<Queue>>> {
         let Some(namespace) = self.namespaces.get(namespace) else {
-            return Some(Vec::new());
+            return Some(Route::bound(Vec::new()));
         };
-        let ids = routing::route(namespace, start, keys, message, Steps::new(steps))?.into_iter();
-        let queues = ids.filter_map(|id| self.queue_by_id(id));
+        let route = routing::trace(namespace, start, keys, message, Steps::new(steps))?;
+        let queues = route.queues.iter().filter_map(|id| self.queue_by_id(*id));
         // The default exchange reaches every name, but nothing may be published to a subscription,
         // whose topic is not its own.
         let writable = queues.filter(|queue| queue.definition.subscription.is_none());
-        Some(writable.cloned().collect())
+        Some(Route {
+            queues: writable.cloned().collect(),
+            is_by_name: route.is_by_name,
+        })
     }
 
     /// Returns the bindings of an exchange.

@@ -105,7 +105,9 @@ impl Policies {
 
     pub fn alternate_of(&self, exchange: &Exchange) -> Option<Arc<str>> {
         let alternate = exchange.alternate.as_deref().or_else(|| {
-            let policy = self.best(false, &exchange.name, |policy| policy.applies_to_exchanges)?;
+            let policy = self.best(false, &exchange.name, |policy| {
+                policy.applies_to_exchanges && !(policy.checks_roles() && exchange.is_for_rules())
+            })?;
             policy.alternate_exchange.as_deref()
         });
         alternate.map(Arc::from)
@@ -131,7 +133,9 @@ impl Policies {
                 }
                 QueueKind::Forwarder { .. } | QueueKind::Retired => false,
             };
-            covers_kind && (!has_queue_types || queue_types::is_applicable(policy, definition))
+            covers_kind
+                && policy.covers_role(definition.role)
+                && (!has_queue_types || queue_types::is_applicable(policy, definition))
         })
     }
 
@@ -149,6 +153,10 @@ impl Policies {
         let [ordinary, operator] = policies.map(|policy| policy.map(|it| it.settings.clone()));
         // The operator's `overflow` wins, and so does the smaller of two limits.
         let mut offered = combined(operator.unwrap_or_default(), ordinary.unwrap_or_default());
+        if offered.dead_letter_exchange.is_some() && definition.has_fallback_target() {
+            (own.dead_letter_exchange, own.dead_letter_routing_key) = (None, None);
+            own.discards_expired = false;
+        }
         own.retains_dead_letters = queue_types::is_at_least_once(definition, policies[0]);
         own.has_two_priorities = false;
         if has_queue_types {

@@ -1,6 +1,7 @@
 //! The entries of the catalog as commands and snapshots store them. Tables are in the encoding of
 //! [`encode_table`].
 
+pub use super::role_records::{RoleRecord, UserRecord};
 use super::usage::creator;
 use bytes::Bytes;
 use prost::Message;
@@ -299,6 +300,11 @@ pub struct QueueRecord {
     pub original_id: Option<u64>,
     #[prost(bool, tag = "19")]
     pub is_retired: bool,
+    /// The role and the parent. This field and the next require `metadata.version` 9.
+    #[prost(message, optional, tag = "20")]
+    pub role: Option<RoleRecord>,
+    #[prost(message, optional, tag = "21")]
+    pub dead_letter_owner: Option<UserRecord>,
 }
 
 impl QueueRecord {
@@ -318,6 +324,8 @@ impl QueueRecord {
             resource: queue.resource.clone(),
             topic_id: queue.topic_id.to_vec(),
             creator: queue.creator.as_deref().unwrap_or_default().to_owned(),
+            role: RoleRecord::of(definition),
+            dead_letter_owner: definition.dead_letter_owner.as_ref().map(UserRecord::of),
             ..QueueRecord::default()
         };
         match definition.kind {
@@ -377,6 +385,10 @@ impl QueueRecord {
                 namespace: self.namespace.clone(),
                 name: self.name.clone(),
                 kind,
+                role: self.role.as_ref().map(RoleRecord::role).unwrap_or_default(),
+                parent: self.role.as_ref().and_then(RoleRecord::parent),
+                is_role_inferred: self.role.is_none(),
+                dead_letter_owner: self.dead_letter_owner.as_ref().and_then(UserRecord::user),
                 owner: self.owner.as_ref().map(OwnerRecord::owner),
                 auto_delete: self.auto_delete,
                 is_temporary: self.is_temporary,

@@ -26,7 +26,7 @@ fn declared(queue: &Queue) -> Option<Retention> {
 
 /// Returns the effective retention of a stream. As in RabbitMQ, a policy overrides a stream's
 /// arguments, and an operator policy caps the policy.
-fn effective(catalog: &Catalog, queue: &Queue) -> Option<Retention> {
+pub(super) fn effective(catalog: &Catalog, queue: &Queue) -> Option<Retention> {
     let [max_age_ms, max_bytes] = declared(queue)?;
     let all = &catalog
         .namespace(&queue.definition.namespace)

@@ -142,8 +142,12 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::UpdateFeatures(command)) => command.now_ms,
         _ => 0,
     };
+    let had_roles = image.metadata_version() >= version::FIRST_WITH_ROLES;
     let reply = dispatch(image, envelope);
     image.follow_version(now_ms);
+    if !had_roles && image.metadata_version() >= version::FIRST_WITH_ROLES {
+        image.catalog.settle_roles();
+    }
     reply
 }
 

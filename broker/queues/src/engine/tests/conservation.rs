@@ -41,6 +41,7 @@ fn any_action() -> impl Strategy<Value = Action> {
         RepublishOutcome::Waiting(Obstacle::Blocked(vec![QueueId(2), QueueId(3)])),
         RepublishOutcome::Waiting(Obstacle::Rejected(vec![QueueId(3)])),
         RepublishOutcome::Waiting(Obstacle::Unrouted),
+        RepublishOutcome::Waiting(Obstacle::Forbidden),
     ]);
     let disposition = select(vec![Accept, Fail, Reject, Reject, Release, Unsent]);
     prop_oneof![

@@ -137,6 +137,7 @@ impl Leader {
         let report = RepublishReport {
             outcomes,
             is_unavailable,
+            ..RepublishReport::default()
         };
         self.iteration(|engine| engine.on_republished(lane, report));
     }

@@ -9,6 +9,7 @@ mod conflicts;
 mod queue_settings;
 pub mod recovery;
 mod redundancy;
+mod reserved_names;
 mod write_faults;
 
 use super::Collector;
@@ -38,6 +39,7 @@ pub async fn run(
     findings.extend(blocking(|| {
         queue_settings::check(cluster, &image, is_visible)
     }));
+    findings.extend(reserved_names::check(cluster, &image, is_visible));
     let of_recovery = recovery::check(cluster, is_visible);
     let (of_brokers, of_recovery) = tokio::join!(ask_brokers(collector, &image), of_recovery);
     findings.extend(of_brokers.into_iter().chain(of_recovery));

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::error::Code;
+use tidelog_messaging::catalog::Protocol;
 use tidelog_messaging::{Client, User};
 
 fn client() -> Client {
@@ -12,6 +13,7 @@ fn client() -> Client {
         },
         namespace: "/".to_owned(),
         listener: String::new(),
+        protocol: Protocol::Amqp,
         connection: None,
         account: Default::default(),
     }

@@ -1,12 +1,22 @@
 //! Gives a dead-letter queue to a queue that was not created as an entity of Service Bus.
 
-use super::dead_letter_queue;
+use super::{dead_letter_queue, set_fallback_target};
 use std::sync::Arc;
-use tidelog_messaging::catalog::{Kind, Queue, QueueDefinition, QueueSettings};
+use tidelog_messaging::catalog::{Kind, Parent, Queue, QueueDefinition, Role, Use};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
 /// The maximum number of attempts to update the queue while other clients change it.
 const ATTEMPTS_MAX: usize = 5;
+
+/// Returns the definition of the dead-letter queue that belongs to the queue `parent`.
+pub fn dead_letter_definition(parent: &str) -> QueueDefinition {
+    QueueDefinition {
+        name: dead_letter_queue(parent),
+        role: Role::ServiceBusDeadLetters,
+        parent: Some(Parent::Queue(parent.to_owned())),
+        ..QueueDefinition::default()
+    }
+}
 
 /// Creates the queue's dead-letter queue with the client's permissions, and returns it. The new
 /// queue becomes the target for dead letters, unless the queue already has a target.
@@ -21,10 +31,10 @@ pub async fn provide_dead_letter_queue(
             "'{name}' is a topic or a temporary queue, and so has no dead-letter queue"
         )));
     }
-    let definition = QueueDefinition {
-        name: dead_letter_queue(name),
-        ..QueueDefinition::default()
-    };
+    queue
+        .check_use(client.protocol, Use::Change)
+        .map_err(Error::Invalid)?;
+    let definition = dead_letter_definition(name);
     let has_target = |queue: &Queue| queue.settings.dead_letter_exchange.is_some();
     // The permission is checked first, so that a client that may not change the queue leaves no
     // unused queue behind.
@@ -35,18 +45,11 @@ pub async fn provide_dead_letter_queue(
     let target = core.declare_queue(client, definition).await?.entry;
     for _ in 0..ATTEMPTS_MAX {
         let current = core.refreshed(queue);
-        let settings = QueueSettings {
-            dead_letter_exchange: Some(String::new()),
-            dead_letter_routing_key: Some(target.definition.name.clone()),
-            // The queue keeps discarding expired messages, as it has done so far and as Service Bus
-            // does by default.
-            discards_expired: true,
-            ..current.definition.settings.clone()
-        };
-        let attributes = current.definition.attributes.clone();
+        let mut wanted = current.definition.clone();
+        set_fallback_target(&mut wanted);
         if has_target(&current)
             || core
-                .update_queue(client, &current, settings, attributes)
+                .update_queue(client, &current, wanted.settings, wanted.attributes)
                 .await?
         {
             return Ok(target);

@@ -11,7 +11,7 @@ mod names;
 mod properties;
 mod rule;
 
-pub use dead_letters::provide_dead_letter_queue;
+pub use dead_letters::{dead_letter_definition, provide_dead_letter_queue};
 pub use names::{
     SUBSCRIPTION_INFIX, check_name, dead_letter_queue, find_queue, only_match, subscription_queue,
 };
@@ -49,7 +49,11 @@ pub async fn declare_topic_exchange(
         kind: ExchangeKind::Fanout,
         ..Exchange::default()
     };
-    match core.declare_exchange(client, exchange).await?.entry.kind {
+    let found = core.declare_exchange(client, exchange).await?.entry;
+    match found.kind {
+        _ if found.auto_delete || found.is_internal => Err(Error::Invalid(
+            "an auto-delete or internal exchange has the topic's name".to_owned(),
+        )),
         ExchangeKind::Fanout => Ok(()),
         _ => Err(Error::Invalid(
             "an exchange of another type has the topic's name".to_owned(),

@@ -6,7 +6,8 @@ use super::{HANDLER, dead_letter_queue};
 use std::collections::BTreeMap;
 use tidelog_messaging::Value;
 use tidelog_messaging::catalog::{
-    Forwarding, PARKING_QUEUE, QueueDefinition, SERVICE_BUS_SESSIONS,
+    FALLBACK_TARGET, Forwarding, PARKING_QUEUE, Parent, QueueDefinition, QueueSettings, Role,
+    SERVICE_BUS_SESSIONS,
 };
 
 /// The attribute that marks a queue whose duplicate detection serves only the forwarders that write
@@ -169,6 +170,18 @@ pub fn detect_repeated_forwards(target: &mut QueueDefinition) {
     }
 }
 
+/// Sends the dead letters of another protocol's queue to its [`dead_letter_queue`], for as long as
+/// no policy sets a target.
+pub fn set_fallback_target(queue: &mut QueueDefinition) {
+    let name = dead_letter_queue(&queue.name);
+    set_attribute(queue, FALLBACK_TARGET, Some(Value::text(&name)));
+    queue.settings.dead_letter_exchange = Some(String::new());
+    queue.settings.dead_letter_routing_key = Some(name);
+    // The queue keeps discarding expired messages, as it has done so far and as Service Bus does by
+    // default.
+    queue.settings.discards_expired = true;
+}
+
 impl Properties {
     /// Sets one of [`EntityKind::property_names`] from its text.
     ///
@@ -257,8 +270,8 @@ impl Properties {
     }
 
     /// Returns the properties of any queue, even of one that another protocol has created.
-    pub fn of(queue: &QueueDefinition) -> Properties {
-        let settings = &queue.settings;
+    /// `settings` are its effective ones.
+    pub fn of(queue: &QueueDefinition, settings: &QueueSettings) -> Properties {
         let ms = |name| queue.attribute(name)?.as_integer()?.try_into().ok();
         let forwarding = settings
             .forwarding
@@ -304,9 +317,15 @@ impl Properties {
     }
 
     /// Returns the definition of a new entity's queue. Unless the entity is a topic, it also needs
-    /// its [`dead_letter_queue`].
-    pub fn definition(&self, kind: EntityKind, name: &str) -> QueueDefinition {
+    /// its [`dead_letter_queue`]. `topic` matters only for a subscription.
+    pub fn definition(&self, kind: EntityKind, name: &str, topic: &str) -> QueueDefinition {
         let mut queue = QueueDefinition {
+            role: match kind {
+                EntityKind::Queue => Role::ServiceBusQueue,
+                EntityKind::Topic => Role::ServiceBusTopic,
+                EntityKind::Subscription => Role::ServiceBusSubscription,
+            },
+            parent: (kind == EntityKind::Subscription).then(|| Parent::Exchange(topic.to_owned())),
             name: name.to_owned(),
             ..QueueDefinition::default()
         };
@@ -315,9 +334,18 @@ impl Properties {
     }
 
     /// Applies the properties to an existing queue. Only the settings of the properties that differ
-    /// are changed, so that the queue keeps what other protocols have declared.
-    pub fn update(&self, kind: EntityKind, queue: &mut QueueDefinition) {
-        self.store(kind, queue, Some(&Properties::of(queue)));
+    /// from its `effective` settings are changed, so that the queue keeps what other protocols have
+    /// declared and what policies set.
+    pub fn update(&self, kind: EntityKind, queue: &mut QueueDefinition, effective: &QueueSettings) {
+        let earlier = Properties::of(queue, effective);
+        let needs_target = self.dead_letters_expired
+            || self.get("MaxDeliveryCount") != earlier.get("MaxDeliveryCount")
+            || self.forward_to != earlier.forward_to
+            || self.forward_dead_letters_to.is_some();
+        if kind != EntityKind::Topic && needs_target && effective.dead_letter_exchange.is_none() {
+            set_fallback_target(queue);
+        }
+        self.store(kind, queue, Some(&earlier));
     }
 
     /// Removes the attribute that brokers below `metadata.version` 8 do not know. Returns the names
@@ -339,8 +367,9 @@ impl Properties {
             set_attribute(queue, TIME_TO_LIVE, self.ttl_ms.map(Value::U64));
             queue.settings.message_ttl_ms = None;
         }
-        let has_target = queue.settings.dead_letter_exchange.is_some();
-        if kind != EntityKind::Topic && (differs("ForwardDeadLetteredMessagesTo") || !has_target) {
+        if kind != EntityKind::Topic && differs("ForwardDeadLetteredMessagesTo") {
+            set_attribute(queue, FALLBACK_TARGET, None);
+            queue.settings.discards_expired = !self.dead_letters_expired;
             let (own, other) = (
                 dead_letter_queue(&queue.name),
                 self.forward_dead_letters_to.clone(),
@@ -354,7 +383,9 @@ impl Properties {
             queue.settings.dead_letter_routing_key = other.or(Some(own));
             queue.settings.dead_letter_topic = None;
         }
-        queue.settings.discards_expired = !self.dead_letters_expired;
+        if differs("DeadLetteringOnMessageExpiration") {
+            queue.settings.discards_expired = !self.dead_letters_expired;
+        }
         if kind != EntityKind::Topic && differs("MaxDeliveryCount") {
             let failures = self.deliveries_max.unwrap_or(DEFAULT_DELIVERIES) - 1;
             queue.settings.delivery_limit = failures.try_into().ok();
@@ -450,11 +481,12 @@ mod tests {
             detects_duplicates: bool,
         ) {
             let (created, updated) = (with(&first, detects_duplicates), with(&second, detects_duplicates));
-            let mut queue = created.definition(EntityKind::Queue, "jobs");
+            let mut queue = created.definition(EntityKind::Queue, "jobs", "");
             detect_repeated_forwards(&mut queue);
-            prop_assert_eq!(texts(&Properties::of(&queue)), texts(&created));
-            updated.update(EntityKind::Queue, &mut queue);
-            prop_assert_eq!(texts(&Properties::of(&queue)), texts(&updated));
+            prop_assert_eq!(texts(&Properties::of(&queue, &queue.settings)), texts(&created));
+            let effective = queue.settings.clone();
+            updated.update(EntityKind::Queue, &mut queue, &effective);
+            prop_assert_eq!(texts(&Properties::of(&queue, &queue.settings)), texts(&updated));
             prop_assert!(queue.settings.dedup_window_ms.is_some());
             for (name, text) in second {
                 prop_assert_eq!(updated.get(name), Some(text.to_owned()));
@@ -468,9 +500,12 @@ mod tests {
         queue.settings.max_priority = Some(5);
         queue.settings.message_ttl_ms = Some(1000);
         queue.settings.dead_letter_exchange = Some("failed".to_owned());
-        let (declared, mut properties) = (queue.settings.clone(), Properties::of(&queue));
+        let (declared, mut properties) = (
+            queue.settings.clone(),
+            Properties::of(&queue, &queue.settings),
+        );
         properties.set(STATUS, "disabled").expect("valid");
-        properties.update(EntityKind::Queue, &mut queue);
+        properties.update(EntityKind::Queue, &mut queue, &declared);
         assert_eq!(
             (&queue.settings, status_of(&queue)),
             (&declared, "Disabled")

@@ -74,6 +74,7 @@ impl Channel {
             self.consumers.initial_credit(!method.no_ack, &window),
         );
         let options = ConsumerOptions {
+            exchange: None,
             token,
             tag: method.consumer_tag.clone(),
             priority: priority.unwrap_or(0),

@@ -10,15 +10,14 @@ use crate::codec::method::{TxCommitOk, TxRollbackOk, TxSelectOk};
 use crate::error::{Exception, precondition};
 use bytes::Bytes;
 use tidelog_messaging::budget::Charge;
-use tidelog_messaging::catalog::QueueId;
-use tidelog_messaging::{Error, Outcome, TransactionalMessage, table_bytes};
+use tidelog_messaging::{Error, Outcome, Targets, TransactionalMessage, table_bytes};
 use tokio::sync::OwnedSemaphorePermit;
 
 const PUBLISH_OVERHEAD_BYTES: usize = 512;
 
 struct Routed {
     publish: Publish,
-    targets: Vec<QueueId>,
+    targets: Targets,
 }
 
 #[derive(Default)]
@@ -47,7 +46,7 @@ impl Channel {
         let (context, content) = (&*self.context, &mut publish.content);
         let (message, more_keys) = content.clone().into_message(&context.client.user)?;
         let targets = match is_direct_reply(content) {
-            true => Ok(Vec::new()),
+            true => Ok(Targets::default()),
             false => {
                 context
                     .core
@@ -56,10 +55,8 @@ impl Channel {
             }
         };
         let targets = targets.map_err(|error| context.exception(error))?;
-        let bytes = content.body.len()
-            + property_bytes
-            + size_of_val(&targets[..])
-            + PUBLISH_OVERHEAD_BYTES;
+        let bytes =
+            content.body.len() + property_bytes + targets.memory_bytes() + PUBLISH_OVERHEAD_BYTES;
         let room = context.budgets.buffer(bytes)?;
         let transaction = self.transaction.get_or_insert_default();
         let memory = (transaction.memory).get_or_insert_with(|| context.client.account.charge());

@@ -19,6 +19,7 @@ use input::Input;
 use reader::Reader;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_messaging::catalog::Protocol;
 use tidelog_messaging::{Accepted, Client, Messaging, Registration, Session};
 use tokio::io::AsyncWriteExt as _;
 use tokio::task::JoinHandle;
@@ -54,7 +55,7 @@ pub fn serve(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static,
         let opened = &status.opened;
         let context = Arc::new(Context {
             core: core.clone(),
-            client: opened.client(registration.id, &*session),
+            client: opened.client(registration.id, &*session, Protocol::Amqp),
             status: status.clone(),
             output,
             frame_bytes_max: opened.frame_bytes_max as usize,

@@ -11,8 +11,8 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use tidelog_amqp_base::ineffective;
 use tidelog_messaging::catalog::{
-    AMQP_APPLY_TO as APPLY_TO, AMQP_CHECKS_KEYS, AMQP_DEFINITION as DEFINITION, Kind, Policy,
-    age_ms,
+    ALL_PROTOCOLS, AMQP_APPLY_TO as APPLY_TO, AMQP_CHECKS_KEYS, AMQP_CHECKS_ROLES,
+    AMQP_DEFINITION as DEFINITION, Kind, Policy, age_ms,
 };
 use tidelog_messaging::{Client, Table, Value};
 
@@ -150,13 +150,13 @@ impl PolicyBody {
         let (applies_to_queues, applies_to_streams, applies_to_exchanges) = match apply_to {
             "all" => (true, true, !is_operator),
             "queues" => (true, true, false),
-            "classic_queues" | "quorum_queues" => (true, false, false),
+            "classic_queues" | "quorum_queues" | ALL_PROTOCOLS => (true, false, false),
             "streams" => (false, true, false),
             "exchanges" => (false, false, !is_operator),
             other => {
                 return Err(ApiError::invalid(format!(
-                    "'apply-to' must be all, queues, classic_queues, quorum_queues, streams or \
-                     exchanges, not '{other}'"
+                    "'apply-to' must be all, queues, classic_queues, quorum_queues, streams, \
+                     exchanges or all_protocols, not '{other}'"
                 )));
             }
         };
@@ -184,6 +184,16 @@ impl PolicyBody {
             value.as_str().map(str::to_owned).ok_or_else(invalid)
         });
         let priority = i32::try_from(self.priority.unwrap_or(0));
+        let alternate_exchange = alternate.transpose()?;
+        let mut attributes = vec![
+            (DEFINITION.to_owned(), Value::Table(definition)),
+            (APPLY_TO.to_owned(), Value::text(apply_to)),
+            (AMQP_CHECKS_KEYS.to_owned(), Value::Bool(true)),
+        ];
+        attributes.extend(
+            call.has_roles()
+                .then(|| (AMQP_CHECKS_ROLES.to_owned(), Value::Bool(true))),
+        );
         Ok(Policy {
             namespace: vhost.to_owned(),
             name: name.to_owned(),
@@ -193,12 +203,8 @@ impl PolicyBody {
             applies_to_streams,
             is_operator,
             settings: queue_settings(&arguments, &resource(Kind::Policy, name, vhost))?,
-            alternate_exchange: alternate.transpose()?,
-            attributes: vec![
-                (DEFINITION.to_owned(), Value::Table(definition)),
-                (APPLY_TO.to_owned(), Value::text(apply_to)),
-                (AMQP_CHECKS_KEYS.to_owned(), Value::Bool(true)),
-            ],
+            alternate_exchange,
+            attributes,
             pattern: self.pattern,
         })
     }

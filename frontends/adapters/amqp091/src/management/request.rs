@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_broker_api::authentication::{basic_credentials, bearer_token};
 use tidelog_messaging::budget::{Account, Upload};
-use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::json::tree_bytes;
 use tidelog_messaging::{Client, Messaging, Session, User};
 
@@ -83,6 +83,7 @@ impl Call {
             user: self.user.clone(),
             namespace: vhost.to_owned(),
             listener: self.listener.clone(),
+            protocol: Protocol::Amqp,
             connection: None,
             account: self.account.clone(),
         }
@@ -113,6 +114,11 @@ impl Call {
     /// Returns whether the cluster's `metadata.version` is at least 8.
     pub fn has_version_8(&self) -> bool {
         self.core().cluster().metadata_version >= 8
+    }
+
+    /// Returns whether policies can tell the queues of other protocols from RabbitMQ's.
+    pub fn has_roles(&self) -> bool {
+        self.core().cluster().metadata_version >= 9
     }
 
     pub fn parameter(&self, name: &str) -> Option<&str> {

@@ -15,10 +15,10 @@ use tidelog_amqp_base::service_bus::{
     DEFAULT_LOCK_MS, LOCK_DURATION, dead_letter_queue, find_queue, provide_dead_letter_queue,
     status_of, subscription_queue,
 };
-use tidelog_messaging::catalog::{Queue, QueueId, QueueKind};
+use tidelog_messaging::catalog::{Protocol, Queue, QueueId, QueueKind};
 use tidelog_messaging::{
-    DeathReason, Delivery, DeliveryId, Error, LeaseChange, LeaseError, LeaseToken, MessageState,
-    Outcome, Position, SessionLock, Strictness, Value,
+    Client, DeathReason, Delivery, DeliveryId, Error, LeaseChange, LeaseError, LeaseToken,
+    MessageState, Outcome, Position, SessionLock, Strictness, Value,
 };
 use tidelog_values::clock::now_ms;
 
@@ -126,6 +126,14 @@ pub struct Entity {
 
 impl Entity {
     pub async fn open(caller: &Caller, path: &str) -> Result<Entity> {
+        let client = Client {
+            protocol: Protocol::ServiceBus,
+            ..Client::clone(&caller.client)
+        };
+        let caller = &Caller {
+            core: caller.core.clone(),
+            client: Arc::new(client),
+        };
         let parent = split_at_word(path, "/$deadletterqueue").filter(|(_, rest)| rest.is_empty());
         let path = parent.map_or(path, |(parent, _)| parent);
         let subscription = split_at_word(path, "/subscriptions/");

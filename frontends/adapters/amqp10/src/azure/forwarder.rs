@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidelog_amqp_base::service_bus::{DETECTS_REPEATED_FORWARDS, HANDLER};
 use tidelog_messaging::catalog::{
-    Forwarding, Kind, NO_SESSION_REASON, Queue, QueueId, SERVICE_BUS_SESSIONS,
+    Forwarding, Kind, NO_SESSION_REASON, Protocol, Queue, QueueId, SERVICE_BUS_SESSIONS,
 };
 use tidelog_messaging::{
     Client, Delivery, Error, ForwardResult, Forwarder, Message, Messaging, Table, Value,
@@ -77,6 +77,7 @@ impl ServiceBus {
             user,
             namespace: queue.definition.namespace.clone(),
             listener: "FORWARDER".to_owned(),
+            protocol: Protocol::ServiceBus,
             connection: None,
             account: Default::default(),
         };
@@ -178,8 +179,13 @@ impl Forwarder for ServiceBus {
                 target,
             ) {
                 (Ok(forward_result), _) => return forward_result,
-                // The message is rejected instead of retried, so that a full subscription does not
-                // hold up the others. The topic counts the discard.
+                (Err(error @ Error::Forbidden { .. }), _) => {
+                    return ForwardResult::Wait {
+                        reason: error.to_string(),
+                    };
+                }
+                // A full queue that another protocol has bound to the topic's exchange must not hold
+                // up the subscriptions. The topic counts the discard.
                 (Err(error @ Error::Overflow(_)), None) => {
                     let (reason, annotations) = (error.to_string(), Vec::new());
                     return ForwardResult::Reject {
@@ -189,8 +195,10 @@ impl Forwarder for ServiceBus {
                 }
                 (Err(error), _) => error,
             };
+            // A topic has no delivery limit that short pauses could use up.
+            let doublings_max = if queue.is_service_bus_topic() { 4 } else { 12 };
             ForwardResult::Retry {
-                after: RETRY_PAUSE * (1 << delivery.failures.min(12)),
+                after: RETRY_PAUSE * (1 << delivery.failures.min(doublings_max)),
                 reason: error.to_string(),
             }
         })

@@ -66,7 +66,18 @@ pub async fn open_target(peer: &Peer, path: &str) -> Result<Arc<dyn Target>> {
     let Caller { core, client } = &peer.caller;
     let is_hub = || core.plain_topic(client, path).is_some();
     match Entity::open(&peer.caller, path).await {
-        Ok(entity) if entity.name() == path || !is_hub() => Ok(Arc::new(entity)),
+        Ok(entity) if entity.name() == path || !is_hub() => {
+            match entity.queue.definition.subscription {
+                Some(_) => Err(fault(
+                    NOT_ALLOWED,
+                    format!(
+                        "'{}' is a subscription, and only reads its topic",
+                        entity.name()
+                    ),
+                )),
+                None => Ok(Arc::new(entity)),
+            }
+        }
         Err(fault) if ![NOT_FOUND, UNAUTHORIZED].contains(&fault.condition) => Err(fault),
         Err(fault) if fault.condition == UNAUTHORIZED => {
             // The client may still have access to a hub, because the ACLs of a hub apply to the

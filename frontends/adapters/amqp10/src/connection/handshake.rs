@@ -6,7 +6,7 @@ use crate::message::to_table;
 use bytes::Bytes;
 use std::time::Duration;
 use tidelog_amqp_base::RABBITMQ_VERSION;
-use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::socket::{Input, Output};
 use tidelog_messaging::status::Negotiated;
 use tidelog_messaging::{Credentials, Session, User, abridged};
@@ -78,6 +78,7 @@ impl Handshake<'_> {
             .and_then(|host| host.strip_prefix("vhost:"));
         let negotiated = Negotiated {
             protocol: "AMQP 1.0".to_owned(),
+            family: Protocol::Amqp,
             namespace: cut(namespace.unwrap_or(DEFAULT_NAMESPACE)),
             mechanism,
             client_properties: abridged(to_table(open.at(9))),

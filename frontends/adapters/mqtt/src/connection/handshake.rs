@@ -14,6 +14,7 @@ use crate::session::{self, Session};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::budget::Charge;
+use tidelog_messaging::catalog::Protocol;
 use tidelog_messaging::{
     Accepted, Client, ConnectionInfo, Credentials, Registration, Session as Transport, User, Value,
     record,
@@ -219,7 +220,10 @@ async fn admit(
         wake: Arc::default(),
     });
     let registration = server.core.register(status.clone()).await?;
-    let client = status.info.lock().client(registration.id, transport);
+    let client = status
+        .info
+        .lock()
+        .client(registration.id, transport, Protocol::Mqtt);
     if server.settings.has_client_id_acls {
         let group = format!("{CLIENT_ID_GROUP_PREFIX}{client_id}");
         server.core.authorize_group(&client, "Connect", &group)?;

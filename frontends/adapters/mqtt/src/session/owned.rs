@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_messaging::catalog::{ConnectionId, DEFAULT_NAMESPACE};
+use tidelog_messaging::catalog::{ConnectionId, DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::{
     Client, EntryKey, MQTT_SESSIONS, MqttDiscard, OwnedWrite, OwnershipChange, SharingMember,
     TopicAccess, UniqueMessages, User, record,
@@ -237,6 +237,7 @@ impl Session {
             },
             namespace: DEFAULT_NAMESPACE.to_owned(),
             listener: will.listener.clone(),
+            protocol: Protocol::Mqtt,
             connection: None,
             account: Default::default(),
         };

@@ -6,7 +6,7 @@ use crate::context::{Context, GROUP_ATTRIBUTE, name};
 use crate::error::{Failure, Result, failure, quoted};
 use crate::reply::{OK, Reply};
 use bytes::Bytes;
-use tidelog_messaging::catalog::{QueueDefinition, Subscription};
+use tidelog_messaging::catalog::{QueueDefinition, Role, Subscription};
 use tidelog_messaging::{
     Cursor, DeleteConditions, EntryId, Error, NamedCall, NamedReply, PendingEntry, Stream,
     StreamAccess, Value,
@@ -216,6 +216,7 @@ pub async fn create(context: &Context, arguments: Arguments<'_>) -> Result<Reply
             (GROUP_ATTRIBUTE.to_owned(), own_name),
             cursor.to_attribute(),
         ],
+        role: Role::RedisGroup,
         ..QueueDefinition::default()
     };
     // An existing group is detected first, because workers try to create their group at every

@@ -7,7 +7,7 @@ use crate::message::derived_id;
 use crate::stored;
 use crate::tls_policy::Service;
 use std::sync::Arc;
-use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::catalog::{Queue, Role};
 
 pub const HANDLER: &str = "sns";
 pub const PREFIX: &str = "sns.";
@@ -40,17 +40,11 @@ pub fn topic_name(entry: &Queue) -> &str {
 }
 
 pub fn is_topic(entry: &Queue) -> bool {
-    matches!(entry.definition.kind, QueueKind::Stream { .. })
-        && stored::state(entry, TOPIC).is_some()
+    entry.definition.role == Role::SnsTopic
 }
 
 pub fn is_subscription(entry: &Queue) -> bool {
-    entry
-        .definition
-        .settings
-        .forwarding
-        .as_ref()
-        .is_some_and(|forwarding| forwarding.handler == HANDLER)
+    entry.definition.role == Role::SnsSubscription
 }
 
 pub fn is_pending(subscription: &Queue) -> bool {

@@ -66,6 +66,9 @@ impl Forwarder for Notifier {
         Box::pin(async move {
             match self.deliver(&subscription, &delivery).await {
                 Ok(forward_result) => forward_result,
+                Err(error) if error.name == "AccessDenied" => ForwardResult::Wait {
+                    reason: error.message,
+                },
                 Err(error) if error.is_sender_fault() => reject(error.message),
                 Err(error) => ForwardResult::Retry {
                     after: UNAVAILABLE_DELAY,
@@ -96,7 +99,12 @@ impl Forwarder for Notifier {
     }
 
     fn copy_failed(&self, error: &tidelog_messaging::Error) -> ForwardResult {
-        reject(error.to_string())
+        match error {
+            tidelog_messaging::Error::Forbidden { .. } => ForwardResult::Wait {
+                reason: error.to_string(),
+            },
+            _ => reject(error.to_string()),
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::stored::{self, Stored, boolean};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
-    DEFAULT_NAMESPACE, Forwarding, NAME_BYTES_MAX, Queue, QueueDefinition, QueueSettings,
+    DEFAULT_NAMESPACE, Forwarding, NAME_BYTES_MAX, Queue, QueueDefinition, QueueSettings, Role,
     Subscription, resource_name,
 };
 use tidelog_messaging::{DeleteConditions, Permission};
@@ -180,6 +180,7 @@ pub async fn subscribe(call: &Call<'_>, notifier: &Arc<Notifier>) -> Result<Json
         }),
         settings,
         attributes: stored.clone().merged_into(&[]),
+        role: Role::SnsSubscription,
         ..QueueDefinition::default()
     };
     let mut subscription = call

@@ -12,7 +12,7 @@ use crate::tls_policy::Service;
 use crate::wire::is_name;
 use serde_json::{Value as Json, json};
 use tidelog_messaging::DeleteConditions;
-use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueKind, QueueSettings};
+use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueKind, QueueSettings, Role};
 
 const NAME_LENGTH_MAX: usize = 256;
 /// The time for which the log keeps messages, for Kafka consumers and for subscriptions that lag.
@@ -102,6 +102,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
             ..QueueSettings::default()
         },
         attributes: requested.clone().merged_into(&[]),
+        role: Role::SnsTopic,
         ..QueueDefinition::default()
     };
     let topic = call

@@ -9,7 +9,7 @@ use crate::stored::Stored;
 use crate::tls_policy::Service;
 use crate::wire::{is_name, object};
 use serde_json::{Value as Json, json};
-use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueSettings};
+use tidelog_messaging::catalog::{Queue, QueueDefinition, QueueSettings, Role};
 use tidelog_messaging::{DeleteConditions, SeekTarget};
 use tidelog_values::clock::now_ms;
 
@@ -63,6 +63,7 @@ pub async fn create(call: &Call<'_>) -> Result<Json> {
         name: name.to_owned(),
         settings,
         attributes: stored.merged_into(&[]),
+        role: Role::SqsQueue,
         ..QueueDefinition::default()
     };
     let queue = call

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::{Decodable as _, Encodable as _};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
@@ -17,8 +18,8 @@ use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
 use tidelog_broker_metadata::topic_name::check_topic_name;
 use tidelog_broker_queues::redriven::SNAPSHOT;
 use tidelog_messaging::catalog::{
-    DEFAULT_NAMESPACE, Queue, QueueDefinition, QueueKind, QueueSettings, Subscription,
-    namespace_prefix,
+    DEFAULT_NAMESPACE, Parent, Protocol, Queue, QueueDefinition, QueueKind, QueueSettings, Role,
+    Subscription, namespace_prefix,
 };
 use tidelog_messaging::filter::Filter;
 use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, User, Value};
@@ -63,6 +64,7 @@ pub(super) fn client_in(context: &RequestContext, namespace: String) -> Client {
             address: context.session.peer,
         },
         namespace,
+        protocol: Protocol::Kafka,
         listener: context.session.listener.name.clone(),
         connection: None,
         account: context.connection.account.clone(),
@@ -111,7 +113,13 @@ async fn respond(
             // Commands ask about any share group, and an absent queue is no denial to audit.
             let image = metadata.load_full();
             if image.catalog.queue(&client.namespace, &name).is_some() {
-                response.queues.extend(describe(core, client, &name).await?);
+                response
+                    .queues
+                    .extend(describe(core, core.queue(client, &name).await).await?);
+            } else if let Some(log) = image.catalog.queue_of_group(&request.name) {
+                // The log of a delayed exchange is authorized as that exchange.
+                let found = core.exchange(client, &name).await.map(|_| log.clone());
+                response.queues.extend(describe(core, found).await?);
             }
         }
         (LIST, true) => {
@@ -288,6 +296,14 @@ fn listed(queue: &Queue) -> DescribedQueue {
         declared_name: text(queue.definition.name.clone()),
         is_temporary: queue.definition.is_temporary,
         policy: queue.policy.clone().map(text),
+        role: text(match queue.definition.role {
+            Role::General => String::new(),
+            role => role.name().to_owned(),
+        }),
+        parent: text(match &queue.definition.parent {
+            Some(Parent::Exchange(name) | Parent::Queue(name)) => name.clone(),
+            None => String::new(),
+        }),
         ..DescribedQueue::default()
     }
 }
@@ -322,18 +338,25 @@ fn list(
 /// A queue that the user may not describe looks like an absent one.
 async fn describe(
     core: &dyn Messaging,
-    client: &Client,
-    name: &str,
+    found: Result<Arc<Queue>, Error>,
 ) -> Result<Option<DescribedQueue>, ApiError> {
-    let queue = match core.queue(client, name).await {
+    let queue = match found {
         Err(Error::NotFound { .. } | Error::Forbidden { .. }) => return Ok(None),
         found => found.map_err(rejection)?,
     };
     let counted = timeout(COUNT_TIME_MAX, core.count(&queue, false)).await;
     let counted = counted.ok().and_then(Result::ok);
     let counts = counted.unwrap_or_default();
+    let mut obstacles = Vec::new();
+    if counts.waiting_dead_letters > 0
+        || (counted.is_some() && (queue.is_relay() || queue.settings.forwarding.is_some()))
+    {
+        let found = timeout(COUNT_TIME_MAX, core.obstacles(&queue)).await;
+        obstacles.extend(found.into_iter().flatten().flatten().map(text));
+    }
     Ok(Some(DescribedQueue {
         settings: settings::listed(queue.settings.clone()),
+        obstacles,
         has_counts: counted.is_some(),
         ready: counts.ready as i64,
         in_flight: counts.leased as i64,

@@ -1,6 +1,7 @@
 //! Tests the changes of the catalog, its snapshots and its backups.
 
 mod rabbitmq;
+mod roles;
 
 use super::commands::{
     AlterQueue, CatalogChange, DeleteExchange, DeletePolicy, Refusal, StartBrokerSession,

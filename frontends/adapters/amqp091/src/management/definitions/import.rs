@@ -25,7 +25,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use tidelog_messaging::Table;
 use tidelog_messaging::catalog::{
-    BUILT_IN_EXCHANGES, Destination, Exchange, QueueDefinition, QueueId,
+    BUILT_IN_EXCHANGES, Destination, Exchange, Policy, QueueDefinition, QueueId,
 };
 use tidelog_messaging::routing::{Router, Target};
 
@@ -66,6 +66,7 @@ struct Plan<'a> {
     /// comparison. The flag in the key says whether the policy is an operator policy, and the flag
     /// in the value says whether it applies to streams.
     policies: HashMap<(Key, bool), (Value, bool)>,
+    changed_policies: Vec<Policy>,
     bindings: HashSet<String>,
     exchanges: HashMap<Key, Exchange>,
     queues: HashMap<Key, QueueDefinition>,
@@ -104,6 +105,14 @@ pub async fn import(
         }
     }
     let mut report = plan.report;
+    if is_dry_run {
+        for shortened in call.core().shortened_by(&call.user, plan.changed_policies) {
+            let (queue, limits) = (&shortened.queue.definition, shortened.limits.join(", "));
+            report
+                .shortened
+                .push(json!({"vhost": queue.namespace, "name": queue.name, "limits": limits}));
+        }
+    }
     let entries = plan.exchanges.into_keys().chain(plan.queues.into_keys());
     let catalog = (plan.vhosts.into_keys().collect(), entries.collect());
     // The sections `permissions` and `users` remain in the file only if `with_access` is not set.
@@ -220,6 +229,7 @@ impl<'a> Plan<'a> {
             vhosts: BTreeMap::new(),
             users: UserPlan::load(call),
             policies: HashMap::new(),
+            changed_policies: Vec::new(),
             bindings: HashSet::new(),
             exchanges: HashMap::new(),
             queues: HashMap::new(),
@@ -373,6 +383,7 @@ impl<'a> Plan<'a> {
         if self.policies.insert((key, is_operator), described.clone()) == Some(described) {
             return Ok(None);
         }
+        self.changed_policies.push(policy.clone());
         let set = async move {
             checked(&client, call.core().set_policy(&client, policy).await).map(|()| true)
         };

@@ -19,6 +19,8 @@ pub struct Report {
     pub notes: Vec<&'static str>,
     /// The grants that permissions were converted to, if they are not imported unchanged.
     pub grants: Vec<Value>,
+    /// The existing queues that the policies of a dry run would let discard messages.
+    pub shortened: Vec<Value>,
 }
 
 impl Report {
@@ -65,7 +67,7 @@ impl Report {
             "dry_run": is_dry_run, "changed": column(|n| n.0), "unchanged": column(|n| n.1),
             "skipped": self.skipped, "users_needing_password": self.users_needing_password,
             "users_keeping_password": self.users_keeping_password, "grants": self.grants,
-            "permissions": self.permissions, "notes": self.notes,
+            "permissions": self.permissions, "notes": self.notes, "shortened": self.shortened,
         })
     }
 }

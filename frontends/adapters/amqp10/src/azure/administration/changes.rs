@@ -14,12 +14,14 @@ use hyper::StatusCode;
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
 use tidelog_amqp_base::service_bus::{
-    CREATED_AT, DEFAULT_RULE, EntityKind, Properties, Rule, UPDATED_AT, check_name,
-    dead_letter_queue, declare_topic_exchange, detect_repeated_forwards, set_attribute,
-    subscription_queue,
+    CREATED_AT, DEFAULT_RULE, EntityKind, HANDLER, Properties, Rule, UPDATED_AT, check_name,
+    dead_letter_definition, dead_letter_queue, declare_topic_exchange, detect_repeated_forwards,
+    set_attribute, subscription_queue,
 };
-use tidelog_messaging::catalog::{Forwarding, PARKING_QUEUE, Queue, QueueDefinition, QueueKind};
-use tidelog_messaging::{DeleteConditions, Error, Permission, Value};
+use tidelog_messaging::catalog::{
+    PARKING_QUEUE, Parent, Queue, QueueDefinition, QueueKind, QueueSettings, Role,
+};
+use tidelog_messaging::{DeleteConditions, Error, Value};
 use tidelog_values::clock::now_ms;
 
 /// The maximum number of attempts to update an entity while other clients change it.
@@ -35,23 +37,23 @@ const FIXED: [&str; 3] = [
 fn can_hold_dead_letters(queue: &Queue) -> bool {
     queue.definition.kind == QueueKind::Queue
         && !queue.definition.is_temporary
+        && queue.definition.subscription.is_none()
         && !has_own_target(queue)
 }
 
 /// Returns whether the entity's dead letters end up in the queue of this name.
 fn sends_dead_letters_to(entity: &QueueDefinition, name: &str) -> bool {
-    let settings = &entity.settings;
-    let target = (
-        settings.dead_letter_exchange.as_deref(),
-        settings.dead_letter_routing_key.as_deref(),
-    );
-    target == (Some(""), Some(name))
+    entity.dead_letter_queue() == Some(name)
         || entity.attribute(PARKING_QUEUE).and_then(Value::as_str) == Some(name)
 }
 
-fn new_queue(kind: EntityKind, name: &str, properties: &Properties) -> QueueDefinition {
+fn new_queue(
+    kind: EntityKind,
+    (topic, name): (&str, &str),
+    properties: &Properties,
+) -> QueueDefinition {
     let (mut queue, now) = (
-        properties.definition(kind, name),
+        properties.definition(kind, name, topic),
         Value::Timestamp(now_ms()),
     );
     for attribute in [CREATED_AT, UPDATED_AT] {
@@ -67,7 +69,7 @@ impl Call {
         &self,
         kind: EntityKind,
         description: &Element,
-        queue: &str,
+        (queue, earlier): (&str, &Properties),
     ) -> Result<Properties> {
         let mut properties = Properties::default();
         for name in kind.property_names() {
@@ -92,16 +94,24 @@ impl Call {
             &mut properties.forward_to,
             &mut properties.forward_dead_letters_to,
         ];
-        for target in targets.into_iter().flatten() {
-            *target = self.target(target, queue).await?;
+        for (target, earlier) in targets
+            .into_iter()
+            .zip([&earlier.forward_to, &earlier.forward_dead_letters_to])
+        {
+            if let Some(url) = target {
+                *url = self.target(url, queue, earlier.as_deref()).await?;
+            }
         }
         Ok(properties)
     }
 
     /// Returns the name of the queue or topic at `url`, to which the entity `source` is to forward
     /// messages.
-    async fn target(&self, url: &str, source: &str) -> Result<String> {
+    async fn target(&self, url: &str, source: &str, earlier: Option<&str>) -> Result<String> {
         let path = percent_decode_str(path_of(url)).decode_utf8_lossy();
+        if earlier == Some(&path) {
+            return Ok(path.into_owned());
+        }
         self.access.check(&path)?;
         match optional(self.find_entity(&path).await)? {
             Some(target) if target.queue_name() != source => Ok(target.queue_name().to_owned()),
@@ -114,16 +124,16 @@ impl Call {
         }
     }
 
-    /// Applies `change` to the queue's current definition.
+    /// Applies `change` to the queue's current definition and effective settings.
     async fn modify(
         &self,
         queue: &Arc<Queue>,
-        change: impl Fn(&mut QueueDefinition),
+        change: impl Fn(&mut QueueDefinition, &QueueSettings),
     ) -> Result<Arc<Queue>> {
         for _ in 0..ATTEMPTS_MAX {
             let current = self.core().refreshed(queue);
             let mut wanted = current.definition.clone();
-            change(&mut wanted);
+            change(&mut wanted, &current.settings);
             if wanted == current.definition
                 || self
                     .core()
@@ -142,7 +152,8 @@ impl Call {
     async fn prepare_forward_target(&self, properties: &Properties) -> Result<()> {
         if let Some(name) = &properties.forward_to {
             let target = self.core().queue(self.client(), name).await?;
-            self.modify(&target, detect_repeated_forwards).await?;
+            self.modify(&target, |queue, _| detect_repeated_forwards(queue))
+                .await?;
         }
         Ok(())
     }
@@ -163,12 +174,24 @@ impl Call {
         }
     }
 
-    async fn declare_dead_letter_queue(&self, queue: &str) -> Result<()> {
-        let definition = QueueDefinition {
-            name: dead_letter_queue(queue),
-            ..QueueDefinition::default()
-        };
-        self.core().declare_queue(self.client(), definition).await?;
+    /// Returns whether the dead-letter queue is new.
+    async fn declare_dead_letter_queue(&self, queue: &str) -> Result<bool> {
+        Ok(self
+            .core()
+            .declare_queue(self.client(), dead_letter_definition(queue))
+            .await?
+            .is_new)
+    }
+
+    /// Checks all queues of a new entity, so that a refusal leaves none of them behind.
+    async fn check_creation(&self, queue: &QueueDefinition) -> Result<()> {
+        let (core, client) = (self.core(), self.client());
+        core.check_declaration(client, queue.clone()).await?;
+        if queue.role != Role::ServiceBusTopic {
+            self.check_dead_letter_name(&queue.name).await?;
+            core.check_declaration(client, dead_letter_definition(&queue.name))
+                .await?;
+        }
         Ok(())
     }
 
@@ -186,18 +209,31 @@ impl Call {
         if optional(self.find_entity(name).await)?.is_some() || !similar().is_empty() {
             return Err(ApiError::exists(name));
         }
-        let properties = self.properties(kind, description, name).await?;
-        self.prepare_forward_target(&properties).await?;
-        if kind == EntityKind::Topic {
-            declare_topic_exchange(self.core(), self.client(), name).await?;
-        } else {
-            self.check_dead_letter_name(name).await?;
-            self.declare_dead_letter_queue(name).await?;
-        }
-        let declared = self
-            .core()
-            .declare_queue(self.client(), new_queue(kind, name, &properties))
+        let properties = self
+            .properties(kind, description, (name, &Properties::default()))
             .await?;
+        let definition = new_queue(kind, ("", name), &properties);
+        self.check_creation(&definition).await?;
+        self.prepare_forward_target(&properties).await?;
+        let has_new_part = match kind {
+            EntityKind::Topic => declare_topic_exchange(self.core(), self.client(), name)
+                .await
+                .map(|()| false)?,
+            _ => self.declare_dead_letter_queue(name).await?,
+        };
+        let declared = self.core().declare_queue(self.client(), definition).await;
+        if has_new_part && matches!(declared, Err(Error::Invalid(_) | Error::Forbidden { .. })) {
+            let unused = DeleteConditions {
+                if_unused: true,
+                if_empty: true,
+            };
+            // The client needs the reason for the refusal, and not that for a failed removal.
+            let _ = self
+                .core()
+                .delete_queue(self.client(), &dead_letter_queue(name), unused)
+                .await;
+        }
+        let declared = declared?;
         match declared.is_new {
             true => Ok(Stored::queue_or_topic(declared.entry)),
             false => Err(ApiError::exists(name)),
@@ -221,7 +257,9 @@ impl Call {
         let queue = interrupted.map_or(subscription_queue(topic, name), |found| {
             found.queue_name().to_owned()
         });
-        let properties = self.properties(KIND, description, &queue).await?;
+        let properties = self
+            .properties(KIND, description, (&queue, &Properties::default()))
+            .await?;
         let (key, rule) = match description.child("DefaultRuleDescription") {
             Some(rule) => (
                 rule.text_of("Name").unwrap_or(DEFAULT_RULE),
@@ -231,11 +269,14 @@ impl Call {
         };
         rules::check_name(key)?;
         let binding = rule.binding((topic, &queue), key)?;
-        self.check_dead_letter_name(&queue).await?;
-        self.prepare_forward_target(&properties).await?;
-        let mut definition = new_queue(KIND, &queue, &properties);
+        let mut definition = new_queue(KIND, (topic, &queue), &properties);
         detect_repeated_forwards(&mut definition);
+        self.check_creation(&definition).await?;
+        self.prepare_forward_target(&properties).await?;
         let declared = self.core().declare_queue(self.client(), definition).await?;
+        if declared.entry.definition.role != Role::ServiceBusSubscription {
+            return Err(ApiError::exists(&queue));
+        }
         if of_subscription(&self.caller, topic, &queue).is_empty() {
             self.core().bind(self.client(), binding).await?;
         }
@@ -247,10 +288,8 @@ impl Call {
     /// their defaults.
     pub(super) async fn update(&self, entity: Stored, description: &Element) -> Result<Stored> {
         let (kind, name) = (entity.kind, entity.queue_name());
-        let (earlier, mut properties) = (
-            Properties::of(&entity.queue.definition),
-            self.properties(kind, description, name).await?,
-        );
+        let earlier = Properties::of(&entity.queue.definition, &entity.queue.settings);
+        let mut properties = self.properties(kind, description, (name, &earlier)).await?;
         if kind == EntityKind::Subscription {
             // Duplicate detection is kept, because only an import can enable it for a subscription,
             // and the description of a subscription lacks the property.
@@ -264,22 +303,28 @@ impl Call {
                 "The property {fixed} of an existing entity cannot be changed."
             )));
         }
-        self.prepare_forward_target(&properties).await?;
-        if kind != EntityKind::Topic
+        if properties.forward_to != earlier.forward_to {
+            self.prepare_forward_target(&properties).await?;
+        }
+        let mut updated = entity.queue.definition.clone();
+        properties.update(kind, &mut updated, &entity.queue.settings);
+        if sends_dead_letters_to(&updated, &dead_letter_queue(name))
             && self
                 .core()
                 .may_alter(&self.client().user, &entity.queue.resource)
         {
             self.declare_dead_letter_queue(name).await?;
         }
-        let change = |queue: &mut QueueDefinition| {
-            properties.update(kind, queue);
-            // If the forwarder is paused because its owner was removed, it resumes with the client
-            // as its new owner.
-            if let Some(forwarding) = &mut queue.settings.forwarding {
-                forwarding
-                    .pause
-                    .take_if(|reason| reason.starts_with(Forwarding::OWNER_REMOVED));
+        let change = |queue: &mut QueueDefinition, effective: &QueueSettings| {
+            properties.update(kind, queue, effective);
+            // A forwarder resumes that was paused by a restore, or because its owner was removed.
+            if let Some(forwarding) = queue
+                .settings
+                .forwarding
+                .as_mut()
+                .filter(|it| it.handler == HANDLER)
+            {
+                forwarding.pause = None;
             }
             set_attribute(queue, UPDATED_AT, Some(Value::Timestamp(now_ms())));
         };
@@ -290,50 +335,54 @@ impl Call {
     /// Deletes a topic with its subscriptions, and any other entity with its dead-letter queue.
     pub(super) async fn delete(&self, entity: &Stored) -> Result<()> {
         if entity.kind != EntityKind::Topic {
-            return self.delete_with_dead_letters(entity).await;
+            return self.delete_with_dead_letters(entity.queue_name()).await;
         }
         // All permissions are checked first, so that a client that may not delete every
         // subscription does not break the topic for the others.
-        let subscriptions = self.subscriptions_of(entity);
-        let may_delete = |part: &&Stored| {
-            self.core().has_permission(
-                &self.client().user,
-                Permission::Configure,
-                &part.queue.resource,
-            )
-        };
-        if let Some(part) = [entity]
-            .into_iter()
-            .chain(&subscriptions)
-            .find(|part| !may_delete(part))
+        let (core, client, name) = (self.core(), self.client(), entity.queue_name());
+        let mut subscriptions =
+            core.children(&client.namespace, &Parent::Exchange(name.to_owned()));
+        subscriptions.retain(|queue| queue.definition.role == Role::ServiceBusSubscription);
+        if !subscriptions
+            .iter()
+            .chain([&entity.queue])
+            .all(|queue| core.may_delete(&client.user, queue))
         {
             return Err(ApiError::unauthorized(&format!(
-                "configure access to '{}' is refused",
-                part.path()
+                "configure access to '{name}' or to one of its subscriptions is refused"
             )));
         }
         for subscription in &subscriptions {
-            self.delete_with_dead_letters(subscription).await?;
+            self.delete_with_dead_letters(&subscription.definition.name)
+                .await?;
         }
-        self.core()
-            .delete_exchange(self.client(), entity.queue_name(), false)
-            .await?;
-        self.delete_queue(entity.queue_name()).await
+        // An exchange that another application had declared before the topic stays.
+        match core.exchange(client, name).await {
+            Ok(exchange) if exchange.is_for_rules() => {
+                core.delete_exchange(client, name, false).await?
+            }
+            Ok(_) | Err(Error::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        self.delete_queue(name).await
     }
 
-    async fn delete_with_dead_letters(&self, entity: &Stored) -> Result<()> {
-        self.delete_queue(entity.queue_name()).await?;
-        let name = dead_letter_queue(entity.queue_name());
-        let found = self
-            .core()
-            .queues_named(self.client(), &|other| other == name)
-            .pop();
-        // The queue is only deleted if it is this entity's dead-letter queue, because a queue of
-        // that name may belong to another application.
-        match found.is_some_and(|queue| can_hold_dead_letters(&queue))
-            && sends_dead_letters_to(&entity.queue.definition, &name)
-        {
-            true => self.delete_queue(&name).await,
+    /// Deletes a queue, and the dead-letter queue that was created for it.
+    async fn delete_with_dead_letters(&self, name: &str) -> Result<()> {
+        let (core, client) = (self.core(), self.client());
+        let (part, parent) = (
+            dead_letter_queue(name),
+            Some(Parent::Queue(name.to_owned())),
+        );
+        let find = |name| core.find_queue(&client.namespace, name);
+        let is_own = find(name)
+            .is_some_and(|queue| sends_dead_letters_to(&queue.definition, &part))
+            && find(&part).is_some_and(|queue| {
+                queue.definition.parent == parent && core.may_delete(&client.user, &queue)
+            });
+        self.delete_queue(name).await?;
+        match is_own {
+            true => self.delete_queue(&part).await,
             false => Ok(()),
         }
     }

@@ -7,13 +7,12 @@ use super::xml::leaf;
 use futures_util::future::try_join;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_amqp_base::service_bus::{
     CREATED_AT, EntityKind, Properties, SUBSCRIPTION_INFIX, UPDATED_AT, dead_letter_queue,
     find_queue, subscription_queue,
 };
-use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::catalog::{Parent, Protocol, Queue, QueueKind, Role};
 use tidelog_messaging::{Error, QueueCounts};
 
 /// The maximum number of entities of a list whose messages are counted at the same time.
@@ -45,10 +44,14 @@ pub fn element_of(kind: EntityKind) -> &'static str {
     }
 }
 
-/// Returns whether a queue is an entity. Streams and the temporary queues of connections are not.
+/// Returns whether a queue is an entity. Streams, the temporary queues of connections and the
+/// subscriptions of other protocols are not.
 fn is_entity(queue: &Queue) -> bool {
     let definition = &queue.definition;
-    definition.kind == QueueKind::Queue && !definition.is_temporary && definition.owner.is_none()
+    definition.kind == QueueKind::Queue
+        && !definition.is_temporary
+        && definition.owner.is_none()
+        && definition.role.is_managed_by(Protocol::ServiceBus)
 }
 
 impl Stored {
@@ -120,7 +123,8 @@ impl Call {
         let queue =
             match find_queue(self.core(), self.client(), &subscription_queue(topic, name)).await {
                 Err(Error::NotFound { .. }) => None,
-                found => Some(found?).filter(|queue| is_entity(queue)),
+                found => Some(found?)
+                    .filter(|queue| queue.definition.role == Role::ServiceBusSubscription),
             };
         let queue =
             queue.ok_or_else(|| ApiError::not_found(&format!("{topic}/Subscriptions/{name}")))?;
@@ -147,21 +151,27 @@ impl Call {
         }
     }
 
-    /// Returns the queues of the entities whose names match. Their dead-letter queues are left out.
-    fn entities(&self, matches: &dyn Fn(&str) -> bool) -> Vec<Arc<Queue>> {
-        let mut all = self.core().queues_named(self.client(), matches);
-        all.retain(|queue| is_entity(queue));
-        let parts = BTreeSet::from_iter(
-            all.iter()
-                .map(|queue| dead_letter_queue(&queue.definition.name)),
-        );
-        all.retain(|queue| !parts.contains(&queue.definition.name) || has_own_target(queue));
-        all
+    /// Returns whether the queue is listed as a queue or a topic, and not as a part of one.
+    fn is_listed(&self, queue: &Queue) -> bool {
+        let definition = &queue.definition;
+        match &definition.parent {
+            Some(Parent::Queue(name)) => self
+                .core()
+                .find_queue(&definition.namespace, name)
+                .is_none(),
+            _ => is_entity(queue) && definition.role != Role::ServiceBusSubscription,
+        }
     }
 
+    /// Returns the subscriptions that the client may describe.
     pub(super) fn subscriptions_of(&self, topic: &Stored) -> Vec<Stored> {
         let prefix = subscription_queue(topic.queue_name(), "");
-        let queues = self.entities(&|name| name.starts_with(&prefix)).into_iter();
+        let named = self
+            .core()
+            .queues_named(self.client(), &|name| name.starts_with(&prefix));
+        let queues = named
+            .into_iter()
+            .filter(|queue| queue.definition.role == Role::ServiceBusSubscription);
         queues
             .map(|queue| Stored::subscription(topic.queue_name(), queue))
             .collect()
@@ -170,10 +180,9 @@ impl Call {
     pub(super) async fn all_of_kind(&self, kind: EntityKind) -> Result<Vec<Stored>> {
         // This call waits for current metadata, from which the list below is read.
         self.core().has_namespace(&self.client().namespace).await?;
-        let queues = self
-            .entities(&|name| !name.contains(SUBSCRIPTION_INFIX))
-            .into_iter();
+        let queues = self.core().queues(self.client()).into_iter();
         Ok(queues
+            .filter(|queue| self.is_listed(queue))
             .map(Stored::queue_or_topic)
             .filter(|entity| entity.kind == kind)
             .collect())
@@ -198,7 +207,10 @@ impl Call {
 
     /// Describes the entity with its properties and its message counts.
     pub(super) async fn describe(&self, entity: &Stored) -> Result<Entry> {
-        let (properties, mut content) = (Properties::of(&entity.queue.definition), String::new());
+        let (properties, mut content) = (
+            Properties::of(&entity.queue.definition, &entity.queue.settings),
+            String::new(),
+        );
         for name in entity.kind.property_names() {
             let text = properties
                 .get(name)

@@ -31,7 +31,7 @@ use resource::Resource;
 use std::sync::Arc;
 use tidelog_amqp_base::destination::Caller;
 use tidelog_amqp_base::service_bus::{EntityKind, require_version};
-use tidelog_messaging::catalog::DEFAULT_NAMESPACE;
+use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::{Client, Error, HttpConnection, Messaging};
 use tidelog_net::Activity;
 use xml::{Element, leaf};
@@ -131,6 +131,7 @@ async fn execute(
         user: access.user.clone(),
         namespace: DEFAULT_NAMESPACE.to_owned(),
         listener: session.listener().to_owned(),
+        protocol: Protocol::ServiceBus,
         connection: None,
         account: account.clone(),
     };

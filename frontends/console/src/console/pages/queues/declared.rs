@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_client::{Admin, GroupListing, Operation, ResourceType};
-use tidelog_messaging::catalog::{Queue, QueueKind};
+use tidelog_messaging::catalog::{Protocol, Queue, QueueKind};
 use tidelog_messaging::{Client, Messaging, QueueCounts};
 use tidelog_ops::SHARE;
 use tidelog_ops::queue::{QueueDescription, declaration};
@@ -32,6 +32,7 @@ impl DeclaredQueues {
                     user: request.user.clone(),
                     namespace,
                     listener: String::new(),
+                    protocol: Protocol::Kafka,
                     connection: None,
                     account: Default::default(),
                 };

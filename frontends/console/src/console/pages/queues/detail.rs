@@ -162,7 +162,9 @@ fn errors(state: &QueueDescription) -> BTreeSet<String> {
         .partition_errors
         .iter()
         .map(|error| format!("The counts are incomplete: {error}."));
-    dead.chain(silent).collect()
+    let obstacles = state.declared.iter().flat_map(|queue| &queue.obstacles);
+    let held = obstacles.map(|obstacle| format!("Messages are held up, because {obstacle}."));
+    dead.chain(silent).chain(held).collect()
 }
 
 fn occasional(state: &QueueDescription) -> Vec<Stat> {

@@ -10,7 +10,8 @@ use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
-    Binding, DEFAULT_NAMESPACE, Destination, Exchange, ExchangeKind, NAME_BYTES_MAX, QueueKind,
+    Binding, DEFAULT_NAMESPACE, Destination, Exchange, ExchangeKind, NAME_BYTES_MAX, Protocol,
+    QueueKind,
 };
 use tidelog_messaging::{Client, Table, Value};
 
@@ -36,6 +37,7 @@ fn client(request: &PageRequest, namespace: &str) -> Client {
         user: request.user.clone(),
         namespace: namespace.to_owned(),
         listener: String::new(),
+        protocol: Protocol::Kafka,
         connection: None,
         account: Default::default(),
     }

@@ -16,17 +16,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use syntax::Ignored;
 use tidelog_amqp_base::service_bus::{
     CREATED_AT, DEFAULT_RULE, DETECTS_REPEATED_FORWARDS, EntityKind, FIRST_WITH_ADMINISTRATION,
-    Rule, UPDATED_AT, check_name, dead_letter_queue, declare_topic_exchange,
+    Rule, UPDATED_AT, check_name, dead_letter_definition, declare_topic_exchange,
     detect_repeated_forwards, only_match, require_version, set_attribute, subscription_queue,
 };
-use tidelog_messaging::catalog::{Binding, DEFAULT_NAMESPACE, QueueDefinition};
+use tidelog_messaging::catalog::{Binding, DEFAULT_NAMESPACE, Protocol, QueueDefinition, Role};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
 /// The catalog entries that one entity of the file needs.
 struct Entity {
     own: QueueDefinition,
     /// The queues that receive the entity's dead letters.
-    targets: Vec<String>,
+    targets: Vec<QueueDefinition>,
     rules: Vec<Binding>,
 }
 
@@ -93,7 +93,7 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
             return Err(Error::Invalid(reason.to_owned()));
         }
     }
-    let mut own = properties.definition(entry.kind, name);
+    let mut own = properties.definition(entry.kind, name, &entry.topic);
     if core.cluster().metadata_version < FIRST_WITH_ADMINISTRATION {
         if let Some(property) = properties.remove_newer_attributes(&mut own).first() {
             require_version(core, &format!("the property {property}"))?;
@@ -105,8 +105,12 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
             .filter(|_| entry.kind == EntityKind::Subscription);
     }
     let mut targets =
-        Vec::from_iter((entry.kind != EntityKind::Topic).then(|| dead_letter_queue(name)));
-    targets.extend(properties.forward_dead_letters_to);
+        Vec::from_iter((entry.kind != EntityKind::Topic).then(|| dead_letter_definition(name)));
+    let plain = |name| QueueDefinition {
+        name,
+        ..QueueDefinition::default()
+    };
+    targets.extend(properties.forward_dead_letters_to.map(plain));
     let binding = |(key, rule): (String, Rule)| {
         rule.check_version(core)?;
         rule.binding((&entry.topic, name), &key)
@@ -129,7 +133,9 @@ fn connect(entities: Vec<&mut Entity>, metadata_version: u32) {
     for entity in entities {
         // A target that is itself an entity of the file is not created as a plain queue, which
         // would take that entity's name. Dead letters wait until the entity exists.
-        entity.targets.retain(|name| !names.contains(name));
+        entity
+            .targets
+            .retain(|target| !names.contains(&target.name));
         let is_target = !entity.rules.is_empty() || targets.contains(&entity.own.name);
         if is_target && metadata_version >= FIRST_WITH_ADMINISTRATION {
             detect_repeated_forwards(&mut entity.own);
@@ -148,6 +154,10 @@ pub async fn import(
     );
     let (core, mut ignored, mut spellings) =
         (call.core(), Ignored::default(), Spellings::default());
+    let client = Client {
+        protocol: Protocol::ServiceBus,
+        ..client
+    };
     let mut entries = config::read(file, &mut ignored).map_err(ApiError::invalid)?;
     for queue in core.queues(&client) {
         spellings.add(&queue.definition.name);
@@ -216,13 +226,7 @@ async fn apply(
         found => Some(found?),
     };
     let earlier = current.as_ref().map(|queue| &queue.definition);
-    let is_topic = |queue: &QueueDefinition| {
-        queue
-            .settings
-            .forwarding
-            .as_ref()
-            .is_some_and(|f| f.parameters.is_empty())
-    };
+    let is_topic = |queue: &QueueDefinition| queue.role == Role::ServiceBusTopic;
     if earlier.is_some_and(|earlier| is_topic(earlier) != is_topic(&wanted)) {
         return Err(Error::Invalid(
             "a queue and a topic cannot have the same name".to_owned(),
@@ -256,19 +260,13 @@ async fn apply(
     if is_dry_run {
         return Ok(is_changed);
     }
+    if current.is_none() {
+        core.check_declaration(client, wanted.clone()).await?;
+    }
     if is_topic(&wanted) {
         declare_topic_exchange(core, client, &wanted.name).await?;
     }
-    let plain = |name| QueueDefinition {
-        name,
-        ..QueueDefinition::default()
-    };
-    for queue in entity
-        .targets
-        .into_iter()
-        .map(plain)
-        .chain([wanted.clone()])
-    {
+    for queue in entity.targets.into_iter().chain([wanted.clone()]) {
         core.declare_queue(client, queue).await?;
     }
     if let Some(current) = &current

@@ -1,0 +1,252 @@
+//! The one place that authorizes a write.
+//!
+//! A message needs Write on the exchange that it is published to. A binding then carries it on,
+//! because the binding was authorized when it was made. The default exchange has no bindings, so a
+//! message that reaches it in any way needs Write on each queue that its keys name.
+//!
+//! Every rule here asks for an allow rule or for the absence of a deny ACL, so removing an allow
+//! rule never widens access.
+
+use super::gate::{Gate, forbidden, not_found};
+use super::subject::Subject;
+use std::ops::Deref;
+use std::sync::Arc;
+use tidelog_broker_metadata::acl::{Operation, ResourceType};
+use tidelog_messaging::catalog::{
+    Kind, PARKING_QUEUE, Queue, QueueDefinition, SERVICE_BUS_FORWARDER,
+};
+use tidelog_messaging::routing::Route;
+use tidelog_messaging::{Result, Stream, Topic, User};
+
+/// A queue or topic to which a message may be appended.
+#[derive(Clone)]
+pub struct WritePermit<T = Arc<Queue>>(T);
+
+impl<T> Deref for WritePermit<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> WritePermit<T> {
+    /// Returns the permit for another form of the same destination.
+    pub fn convert<U: From<T>>(self) -> WritePermit<U> {
+        WritePermit(self.0.into())
+    }
+}
+
+/// Proves that a publisher may write to an exchange with these keys.
+#[derive(Clone, Copy)]
+pub struct Entrance<'a> {
+    namespace: &'a str,
+    exchange: &'a str,
+    keys: &'a [&'a str],
+}
+
+/// Returns the user with whose permissions the queue publishes its dead letters, or a logged
+/// exchange its due messages. The name is empty for an entry from before `metadata.version` 8.
+pub fn outbox_owner(queue: &Queue) -> User {
+    queue
+        .definition
+        .dead_letter_owner
+        .clone()
+        .unwrap_or_else(|| User {
+            name: queue.creator.as_deref().unwrap_or_default().to_owned(),
+            address: ([0, 0, 0, 0], 0).into(),
+        })
+}
+
+fn permits(queues: Vec<Arc<Queue>>) -> Vec<WritePermit> {
+    queues.into_iter().map(WritePermit).collect()
+}
+
+impl Gate<'_> {
+    /// Authorizes a publish before it is routed.
+    pub fn enter<'a>(
+        &self,
+        (namespace, exchange): (&'a str, &'a str),
+        keys: &'a [&'a str],
+    ) -> Result<Entrance<'a>> {
+        self.authorize_exchange((namespace, exchange), keys)?;
+        match self.image.catalog.exchange(namespace, exchange) {
+            None => Err(not_found(Kind::Exchange, exchange)),
+            Some(found) if found.is_internal => {
+                Err(forbidden(Operation::Write, Kind::Exchange, exchange))
+            }
+            Some(_) => Ok(Entrance {
+                namespace,
+                exchange,
+                keys,
+            }),
+        }
+    }
+
+    /// Authorizes the route of a publish.
+    pub fn permit_route(
+        &self,
+        entrance: Entrance,
+        route: Route<Arc<Queue>>,
+    ) -> Result<Vec<WritePermit>> {
+        if route.is_by_name && !entrance.exchange.is_empty() {
+            self.authorize_exchange((entrance.namespace, ""), entrance.keys)?;
+        }
+        Ok(permits(route.queues))
+    }
+
+    /// Authorizes the commit of a message that was routed earlier in its transaction. The exchange
+    /// may have been deleted since.
+    pub fn permit_commit(
+        &self,
+        (namespace, exchange): (&str, &str),
+        route: Route<Arc<Queue>>,
+        keys: &[&str],
+    ) -> Result<Vec<WritePermit>> {
+        self.authorize_exchange((namespace, exchange), keys)?;
+        self.permit_route(
+            Entrance {
+                namespace,
+                exchange,
+                keys,
+            },
+            route,
+        )
+    }
+
+    fn authorize_exchange(&self, (namespace, exchange): (&str, &str), keys: &[&str]) -> Result<()> {
+        let catalog = &self.image.catalog;
+        match exchange {
+            _ if self.is_open() => Ok(()),
+            "" => keys.iter().try_for_each(|key| {
+                self.authorize(
+                    Operation::Write,
+                    &Subject::routed_queue(catalog, namespace, key),
+                )
+            }),
+            name => self.authorize(
+                Operation::Write,
+                &Subject::exchange(catalog, namespace, name),
+            ),
+        }
+    }
+
+    /// Authorizes a write to a plain topic.
+    pub fn permit_topic_write(&self, topic: &Topic) -> Result<WritePermit<Topic>> {
+        self.authorize_topic(Operation::Write, &topic.name)?;
+        Ok(WritePermit(topic.clone()))
+    }
+
+    /// Authorizes a write to a queue by a Kafka client, to which only ACLs apply.
+    pub fn permit_queue_write(&self, queue: Arc<Queue>) -> Result<WritePermit> {
+        self.authorize_topic(Operation::Write, queue.topic())?;
+        Ok(WritePermit(queue))
+    }
+
+    pub fn permit_stream_write(&self, stream: &Stream) -> Result<WritePermit<Topic>> {
+        let Some(entry) = &stream.entry else {
+            return self.permit_topic_write(&stream.topic);
+        };
+        self.authorize(Operation::Write, &Subject::of(entry))?;
+        Ok(WritePermit(stream.topic.clone()))
+    }
+
+    /// Authorizes the target of a Service Bus forwarder, if the queue has one.
+    pub fn authorize_relay(&self, queue: &QueueDefinition) -> Result<()> {
+        let forwarding = queue.settings.forwarding.as_ref();
+        match forwarding
+            .filter(|it| it.handler == SERVICE_BUS_FORWARDER)
+            .map(|it| &*it.parameters)
+        {
+            None => Ok(()),
+            Some("") => self.authorize_exchange((&queue.namespace, &queue.name), &[]),
+            Some(target) => self.authorize_exchange((&queue.namespace, ""), &[target]),
+        }
+    }
+
+    /// Authorizes the user to move the queue's dead letters to its declared target, if it has one.
+    pub fn authorize_dead_letters(&self, queue: &Queue) -> Result<()> {
+        let Some(target) = self.declared_target(queue) else {
+            return Ok(());
+        };
+        self.authorize(Operation::Read, &Subject::of(queue))?;
+        self.authorize_source(queue)?;
+        self.authorize(Operation::Write, &target)
+    }
+
+    fn declared_target<'a>(&'a self, queue: &'a Queue) -> Option<Subject<'a>> {
+        let (catalog, definition) = (&self.image.catalog, &queue.definition);
+        let topic = definition.settings.dead_letter_topic.as_ref();
+        let namespace = topic.map_or(&definition.namespace, |topic| &topic.namespace);
+        let exchange = definition.settings.dead_letter_exchange.as_deref()?;
+        Some(match definition.dead_letter_queue() {
+            Some(name) => Subject::routed_queue(catalog, namespace, name),
+            None => Subject::exchange(catalog, namespace, exchange),
+        })
+    }
+
+    /// Authorizes the route of a dead letter, or of a due message of a logged exchange. The gate's
+    /// user must be the [`outbox_owner`] of `source`.
+    pub fn permit_republish(
+        &self,
+        source: &Queue,
+        route: Route<Arc<Queue>>,
+        keys: &[&str],
+    ) -> Result<Vec<WritePermit>> {
+        if self.is_open() || self.user.name.is_empty() {
+            return Ok(permits(route.queues));
+        }
+        let (definition, effective) = (&source.definition, &source.settings);
+        let own_key = definition.settings.dead_letter_routing_key.as_deref();
+        let has_own_key =
+            own_key.is_some() && own_key == effective.dead_letter_routing_key.as_deref();
+        let is_declared = definition.settings.dead_letter_exchange
+            == effective.dead_letter_exchange
+            && (own_key.is_none() || has_own_key);
+        let declared = self.declared_target(source).filter(|_| is_declared);
+        let has_owner = definition.dead_letter_owner.is_some();
+        match &declared {
+            None => {}
+            Some(_) if has_owner => self.authorize_dead_letters(source)?,
+            // Only the creator is known, and another user may have set the target.
+            Some(target) => {
+                self.check_not_denied(Operation::Read, &Subject::of(source))?;
+                self.check_not_denied(Operation::Write, target)?;
+            }
+        }
+        let (catalog, namespace) = (&self.image.catalog, source.dead_letter_namespace());
+        let is_direct = effective.dead_letter_exchange.as_deref() == Some("");
+        // A declared queue has been authorized above, and a policy's needs no permission.
+        let settled = effective
+            .dead_letter_routing_key
+            .as_deref()
+            .filter(|_| is_direct && (is_declared || !has_own_key));
+        let parking = definition
+            .attribute(PARKING_QUEUE)
+            .and_then(|name| name.as_str());
+        let named = keys
+            .iter()
+            .filter(|key| route.is_by_name && Some(**key) != settled);
+        for key in named.filter(|key| catalog.queue(namespace, key).is_some()) {
+            let target = Subject::routed_queue(catalog, namespace, key);
+            match (is_direct && self.reaches_all_queues(namespace))
+                || (!has_owner && parking == Some(key))
+            {
+                true => self.check_not_denied(Operation::Write, &target)?,
+                false => self.authorize(Operation::Write, &target)?,
+            }
+        }
+        Ok(permits(route.queues))
+    }
+
+    /// Returns whether an ACL on `amq.default` lets dead letters reach every queue. A permission on
+    /// that name reaches only those that its user could publish to.
+    fn reaches_all_queues(&self, namespace: &str) -> bool {
+        let exchange = Subject::exchange(&self.image.catalog, namespace, "");
+        self.allows(
+            Operation::Write,
+            (ResourceType::Topic, &exchange.resource),
+            None,
+        )
+    }
+}
