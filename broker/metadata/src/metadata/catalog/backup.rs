@@ -134,6 +134,7 @@ pub fn contents(part: &[u8]) -> Result<Vec<CatalogContent>, String> {
         ));
     }
     for mut it in queues {
+        super::roles::remove_inferable(&mut it);
         (it.id, it.original_id) = (0, it.original_id.or(Some(it.id)));
         if let Some(subscription) = &mut it.subscription {
             subscription.first_partitions = 0;

@@ -4,6 +4,7 @@
 //! releases have stored, so its texts do not follow later changes of the adapters.
 
 use super::Catalog;
+use super::records::QueueRecord;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::version::FIRST_WITH_ROLES;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use tidelog_messaging::catalog::{
     FALLBACK_TARGET, NAMED_SUBSCRIPTION_PREFIX, PARKING_QUEUE, Parent, Queue, QueueDefinition,
     QueueKind, Role, SUBSCRIBED, TOPIC_EXCHANGE, virtual_topic,
 };
+use tidelog_messaging::record::encode_table;
 
 const DEAD_LETTER_SUFFIX: &str = ".dlq";
 const SUBSCRIPTION_INFIX: &str = ".subscriptions.";
@@ -130,6 +132,16 @@ pub(super) fn conform(image: &MetadataImage, queue: &mut QueueDefinition) {
     if image.metadata_version() >= FIRST_WITH_ROLES {
         image.catalog.settle_role(queue);
     }
+}
+
+/// Removes what the restore of an older backup may have added, so that a queue equals its backup.
+pub(super) fn remove_inferable(record: &mut QueueRecord) {
+    let mut queue = record.queue().definition;
+    if queue.role == Role::General || queue.role == role_of(&queue) {
+        record.role = None;
+    }
+    queue.attributes.retain(|(name, _)| name != FALLBACK_TARGET);
+    record.attributes = encode_table(&queue.attributes);
 }
 
 impl Catalog {
