@@ -28,6 +28,10 @@ impl Gate<'_> {
             self.authorize_source_of_topic(queue.topic())?;
         }
         self.check_use(queue, protocol, how)?;
+        // A subscriber's Read must not let it discard the messages of all other subscriptions.
+        if how == Use::Purge && queue.is_service_bus_topic() {
+            self.authorize(Operation::Write, &Subject::of(queue))?;
+        }
         Ok(DeliveryPermit(()))
     }
 

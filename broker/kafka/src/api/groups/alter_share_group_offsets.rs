@@ -55,6 +55,14 @@ async fn alter(
         return Err(ApiError::new(error, "The group id is empty."));
     }
     let image = context.broker.cluster.metadata.load_full();
+    // A subscriber's Read must not let it skip the messages of all other subscriptions.
+    if image
+        .catalog
+        .queue_of_group(group)
+        .is_some_and(|queue| queue.is_service_bus_topic())
+    {
+        context.authorize(Operation::Write, ResourceType::Topic, group)?;
+    }
     let mut ids: BTreeMap<&str, Result<Uuid, ApiError>> = BTreeMap::new();
     for topic in &request.topics {
         let name = topic.topic_name.as_str();

@@ -349,7 +349,8 @@ async fn describe(
     let counts = counted.unwrap_or_default();
     let mut obstacles = Vec::new();
     if counts.waiting_dead_letters > 0
-        || (counted.is_some() && (queue.is_relay() || queue.settings.forwarding.is_some()))
+        || (counts.ready + counts.leased + counts.delayed > 0
+            && (queue.is_relay() || queue.settings.forwarding.is_some()))
     {
         let found = timeout(COUNT_TIME_MAX, core.obstacles(&queue)).await;
         obstacles.extend(found.into_iter().flatten().flatten().map(text));
