@@ -118,7 +118,7 @@ async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_has_deleted_entries_and_earlier_mqtt_routes() -> Result<()> {
+async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -> Result<()> {
     let mut options = site(1, "shared");
     options
         .settings
@@ -144,10 +144,33 @@ async fn a_backup_has_deleted_entries_and_earlier_mqtt_routes() -> Result<()> {
         .delete_records(&at("mqtt", Some(1)))
         .await?;
 
+    // A priority leaves a gap in the progress, and a consumer group has the queue's name.
+    let mut client = amqp(&old).await?;
+    client
+        .declare("billing", &[("x-max-priority", "3")])
+        .await?;
+    let mut urgent = crate::amqp::client::headers(&[]);
+    urgent.priority = Some(2);
+    client.publish("billing", &["waiting"]).await?;
+    client.publish_to("", "billing", &urgent, "done").await?;
+    client.until_count("billing", 2).await?;
+    let message = client.get("billing").await?.context("no message")?;
+    client.ack(message.tag, false).await?;
+    client.close().await?;
+    admin(&old)
+        .await?
+        .alter_group_offsets("billing", &at("billing", 1))
+        .await?;
+
     let dir = tempfile::tempdir()?;
     run(&old, &format!("cluster backup {}", dir.path().display()))?;
     run(&new, &format!("cluster restore {}", dir.path().display()))?;
     check_stream(&new).await?;
+    same(amqp(&new).await?.drain("billing").await?, ["waiting"])?;
+    same(
+        committed(&admin(&new).await?, "billing", "billing").await?,
+        Some(1),
+    )?;
     for (name, value) in [("v/kept", "first"), ("v/replaced", "second")] {
         let mut reader = mqtt::subscriber(&new, 1, mqtt::clean(""), name, 1).await?;
         same(reader.payloads(1).await?, [value])?;

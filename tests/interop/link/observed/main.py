@@ -12,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from application import Application, attempt
+from application import Application, Refused, attempt
 from clusters import TIMEOUT, WORK, until
 from observation import Observation, differences, observe
 from script import STEPS, generate
@@ -104,7 +104,11 @@ class Batch:
                 )
             self.compare(expected, west, is_restored=False)
         with Site("restored", 3, LATER_ROUTES) as restored:
-            restored.run("cluster restore backup")
+            outcome = attempt(restored.run, "cluster restore backup")
+            if isinstance(outcome, Refused):
+                for problems in self.problems.values():
+                    problems.append(f"backup: {outcome!r}")
+                return
             self.compare(expected, restored, is_restored=True)
 
 

@@ -105,6 +105,7 @@ pub async fn handle(
     fields.extend(super::catalog_backup::handle(context, tagged, false).await);
     fields.extend(super::dead_letters::handle(context, tagged, false).await);
     fields.extend(super::deleted_entries::handle(context, tagged, false).await);
+    fields.extend(super::restored_progress::handle(context, tagged).await);
     fields.extend(super::links::handle(context, tagged, false).await);
     fields.extend(super::force_recover::handle(context, tagged).await);
     fields.extend(super::release::handle(context, tagged).await);

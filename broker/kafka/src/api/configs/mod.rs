@@ -16,6 +16,7 @@ mod inspection;
 mod links;
 mod list_config_resources;
 mod release;
+mod restored_progress;
 
 use super::table::apis;
 use kafka_protocol::messages::*;

@@ -4,7 +4,7 @@ use super::manifest::{GroupEntry, Manifest};
 use super::queues;
 use super::translate::NewOffsets;
 use anyhow::{Result, bail, ensure};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicPartition};
 
 /// The offsets and settings that a restore writes for one group.
@@ -78,8 +78,13 @@ async fn has_settings(group: &str, admin: &Admin) -> Result<bool> {
 }
 
 impl GroupPlan<'_> {
-    /// Commits the translated offsets and applies the settings.
-    pub async fn restore(&self, admin: &Admin, new_offsets: &NewOffsets) -> Result<()> {
+    /// Commits the translated offsets and applies the settings. `queues` has the declared queues.
+    pub async fn restore(
+        &self,
+        admin: &Admin,
+        new_offsets: &NewOffsets,
+        queues: &HashSet<String>,
+    ) -> Result<()> {
         let group = self.entry;
         let mut offsets = BTreeMap::new();
         for committed in &group.offsets {
@@ -93,7 +98,7 @@ impl GroupPlan<'_> {
             admin.alter_group_offsets(&group.group, &offsets).await?;
         }
         if !group.queue.is_empty() {
-            queues::restore(admin, group, new_offsets).await?;
+            queues::restore(admin, (group, queues.contains(&group.group)), new_offsets).await?;
         }
         if self.with_settings {
             let set =

@@ -7,9 +7,12 @@
 use super::manifest::{GroupEntry, QueueEntry};
 use super::translate::NewOffsets;
 use anyhow::Result;
+use bytes::Bytes;
+use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::{Admin, QueueStatus, TopicInfo, TopicPartition};
+use tidelog_client::{Admin, Error, ErrorCode, QueueStatus, TopicInfo, TopicPartition};
+use tidelog_ops::link::restored_progress::{Response, RestoredProgress, TAG};
 
 /// A broker lists at most this many ranges of one kind.
 const RANGES_MAX: usize = 100;
@@ -65,27 +68,105 @@ fn unfinished_jobs(status: &QueueStatus) -> Option<(i64, Vec<i64>)> {
     Some((next, jobs.collect()))
 }
 
-/// Sets the progress of the group's queue in the restored topics.
-pub async fn restore(admin: &Admin, group: &GroupEntry, new_offsets: &NewOffsets) -> Result<()> {
+fn translated(
+    group: &str,
+    entry: &QueueEntry,
+    new_offsets: &NewOffsets,
+) -> Result<RestoredProgress> {
+    let translate = |offset: i64| new_offsets.get(&entry.topic, entry.partition, offset);
+    let (next, mut unfinished) = (translate(entry.next)?, Vec::new());
+    for offset in &entry.unfinished {
+        // The range is empty for a marker, or for another offset without a restored record.
+        unfinished.extend(translate(*offset)?..translate(offset + 1)?.min(next));
+    }
+    Ok(RestoredProgress {
+        group: group.to_owned(),
+        topic: entry.topic.clone(),
+        partition: entry.partition,
+        next,
+        unfinished,
+    })
+}
+
+/// Sets the progress of the group's queue in the restored topics. `is_declared` says that the restore
+/// will add the queue to the catalog.
+pub async fn restore(
+    admin: &Admin,
+    (group, is_declared): (&GroupEntry, bool),
+    new_offsets: &NewOffsets,
+) -> Result<()> {
+    let name = &group.group;
+    let all = group
+        .queue
+        .iter()
+        .map(|entry| translated(name, entry, new_offsets));
+    let all = all.collect::<Result<Vec<_>>>()?;
+    // Only a share group can have progress in several topics.
+    let is_queue = is_declared && all.iter().all(|it| it.topic == all[0].topic);
+    if is_queue && restore_declared(admin, &all).await? {
+        return Ok(());
+    }
+    if !group.offsets.is_empty() {
+        eprintln!(
+            "tidelog: warning: the progress of queue {name:?} is not restored, because a consumer group has its name"
+        );
+        return Ok(());
+    }
+    restore_share_group(admin, name, all, is_queue).await
+}
+
+/// Returns false if the cluster or the user's permissions do not allow this.
+async fn restore_declared(admin: &Admin, all: &[RestoredProgress]) -> Result<bool> {
+    const OPERATION: &str = "restore the progress";
+    let check = |field: &Bytes| {
+        let response = Response::decode(&field[..]).map_err(|error| Error::Malformed {
+            address: "the cluster".into(),
+            reason: error.to_string(),
+        })?;
+        match response.error_code {
+            0 => Ok(()),
+            code => Err(Error::Broker {
+                what: OPERATION.to_owned(),
+                code: ErrorCode(code as i16),
+                message: Some(response.error_message),
+            }),
+        }
+    };
+    for progress in all {
+        let field = (TAG, progress.encode_to_vec().into());
+        match admin.call_tagged(OPERATION, false, field, check).await {
+            Ok(Some(_)) => {}
+            Ok(None)
+            | Err(Error::Broker {
+                code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED | ErrorCode::UNSUPPORTED_VERSION,
+                ..
+            }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(true)
+}
+
+/// With `is_start_only`, the group starts at its first unfinished record. The queue of an older broker
+/// would ignore the schedules of redelivered records.
+async fn restore_share_group(
+    admin: &Admin,
+    name: &str,
+    all: Vec<RestoredProgress>,
+    is_start_only: bool,
+) -> Result<()> {
     let mut first_unfinished = BTreeMap::new();
     let mut first_undelivered = BTreeMap::new();
     let mut unfinished = BTreeMap::new();
-    for entry in &group.queue {
-        let translate = |offset: i64| new_offsets.get(&entry.topic, entry.partition, offset);
-        let next = translate(entry.next)?;
-        let mut jobs = Vec::new();
-        for offset in &entry.unfinished {
-            // The range is empty for a marker, or for another offset without a restored record.
-            jobs.extend(translate(*offset)?..translate(offset + 1)?.min(next));
-        }
-        let partition = TopicPartition::new(&*entry.topic, entry.partition);
+    for progress in all {
+        let (next, jobs) = (progress.next, progress.unfinished);
+        let partition = TopicPartition::new(progress.topic, progress.partition);
         first_unfinished.insert(partition.clone(), jobs.first().copied().unwrap_or(next));
-        if !jobs.is_empty() {
+        if !jobs.is_empty() && !is_start_only {
             first_undelivered.insert(partition.clone(), next);
             unfinished.insert(partition, jobs);
         }
     }
-    let name = &group.group;
     admin
         .alter_share_group_offsets(name, &first_unfinished)
         .await?;

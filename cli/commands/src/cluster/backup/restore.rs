@@ -116,7 +116,7 @@ impl Restore {
                 .await?;
             deleted::restore(&manifest, admin, &new_offsets, &mut catalog.missing).await?;
             for group in &groups {
-                let restored = group.restore(admin, &new_offsets).await;
+                let restored = group.restore(admin, &new_offsets, &catalog.queues).await;
                 restored.with_context(|| format!("group {:?}", group.entry.group))?;
             }
             catalog.restore(admin).await?;

@@ -1,0 +1,66 @@
+//! The tagged field that sets the progress of a restored queue
+//! ([`tidelog_proto_link::restored_progress`]).
+
+use crate::api::context::RequestContext;
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use prost::Message as _;
+use std::collections::BTreeMap;
+use tidelog_broker_cluster::rpc::{Offsets, QueueOperation, SharePartitionRequest};
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
+use tidelog_broker_metadata::topic_name::{check_topic_name, is_internal};
+use tidelog_broker_services::shares::leaders::call_leaders;
+use tidelog_proto_link::restored_progress::{REQUEST_BYTES_MAX, Response, RestoredProgress, TAG};
+
+/// Returns the response's tagged field, if the request has one.
+pub async fn handle(
+    context: &RequestContext,
+    fields: &BTreeMap<i32, Bytes>,
+) -> Option<(i32, Bytes)> {
+    let response = match Box::pin(restore(context, fields.get(&TAG)?)).await {
+        Ok(()) => Response::default(),
+        Err(rejection) => Response {
+            error_code: rejection.error.code().into(),
+            error_message: rejection.message,
+        },
+    };
+    Some((TAG, response.encode_to_vec().into()))
+}
+
+async fn restore(context: &RequestContext, field: &[u8]) -> Result<(), ApiError> {
+    context.authorize_cluster(Operation::Alter)?;
+    let invalid = |reason: String| ApiError::new(ResponseError::InvalidRequest, reason);
+    if field.len() > REQUEST_BYTES_MAX {
+        return Err(invalid(format!(
+            "the request may have at most {REQUEST_BYTES_MAX} bytes"
+        )));
+    }
+    let progress = RestoredProgress::decode(field).map_err(|error| invalid(error.to_string()))?;
+    let (image, group) = (context.broker.cluster.metadata.load_full(), &progress.group);
+    version::require(&image, FIRST_WITH_MESSAGING)
+        .map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
+    // The derived name of a queue follows the rules for topics.
+    check_topic_name(group)?;
+    if progress.next < 0 || is_internal(&progress.topic) {
+        return Err(invalid("no queue can have this progress".to_owned()));
+    }
+    let offsets = progress.unfinished;
+    let redelivery =
+        (!offsets.is_empty()).then_some(QueueOperation::Redeliver(Offsets { offsets }));
+    for operation in [QueueOperation::ResetTo(progress.next)]
+        .into_iter()
+        .chain(redelivery)
+    {
+        let request = SharePartitionRequest {
+            topic: progress.topic.clone(),
+            partition: progress.partition,
+            operation: Some(operation),
+        };
+        for result in call_leaders(&context.broker.shares, group, vec![request]).await {
+            result?;
+        }
+    }
+    Ok(())
+}
