@@ -11,7 +11,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::{Admin, Error, ErrorCode, QueueStatus, TopicInfo, TopicPartition};
+use tidelog_client::{
+    Admin, Destination, Error, ErrorCode, QueueStatus, TopicInfo, TopicPartition,
+};
+use tidelog_ops::link::deleted_entries;
 use tidelog_ops::link::restored_progress::{Response, RestoredProgress, TAG};
 
 /// A broker lists at most this many ranges of one kind.
@@ -19,11 +22,26 @@ const RANGES_MAX: usize = 100;
 /// Bounds the manifest, which names each unfinished record.
 const JOBS_MAX: i64 = 100_000;
 
-/// The progress of a share group in `topics`.
+/// Whether all brokers list the records that a declared queue has passed over. Those that do not also
+/// lack the extension for deleted entries.
+pub async fn lists_gaps(admin: &Admin) -> Result<bool> {
+    for broker in &admin.describe_cluster().await?.brokers {
+        let to = Destination::Broker(broker.id);
+        let probe = admin.send_tagged(to, true, deleted_entries::TAG, Bytes::new());
+        if matches!(probe.await, Ok(None)) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The progress of a share group in `topics`. With `is_start_only`, all records from the first
+/// unfinished one on count as unfinished.
 pub async fn read(
     admin: &Admin,
     group: &str,
     topics: &[Arc<TopicInfo>],
+    is_start_only: bool,
 ) -> Result<Vec<QueueEntry>> {
     let mut entries = Vec::new();
     for (partition, progress) in admin.share_group_progress(group).await? {
@@ -35,7 +53,9 @@ pub async fn read(
             continue;
         };
         let listed = progress.queue.as_ref().and_then(unfinished_jobs);
-        let (next, unfinished) = listed.unwrap_or((start, Vec::new()));
+        let (next, unfinished) = listed
+            .filter(|_| !is_start_only)
+            .unwrap_or((start, Vec::new()));
         entries.push(QueueEntry {
             topic: partition.topic.to_string(),
             partition: partition.partition,

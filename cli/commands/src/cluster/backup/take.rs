@@ -11,7 +11,7 @@ use crate::topic::names::doubt;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -301,6 +301,10 @@ async fn groups(
         let queues = admin.list_queues().await?.into_iter();
         ignored.extend(queues.map(|queue| (queue.name, queue.ignored_settings)));
     }
+    let mut inexact = HashSet::new();
+    if !declared.is_empty() && !queues::lists_gaps(admin).await? {
+        inexact.extend(declared.iter().cloned());
+    }
     is_share.extend(declared.into_iter().map(|group| (group, true)));
     // A group can have settings before it has members or offsets.
     let resources = match admin.list_config_resources().await {
@@ -335,7 +339,7 @@ async fn groups(
         configs.extend(ignored.remove(&group).unwrap_or_default());
         let mut queue = Vec::new();
         if is_share {
-            let read = queues::read(admin, &group, topics).await;
+            let read = queues::read(admin, &group, topics, inexact.contains(&group)).await;
             queue = read.with_context(|| format!("queue {group:?}"))?;
         }
         if !offsets.is_empty() || !queue.is_empty() || !configs.is_empty() {
