@@ -309,7 +309,12 @@ impl RunningBroker {
             changes.clone(),
             stopped.clone(),
         ));
-        tasks::spawn(connections.run((broker.frames.clone(), budget), stopped.clone()));
+        let unread_timeout = Duration::from_millis(cluster.config.fixed.client_unread_timeout_ms);
+        tasks::spawn(connections.run(
+            (broker.frames.clone(), budget),
+            unread_timeout,
+            stopped.clone(),
+        ));
         tasks::spawn(watch_files(tls, stopped.clone()));
         tasks::spawn(broker.telemetry.clone().run(stopped.clone()));
         tasks::spawn(quotas.clone().evict_unused(stopped.clone()));

@@ -3,12 +3,12 @@
 use crate::error::BudgetError;
 use crate::ledger::Ledger;
 use crate::lines::Lines;
-use crate::share::{Level, Owner, SMALL_BYTES_MAX, Share, Shares};
+use crate::share::{Level, Owner, Purpose, SMALL_BYTES_MAX, Share, Shares};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -55,6 +55,12 @@ pub(crate) struct OpenAccount {
     /// The charges of this account that are waiting.
     pub waiters: AtomicUsize,
     pub overdrafts: AtomicUsize,
+    /// Whether the broker pushes messages to the client, which may be too busy to read them.
+    pub is_consumer: AtomicBool,
+    /// Only one delivery of a connection at a time waits for memory.
+    pub delivery_turn: tokio::sync::Mutex<()>,
+    /// Signalled when the client has caught up with its output.
+    pub caught_up: Notify,
     /// Processor time that has not been charged to the quota yet.
     pub worked_ns: AtomicU64,
     pub close_reason: OnceLock<BudgetError>,
@@ -65,6 +71,10 @@ pub(crate) struct State {
     pub share: Arc<Share>,
     /// What progress would release: buffers, messages and responses.
     pub transient_bytes: usize,
+    /// The part of `transient_bytes` that the client has yet to read.
+    pub unread_bytes: usize,
+    /// The part of `transient_bytes` in open transactions.
+    transaction_bytes: usize,
     pub lasting_bytes: usize,
     /// Current only while `transient_bytes` is more than small, or a charge is waiting.
     pub progressed_at: Instant,
@@ -75,10 +85,25 @@ impl State {
         self.transient_bytes + self.lasting_bytes
     }
 
-    pub fn add(&mut self, bytes: usize, is_lasting: bool) {
-        if is_lasting {
-            self.lasting_bytes += bytes;
-            self.share.lasting_bytes.fetch_add(bytes, SeqCst);
+    /// The account's and the share's totals for a purpose that has its own.
+    fn totals(&mut self, purpose: Purpose) -> Option<(&mut usize, &AtomicUsize)> {
+        let share = &self.share;
+        match purpose {
+            Purpose::Request => None,
+            Purpose::Lasting => Some((&mut self.lasting_bytes, &share.lasting_bytes)),
+            Purpose::Output | Purpose::ReadAhead => {
+                Some((&mut self.unread_bytes, &share.unread_bytes))
+            }
+            Purpose::Transaction => Some((&mut self.transaction_bytes, &share.transaction_bytes)),
+        }
+    }
+
+    pub fn add(&mut self, bytes: usize, purpose: Purpose) {
+        if let Some((own, shared)) = self.totals(purpose) {
+            *own += bytes;
+            shared.fetch_add(bytes, SeqCst);
+        }
+        if purpose == Purpose::Lasting {
             self.share.ledger.lasting_bytes.fetch_add(bytes, SeqCst);
         } else {
             let was_small = self.transient_bytes <= SMALL_BYTES_MAX;
@@ -91,10 +116,12 @@ impl State {
         self.share.ledger.add(bytes);
     }
 
-    pub fn subtract(&mut self, bytes: usize, is_lasting: bool) {
-        if is_lasting {
-            self.lasting_bytes -= bytes;
-            self.share.lasting_bytes.fetch_sub(bytes, SeqCst);
+    pub fn subtract(&mut self, bytes: usize, purpose: Purpose) {
+        if let Some((own, shared)) = self.totals(purpose) {
+            *own -= bytes;
+            shared.fetch_sub(bytes, SeqCst);
+        }
+        if purpose == Purpose::Lasting {
             self.share.ledger.lasting_bytes.fetch_sub(bytes, SeqCst);
         } else {
             self.transient_bytes -= bytes;
@@ -125,10 +152,12 @@ impl OpenAccount {
         let mut state = State {
             share: Share::of(owner, &registry.ledger, &registry.shares),
             transient_bytes: 0,
+            unread_bytes: 0,
+            transaction_bytes: 0,
             lasting_bytes: 0,
             progressed_at: Instant::now(),
         };
-        state.add(terms.idle_bytes, true);
+        state.add(terms.idle_bytes, Purpose::Lasting);
         let account = Arc::new(OpenAccount {
             registry: registry.clone(),
             number: registry.next_number.fetch_add(1, Relaxed),
@@ -136,6 +165,9 @@ impl OpenAccount {
             state: Mutex::new(state),
             waiters: AtomicUsize::new(0),
             overdrafts: AtomicUsize::new(0),
+            is_consumer: AtomicBool::new(false),
+            delivery_turn: Default::default(),
+            caught_up: Notify::new(),
             worked_ns: AtomicU64::new(0),
             close_reason: OnceLock::new(),
             closing: Notify::new(),
@@ -219,7 +251,9 @@ impl OpenAccount {
 impl Drop for OpenAccount {
     fn drop(&mut self) {
         self.registry.accounts.lock().remove(&self.number);
-        self.state.get_mut().subtract(self.terms.idle_bytes, true);
+        self.state
+            .get_mut()
+            .subtract(self.terms.idle_bytes, Purpose::Lasting);
     }
 }
 
@@ -235,12 +269,21 @@ impl Account {
         let share = Share::of(owner, &registry.ledger, &registry.shares);
         {
             let mut state = account.state.lock();
-            let (transient_bytes, lasting_bytes) = (state.transient_bytes, state.lasting_bytes);
-            state.subtract(transient_bytes, false);
-            state.subtract(lasting_bytes, true);
+            let request_bytes =
+                state.transient_bytes - state.unread_bytes - state.transaction_bytes;
+            let parts = [
+                (request_bytes, Purpose::Request),
+                (state.unread_bytes, Purpose::Output),
+                (state.transaction_bytes, Purpose::Transaction),
+                (state.lasting_bytes, Purpose::Lasting),
+            ];
+            for (bytes, purpose) in parts {
+                state.subtract(bytes, purpose);
+            }
             state.share = share;
-            state.add(transient_bytes, false);
-            state.add(lasting_bytes, true);
+            for (bytes, purpose) in parts {
+                state.add(bytes, purpose);
+            }
         }
         account.admit_to_share();
     }

@@ -2,7 +2,7 @@
 
 use crate::account::{Account, OpenAccount, WAIT_MAX};
 use crate::error::BudgetError;
-use crate::share::{Level, SMALL_BYTES_MAX, copies_bytes_max};
+use crate::share::{Level, Purpose, SMALL_BYTES_MAX, copies_bytes_max};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,7 +18,7 @@ const UNSETTLED_STEP: usize = 256;
 pub struct Charge {
     account: Account,
     bytes: usize,
-    is_lasting: bool,
+    purpose: Purpose,
     /// Lets the charge grow beyond its owner's limit, until it shrinks.
     overdraft: Option<OwnedSemaphorePermit>,
 }
@@ -33,10 +33,35 @@ pub struct Copied {
 impl Account {
     /// An empty charge.
     pub fn charge(&self) -> Charge {
+        self.charge_for(Purpose::Request)
+    }
+
+    /// Charges bytes that wait until the client reads them.
+    pub fn output(&self, bytes: usize) -> Charge {
+        let mut charge = self.charge_for(Purpose::Output);
+        charge.set(bytes);
+        charge
+    }
+
+    /// An empty charge for messages that the broker pushes to a consumer. It stops growing long before
+    /// the owner's requests must wait. In return, the connection gets more time to read.
+    pub fn read_ahead(&self) -> Charge {
+        if let Some(account) = &self.0 {
+            account.is_consumer.store(true, Relaxed);
+        }
+        self.charge_for(Purpose::ReadAhead)
+    }
+
+    /// An empty charge for the messages of open transactions, to be grown with [`Charge::try_resize`].
+    pub fn transaction(&self) -> Charge {
+        self.charge_for(Purpose::Transaction)
+    }
+
+    fn charge_for(&self, purpose: Purpose) -> Charge {
         Charge {
             account: self.clone(),
             bytes: 0,
-            is_lasting: false,
+            purpose,
             overdraft: None,
         }
     }
@@ -67,9 +92,7 @@ impl Account {
 
     /// An empty charge like those of [`Account::reserve`].
     pub fn lasting(&self) -> Charge {
-        let mut charge = self.charge();
-        charge.is_lasting = true;
-        charge
+        self.charge_for(Purpose::Lasting)
     }
 
     /// Waits until the owner may have `bytes` more of uncommitted copies. It never waits for a client,
@@ -148,16 +171,41 @@ impl Charge {
         let Some(account) = self.account.0.clone() else {
             return Ok(());
         };
+        // Boxed, so that an idle connection has no room for it.
+        Box::pin(async {
+            while self.bytes != bytes {
+                self.wait_to_grow(&account, bytes).await?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Leaves the size as it is if other deliveries have taken the room during the wait.
+    async fn wait_to_grow(
+        &mut self,
+        account: &OpenAccount,
+        bytes: usize,
+    ) -> Result<(), BudgetError> {
+        let mut turn = None;
+        if self.purpose == Purpose::ReadAhead {
+            turn = Some(account.await_delivery_turn(self.bytes, bytes).await?);
+            if self.resize_if_free(bytes) {
+                return Ok(());
+            }
+        }
         let wanted = (bytes - self.bytes, Level::of(bytes));
         let granted = |overdraft: Option<OwnedSemaphorePermit>| {
+            if turn.is_some() && !account.state.lock().may_read_ahead(self.bytes, bytes) {
+                return;
+            }
             if overdraft.is_some() {
                 account.overdrafts.fetch_add(1, Relaxed);
                 self.overdraft = overdraft;
             }
             self.set(bytes);
         };
-        // Boxed, so that an idle connection has no room for it.
-        Box::pin(account.wait(wanted, granted)).await
+        account.wait(wanted, granted).await
     }
 
     /// Like [`Charge::resize`], for a request whose client would rather retry than wait long.
@@ -221,9 +269,9 @@ impl Charge {
         if let Some(account) = &self.account.0 {
             account.share().record_refusal();
         }
-        Err(match self.is_lasting {
-            true => BudgetError::TooMany,
-            false => BudgetError::Exhausted,
+        Err(match self.purpose {
+            Purpose::Lasting => BudgetError::TooMany,
+            _ => BudgetError::Exhausted,
         })
     }
 
@@ -232,20 +280,28 @@ impl Charge {
         if let Some(account) = self.account.0.as_ref().filter(|_| bytes != self.bytes) {
             let mut state = account.state.lock();
             if let Some(more) = bytes.checked_sub(self.bytes) {
-                let fits = level.is_none_or(|level| match self.is_lasting {
-                    true => state.share.fits_lasting(more) && state.share.ledger.has_free(more),
-                    false => self.overdraft.is_some() || state.share.fits(more, level),
+                let fits = level.is_none_or(|level| match self.purpose {
+                    Purpose::Lasting => {
+                        state.share.fits_lasting(more) && state.share.ledger.has_free(more)
+                    }
+                    Purpose::Transaction => state.share.fits_transaction(more, level),
+                    Purpose::ReadAhead if !state.may_read_ahead(self.bytes, bytes) => false,
+                    _ => self.overdraft.is_some() || state.share.fits(more, level),
                 });
                 if !fits {
                     return false;
                 }
-                state.add(more, self.is_lasting);
+                state.add(more, self.purpose);
             } else {
                 // First, so that the waiters that the release wakes find it.
                 if self.overdraft.take().is_some() {
                     account.overdrafts.fetch_sub(1, Relaxed);
                 }
-                state.subtract(self.bytes - bytes, self.is_lasting);
+                let was_behind = state.is_behind(0);
+                state.subtract(self.bytes - bytes, self.purpose);
+                if was_behind && !state.is_behind(0) {
+                    account.caught_up.notify_one();
+                }
             }
         }
         self.bytes = bytes;

@@ -14,8 +14,16 @@ pub enum BudgetError {
     TooLarge,
     #[error("the request did not arrive in time")]
     TooSlow,
-    #[error("the connection holds memory without making progress, and other clients need it")]
+    #[error(
+        "the connection holds a part of client.memory.max.bytes without making progress, and other \
+         clients need it"
+    )]
     Stalled,
+    #[error(
+        "the consumer has not read its deliveries within client.unread.timeout.ms, and other \
+         clients need their part of client.memory.max.bytes"
+    )]
+    NotReading,
     #[error("client.memory.max.bytes is exceeded, and this connection is among the largest")]
     Exceeded,
 }

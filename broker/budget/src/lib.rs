@@ -6,7 +6,8 @@
 //!
 //! A charge that does not fit waits or is refused. Memory that is already allocated is charged
 //! regardless. [`Budget::reclaim`] closes the connections that hold memory without making progress
-//! while others need it, and the largest ones if the budget is exceeded.
+//! while others need it, and the largest ones if the budget is exceeded. Deliveries stop earlier than
+//! requests ([`Account::read_ahead`]), so that busy consumers cause no such shortage.
 //!
 //! `docs/reference/limits.md` describes the rules for operators. This crate opens no socket or file.
 
@@ -17,6 +18,7 @@ mod error;
 mod ledger;
 mod lines;
 mod places;
+mod read_ahead;
 mod reclaim;
 mod share;
 #[cfg(test)]

@@ -20,6 +20,9 @@ struct Holder {
     bytes: usize,
     /// The part of `bytes` that counts towards the owner's limits.
     limited_bytes: usize,
+    unread_bytes: usize,
+    /// Whether it holds only deliveries, as a worker does during a job.
+    is_busy: bool,
     /// Whether it has made no progress, or has waited, for longer than its patience.
     is_overdue: bool,
     /// Such a connection is closed only if many of them wait for each other.
@@ -39,11 +42,13 @@ struct Group {
 
 impl Budget {
     /// Closes connections whenever memory is short. Never returns.
-    pub async fn reclaim(&self) {
+    ///
+    /// `unread_timeout` replaces the patience for a consumer that holds only deliveries.
+    pub async fn reclaim(&self, unread_timeout: Duration) {
         loop {
             self.0.ledger.shortage.notified().await;
             loop {
-                self.reclaim_at(Instant::now());
+                self.reclaim_at(Instant::now(), unread_timeout);
                 sleep(CHECK_INTERVAL).await;
                 if !self.is_short() {
                     break;
@@ -52,8 +57,8 @@ impl Budget {
         }
     }
 
-    pub(crate) fn reclaim_at(&self, now: Instant) {
-        let mut groups = self.groups(now);
+    pub(crate) fn reclaim_at(&self, now: Instant, unread_timeout: Duration) {
+        let mut groups = self.groups(now, unread_timeout);
         let has_own_part = |group: &&Group| group.share.owner == Owner::Unauthenticated;
         let short = groups.iter().filter(|group| !has_own_part(group));
         let short_count = short.filter(|group| group.is_short()).count();
@@ -74,7 +79,7 @@ impl Budget {
         }
     }
 
-    fn groups(&self, now: Instant) -> Vec<Group> {
+    fn groups(&self, now: Instant, unread_timeout: Duration) -> Vec<Group> {
         let mut groups = BTreeMap::<Owner, Group>::new();
         for account in self.accounts() {
             if account.close_reason.get().is_some() {
@@ -95,8 +100,13 @@ impl Budget {
                 continue;
             };
             let stalled_for = now.saturating_duration_since(state.progressed_at);
+            let is_busy = account.is_consumer.load(Relaxed)
+                && state.is_behind(0)
+                && state.transient_bytes - state.unread_bytes <= SMALL_BYTES_MAX
+                && !state.share.has_excess_output();
             let (patience, is_small) = match state.share.owner {
                 Owner::Unauthenticated => (UNAUTHENTICATED_PATIENCE, false),
+                _ if is_busy => (unread_timeout, false),
                 _ => (patience, state.transient_bytes <= SMALL_BYTES_MAX),
             };
             let is_waiting = account.waiters.load(Relaxed) > 0;
@@ -104,6 +114,8 @@ impl Budget {
                 account: account.clone(),
                 bytes: state.bytes(),
                 limited_bytes: state.limited_bytes(),
+                unread_bytes: state.unread_bytes,
+                is_busy,
                 is_overdue: stalled_for >= patience && (!is_small || is_waiting),
                 is_small,
             });
@@ -123,7 +135,7 @@ impl Group {
         self.was_refused || self.share.waiters.load(SeqCst) > 0
     }
 
-    /// Closes stalled connections, the largest first, until large charges fit again.
+    /// Closes stalled connections, the largest first, until large charges and deliveries fit again.
     fn close_stalled(&mut self, is_other_owner_short: bool) {
         let share = &self.share;
         let harms_others = is_other_owner_short && !share.fits(0, Level::Medium);
@@ -131,6 +143,8 @@ impl Group {
         let (waiters, may_overdraw) = (share.waiters.load(SeqCst), share.fits(0, Level::Overdraft));
         let small = self.holders.iter().filter(|h| h.is_small && h.is_overdue);
         let is_jammed = small.map(|holder| holder.limited_bytes).sum::<usize>() > target_bytes;
+        let has_waiting_deliveries = share.delivery_waiters.load(SeqCst) > 0;
+        let mut unread_bytes: usize = self.holders.iter().map(|h| h.unread_bytes).sum();
         let mut holders = Vec::from_iter(&self.holders);
         holders.sort_by_key(|holder| holder.limited_bytes);
         for holder in holders.into_iter().rev() {
@@ -141,8 +155,16 @@ impl Group {
             // Such a connection gets an overdraft in its turn, so the client is not at fault.
             let is_queued = own_waiters > 0 && may_overdraw && !has_overdraft;
             let is_excess = has_overdraft || self.limited_bytes > target_bytes;
-            if is_stalled && is_needed && !is_queued && is_excess {
-                holder.account.close(BudgetError::Stalled);
+            let blocks_requests = is_needed && !is_queued && is_excess;
+            let blocks_deliveries = has_waiting_deliveries
+                && holder.unread_bytes > SMALL_BYTES_MAX
+                && unread_bytes > share.read_ahead_bytes_max();
+            if is_stalled && (blocks_requests || blocks_deliveries) {
+                holder.account.close(match holder.is_busy {
+                    true => BudgetError::NotReading,
+                    false => BudgetError::Stalled,
+                });
+                unread_bytes -= holder.unread_bytes;
                 self.bytes -= holder.bytes;
                 self.limited_bytes -= holder.limited_bytes;
             }

@@ -67,6 +67,21 @@ impl Level {
     }
 }
 
+/// What a charge is for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    #[default]
+    Request,
+    /// Something that the client keeps for as long as it likes, such as a consumer.
+    Lasting,
+    /// Bytes that the client has yet to read.
+    Output,
+    /// Output that the broker can postpone.
+    ReadAhead,
+    /// The messages of an open transaction.
+    Transaction,
+}
+
 /// The owners that have an account.
 pub(crate) type Shares = Mutex<BTreeMap<Owner, Weak<Share>>>;
 
@@ -77,7 +92,14 @@ pub(crate) struct Share {
     pub used_bytes: AtomicUsize,
     /// The part of `used_bytes` that connections and consumers take while they exist.
     pub lasting_bytes: AtomicUsize,
+    /// The part of `used_bytes` that the clients have yet to read.
+    pub unread_bytes: AtomicUsize,
+    /// The part of `used_bytes` in open transactions.
+    pub transaction_bytes: AtomicUsize,
     pub waiters: AtomicUsize,
+    /// The connections whose deliveries wait until other connections have read theirs.
+    pub delivery_waiters: AtomicUsize,
+    pub delivery_queue: tokio::sync::Mutex<()>,
     pub was_refused: AtomicBool,
     /// One for each level. Only the first waiter of each is woken.
     queues: [tokio::sync::Mutex<()>; 4],
@@ -102,7 +124,11 @@ impl Share {
             shares: shares.clone(),
             used_bytes: AtomicUsize::new(0),
             lasting_bytes: AtomicUsize::new(0),
+            unread_bytes: AtomicUsize::new(0),
+            transaction_bytes: AtomicUsize::new(0),
             waiters: AtomicUsize::new(0),
+            delivery_waiters: AtomicUsize::new(0),
+            delivery_queue: Default::default(),
             was_refused: AtomicBool::new(false),
             queues: Default::default(),
             overdrafts: [slot(), slot()],
@@ -126,17 +152,32 @@ impl Share {
     }
 
     pub fn limit_bytes(&self, level: Level) -> usize {
+        self.available_bytes() / 8 * level as usize
+    }
+
+    /// What the other owners and all lasting charges leave.
+    pub fn available_bytes(&self) -> usize {
         let ledger = &self.ledger;
         let of_others = ledger.used_bytes().saturating_sub(self.limited_bytes());
         let mut left = ledger.limit_bytes.saturating_sub(of_others);
         if self.owner == Owner::Unauthenticated {
             left = left.min(ledger.limit_bytes / UNAUTHENTICATED_FRACTION);
         }
-        left / 8 * level as usize
+        left
     }
 
     pub fn fits(&self, more_bytes: usize, level: Level) -> bool {
         self.limited_bytes().saturating_add(more_bytes) <= self.limit_bytes(level)
+    }
+
+    /// Only transactions count, because a message that joins one is still charged as a request too.
+    pub fn fits_transaction(&self, more_bytes: usize, level: Level) -> bool {
+        // The rest of the share lets the broker read the commits.
+        let limit_bytes = self
+            .limit_bytes(level)
+            .min(self.limit_bytes(Level::Overdraft));
+        self.transaction_bytes.load(SeqCst) + more_bytes <= limit_bytes
+            && self.ledger.has_free(more_bytes)
     }
 
     /// Lasting charges divide three quarters of the budget, and an owner may take two thirds of what the
@@ -165,7 +206,7 @@ impl Share {
         (more_bytes, level): (usize, Level),
         charge: impl FnOnce(Option<OwnedSemaphorePermit>),
     ) {
-        let _waiter = Waiter::of(self);
+        let _waiter = Waiter::among(&self.waiters, &self.ledger);
         let (queue, overdraft) = match level {
             Level::Large => (&self.queues[2], Some(&self.overdrafts[1])),
             Level::Medium => (&self.queues[1], Some(&self.overdrafts[0])),
@@ -203,21 +244,24 @@ impl Drop for Share {
 }
 
 /// Counts a waiting charge, also one whose wait is cancelled.
-struct Waiter<'a>(&'a Share);
+pub(crate) struct Waiter<'a> {
+    count: &'a AtomicUsize,
+    ledger: &'a Ledger,
+}
 
-impl Waiter<'_> {
-    fn of(share: &Share) -> Waiter<'_> {
-        share.waiters.fetch_add(1, SeqCst);
-        share.ledger.waiters.fetch_add(1, SeqCst);
-        share.ledger.waits.fetch_add(1, Relaxed);
-        share.ledger.shortage.notify_one();
-        Waiter(share)
+impl<'a> Waiter<'a> {
+    pub fn among(count: &'a AtomicUsize, ledger: &'a Ledger) -> Waiter<'a> {
+        count.fetch_add(1, SeqCst);
+        ledger.waiters.fetch_add(1, SeqCst);
+        ledger.waits.fetch_add(1, Relaxed);
+        ledger.shortage.notify_one();
+        Waiter { count, ledger }
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        self.0.waiters.fetch_sub(1, SeqCst);
-        self.0.ledger.waiters.fetch_sub(1, SeqCst);
+        self.count.fetch_sub(1, SeqCst);
+        self.ledger.waiters.fetch_sub(1, SeqCst);
     }
 }

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(5);
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(300);
 const TERMS: Terms = Terms {
     protocol: "test",
     idle_bytes: 0,
@@ -111,14 +112,14 @@ async fn a_stalled_connection_is_closed_only_when_another_needs_its_memory() {
     let mut own_wait = Box::pin(own.resize(4 * MIB));
     assert!((&mut own_wait).now_or_never().is_none());
     let later = Instant::now() + PATIENCE;
-    budget.reclaim_at(later);
+    budget.reclaim_at(later, UNREAD_TIMEOUT);
     assert_eq!(stalled.close_reason(), None, "it waits only for itself");
 
     let mut wait = Box::pin(wanted.resize(4 * MIB));
     assert!((&mut wait).now_or_never().is_none());
-    budget.reclaim_at(Instant::now());
+    budget.reclaim_at(Instant::now(), UNREAD_TIMEOUT);
     assert_eq!(stalled.close_reason(), None, "it has just made progress");
-    budget.reclaim_at(later);
+    budget.reclaim_at(later, UNREAD_TIMEOUT);
     assert_eq!(own_wait.await, Err(BudgetError::Stalled));
     assert_eq!((small.close_reason(), other.close_reason()), (None, None));
 }
@@ -143,7 +144,7 @@ async fn silent_connections_make_way_for_new_logins() {
         biased;
         _ = &mut flood => panic!("the flood was admitted first"),
         _ = connect(2) => {}
-        () = budget.reclaim() => {}
+        () = budget.reclaim(UNREAD_TIMEOUT) => {}
         () = async { while served.next().await.is_some() {} } => panic!("all were closed"),
     }
     assert_eq!(began.elapsed().as_secs(), 2);
@@ -172,7 +173,7 @@ async fn small_messages_that_wait_for_each_other_are_closed() {
     let all = Vec::from_iter(std::iter::from_fn(start));
     let finished = tokio::select! {
         finished = join_all(all.into_iter().map(finish)) => finished,
-        () = budget.reclaim() => unreachable!(),
+        () = budget.reclaim(UNREAD_TIMEOUT) => unreachable!(),
     };
     assert!(finished.contains(&true) && finished.contains(&false));
 }
@@ -192,7 +193,7 @@ fn an_exceeded_budget_closes_the_largest_connections_of_the_largest_owner() {
     ]
     .map(|(owner, terms, mib)| budget.open(owner, terms).allocated(mib * MIB));
     for _ in 0..2 {
-        budget.reclaim_at(Instant::now());
+        budget.reclaim_at(Instant::now(), UNREAD_TIMEOUT);
         let reasons = charges.each_ref().map(|c| c.account().close_reason());
         assert_eq!(reasons, [None, Some(BudgetError::Exceeded), None, None]);
     }
@@ -263,10 +264,76 @@ async fn an_upload_is_charged_as_it_arrives_and_has_a_deadline() {
     assert_eq!(result, Err(BodyError::TooLarge(KIB)));
 }
 
+/// Takes deliveries of 1 MiB that the client does not read, until the next one would have to wait.
+fn fall_behind(account: &Account) -> Vec<Charge> {
+    let deliver = || {
+        let mut charge = account.read_ahead();
+        charge.resize_if_free(MIB).then_some(charge)
+    };
+    std::iter::from_fn(deliver).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_consumers_are_closed_only_after_their_own_timeout() {
+    let budget = budget(64 * MIB);
+    let workers = [(); 40].map(|()| budget.open(user("ann"), TERMS));
+    let mut held = workers.each_ref().map(fall_behind);
+    assert_eq!((held[0].len(), held[1].len()), (8, 1));
+    assert_eq!(budget.usage().used_bytes, 16 * MIB);
+    assert!(workers[39].read_ahead().resize_if_free(KIB));
+    let closed = || Vec::from_iter(workers.iter().filter_map(Account::close_reason));
+
+    let mut delivery = workers[39].read_ahead();
+    let mut wait = Box::pin(delivery.resize(MIB));
+    assert!((&mut wait).now_or_never().is_none());
+    let publisher = budget.open(user("ann"), TERMS);
+    let uploads = exhaust(&publisher, MIB);
+    assert!(publisher.charge().try_resize(MIB).is_err());
+    budget.reclaim_at(Instant::now() + UNREAD_TIMEOUT / 2, UNREAD_TIMEOUT);
+    assert_eq!(closed(), []);
+
+    drop(uploads);
+    budget.reclaim_at(Instant::now() + UNREAD_TIMEOUT, UNREAD_TIMEOUT);
+    assert_eq!(closed(), [BudgetError::NotReading]);
+    held[0].clear();
+    assert_eq!(wait.await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_workers_get_messages_of_every_size() {
+    let budget = budget(64 * MIB);
+    let work = async |bytes: usize| {
+        let account = budget.open(user("ann"), TERMS);
+        for _ in 0..5 {
+            let mut delivery = account.read_ahead();
+            delivery.resize(bytes).await.expect("not closed");
+            assert!(account.has_room());
+            tokio::time::sleep(2 * PATIENCE).await;
+        }
+    };
+    let sizes = [KIB, 512 * KIB, 3 * MIB, 16 * MIB].repeat(10);
+    tokio::select! {
+        _ = join_all(sizes.into_iter().map(work)) => {}
+        () = budget.reclaim(UNREAD_TIMEOUT) => {}
+    }
+    assert_eq!(budget.usage().closures, 0);
+}
+
+#[test]
+fn a_message_that_joins_a_transaction_counts_once() {
+    let account = budget(64 * MIB).open(user("ann"), TERMS);
+    let (_request, mut transaction) = (account.allocated(15 * MIB), account.transaction());
+    assert_eq!(transaction.try_resize(24 * MIB), Ok(()));
+    assert_eq!(
+        transaction.try_resize(25 * MIB),
+        Err(BudgetError::Exhausted)
+    );
+}
+
 proptest! {
     #[test]
     fn the_totals_are_the_sums_of_the_charges(
-        steps in proptest::collection::vec((0..6usize, 0..4u8, 0..8 * MIB), 0..100),
+        steps in proptest::collection::vec((0..6usize, 0..6u8, 0..8 * MIB), 0..100),
     ) {
         let budget = budget(32 * MIB);
         let accounts = [(); 3].map(|()| budget.open(Owner::Unauthenticated, TERMS));
@@ -284,6 +351,8 @@ proptest! {
                     let account = &accounts[at % 3];
                     charges[at] = account.reserve(bytes).unwrap_or_else(|_| account.lasting());
                 }
+                3 => charges[at] = accounts[at % 3].read_ahead(),
+                4 => charges[at] = accounts[at % 3].transaction(),
                 _ => accounts[at % 3].set_owner(user(["ann", "bob"][bytes % 2])),
             }
             let usage = budget.usage();

@@ -191,6 +191,8 @@ impl Core {
         // A protocol without connections rejects the requests of a throttled user instead.
         if client.connection.is_some() {
             self.admit_delivery(client).await;
+            // A client that is behind with its reading waits before its leases begin.
+            client.account.read_ahead().resize(1).await?;
         }
         let mut found = None;
         if attempt_id.is_some() && partitions.len() > 1 {

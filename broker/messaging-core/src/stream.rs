@@ -118,7 +118,7 @@ async fn fetch(
         bytes: credit.bytes.max(1),
         ..StreamRead::default()
     });
-    let mut charge = client.account.charge();
+    let mut charge = client.account.read_ahead();
     let request = || core.request(queue, partition, read.clone());
     let size_of = |reply: &QueueReply| memory_bytes(&reply.records);
     let reply = charge.read(request, size_of).await?;

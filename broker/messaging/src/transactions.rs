@@ -60,6 +60,8 @@ pub trait Transactions: Send + Sync + 'static {
     /// Publishes the messages together, and resolves when consumers can get the messages. They
     /// follow the publishes that were queued before, and keep their order in each queue. Duplicates
     /// are not detected.
+    ///
+    /// The caller keeps the bodies charged until then, and should keep no other reference to them.
     fn publish_together<'a>(
         &'a self,
         client: &'a Client,

@@ -92,6 +92,7 @@ impl OpenConnections {
     pub async fn run(
         self: Arc<Self>,
         (frames, budget): (Arc<Pool>, Budget),
+        unread_timeout: Duration,
         mut stop: watch::Receiver<bool>,
     ) {
         let checks = async {
@@ -104,9 +105,10 @@ impl OpenConnections {
                 self.check(is_short, Instant::now());
             }
         };
+
         tokio::select! {
             () = checks => {}
-            () = budget.reclaim() => {}
+            () = budget.reclaim(unread_timeout) => {}
             _ = stop.wait_for(|s| *s) => {}
         }
     }

@@ -26,11 +26,21 @@ pub struct Intake {
     next_event: Option<BoxFuture<'static, Event>>,
     is_waiting: bool,
     reserved: Option<Charge>,
+    /// The size of a push that was refused because the user's clients have too much to read.
+    refused_bytes: Option<usize>,
 }
 
 impl Intake {
     pub fn is_waiting(&self) -> bool {
         self.is_waiting
+    }
+
+    /// Returns whether the consumer must take only a few messages at a time. Those fit as long as its
+    /// own client reads, whatever the user's other clients do.
+    pub fn is_rationed(&mut self, account: &Account) -> bool {
+        self.refused_bytes
+            .take_if(|bytes| account.may_read_ahead(*bytes));
+        self.refused_bytes.is_some()
     }
 
     /// Starts a wait if the user's deliveries are throttled.
@@ -47,11 +57,15 @@ impl Intake {
     /// Charges messages that have arrived. If the result is `None`, the caller must return them to
     /// the queue.
     pub fn take(&mut self, account: &Account, bytes: usize) -> Option<Charge> {
-        let mut charge = self.reserved.take().unwrap_or_else(|| account.charge());
+        let mut charge = self.reserved.take().unwrap_or_else(|| account.read_ahead());
         if charge.resize_if_free(bytes) {
             return Some(charge);
         }
-        if !self.is_waiting {
+        if self.refused_bytes.is_none() && !account.may_read_ahead(bytes) {
+            self.refused_bytes = Some(bytes);
+        } else if !self.is_waiting {
+            // Reservations that wait to grow could block each other.
+            charge.set(0);
             self.wait(async move {
                 match charge.resize(bytes).await {
                     Ok(()) => Some(charge),

@@ -36,6 +36,12 @@ const CREDIT_MAX: Allowance = Allowance {
     bytes: 8 << 20,
 };
 
+/// Replaces [`CREDIT_MAX`] while the intake is rationed.
+const RATION: Allowance = Allowance {
+    messages: 16,
+    bytes: 16 << 10,
+};
+
 const RECHECK: Duration = Duration::from_millis(20);
 /// How often an idle subscriber of an exchange is authorized again.
 const SUBSCRIBER_CHECK: Duration = Duration::from_secs(2);
@@ -172,9 +178,13 @@ impl Task {
             true => 0,
             false => (left.min(max) / count).max(left.min(1)),
         };
+        let max = match self.intake.is_rationed(&self.identity.client.account) {
+            true => RATION,
+            false => CREDIT_MAX,
+        };
         let credit = Allowance {
-            messages: share(self.credit.messages, CREDIT_MAX.messages),
-            bytes: share(self.credit.bytes, CREDIT_MAX.bytes),
+            messages: share(self.credit.messages, max.messages),
+            bytes: share(self.credit.bytes, max.bytes),
         };
         let Identity {
             queue,

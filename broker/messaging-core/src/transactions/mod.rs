@@ -154,6 +154,7 @@ impl Transactions for Core {
             let mut parts: BTreeMap<(SinkId, i32), Part> = BTreeMap::new();
             // The messages without a key stay together in one partition of each queue.
             let mut keyless = BTreeMap::new();
+            let mut previous_body = Bytes::new();
             for TransactionalMessage {
                 message,
                 targets,
@@ -170,8 +171,15 @@ impl Transactions for Core {
                     return Err(not_found(Kind::Queue, name));
                 }
                 let fields = record::encode(&message);
-                let grown = memory.bytes() + fields.len() + targets.len() * size_of::<Bytes>();
-                (memory.try_resize(grown))
+                // The record takes the place of the body, which the caller has charged. The copies for
+                // a composite destination share one body.
+                let is_copy = previous_body.as_ptr() == message.body.as_ptr();
+                let covered = if is_copy { 0 } else { message.body.len() };
+                previous_body = message.body.clone();
+                let grown = memory.bytes()
+                    + fields.len().saturating_sub(covered)
+                    + targets.len() * size_of::<Bytes>();
+                (memory.try_resize_response(grown))
                     .map_err(|error| Error::Invalid(format!("{error}: commit more often")))?;
                 let throttle = self.charge_publish(client, fields.len() * targets.len().max(1));
                 committed.throttle = committed.throttle.max(throttle);
@@ -198,6 +206,7 @@ impl Transactions for Core {
                 }
                 tokio::task::consume_budget().await;
             }
+            drop(previous_body);
             let parts = parts.into_values().collect();
             self.write_together(parts, &client.account).await.await?;
             Ok(committed)

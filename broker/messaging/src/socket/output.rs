@@ -107,7 +107,7 @@ impl Output {
         encode(bytes);
         let capacity = bytes.capacity();
         if capacity > UNCHARGED_BYTES {
-            let charge = charge.get_or_insert_with(|| self.account.charge());
+            let charge = charge.get_or_insert_with(|| self.account.output(0));
             charge.set(capacity);
         }
         // No task waits for the backlog to grow, so the change notifies none.
@@ -235,7 +235,7 @@ mod tests {
         tokio::select! {
             _ = select_all(closures) => {}
             _ = select_all(waits) => panic!("the share has room"),
-            () = budget.reclaim() => {}
+            () = budget.reclaim(Duration::MAX) => {}
             () = tokio::time::sleep(Duration::from_secs(60)) => panic!("no connection was closed"),
         }
     }

@@ -81,7 +81,7 @@ impl Output {
         };
         self.backlog_bytes.send_modify(|sum| *sum += backlog_bytes);
         let _ = self.buffers.send(Some(Buffer {
-            charge: self.account.allocated(frames.len() + BUFFER_OVERHEAD_BYTES),
+            charge: self.account.output(frames.len() + BUFFER_OVERHEAD_BYTES),
             frames,
             backlog_bytes,
             notified,

@@ -85,7 +85,7 @@ impl Transaction {
             commands: 0,
             request_bytes: 0,
             record_bytes: 0,
-            memory: account.charge(),
+            memory: account.transaction(),
             is_aborted: false,
         }
     }

@@ -85,7 +85,7 @@ fn stream_filter(frame: &Frame) -> Result<Option<Arc<StreamFilter>>> {
 impl Commands {
     pub fn new(caller: Caller, status: Arc<Status>, version: Version, connect: &Frame) -> Commands {
         Commands {
-            transaction_memory: caller.client.account.charge(),
+            transaction_memory: caller.client.account.transaction(),
             caller,
             status,
             version,
@@ -172,14 +172,14 @@ impl Commands {
     /// Commits a transaction. Its acknowledgements are applied only after all of its messages are
     /// committed, so that a failure loses no message.
     async fn commit(&mut self, frame: &Frame) -> Result {
-        let (frames, _memory) = self.end_transaction(frame)?;
+        let (mut frames, _memory) = self.end_transaction(frame)?;
         let (mut messages, mut settlements) = (Vec::new(), Vec::new());
-        for frame in frames[1..].iter().filter(|frame| frame.command == "SEND") {
-            messages.extend(self.addressed(frame).await?);
+        for frame in frames.extract_if(1.., |frame| frame.command == "SEND") {
+            messages.extend(self.addressed(&frame).await?);
         }
         let Caller { core, client } = &self.caller;
         let throttle = core.publish_together(client, messages).await?.throttle;
-        for frame in frames[1..].iter().filter(|frame| frame.command != "SEND") {
+        for frame in &frames[1..] {
             settlements.push(self.acknowledge(frame)?);
         }
         for settled in settlements {

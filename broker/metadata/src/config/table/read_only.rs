@@ -76,6 +76,10 @@ settings! {
     /// of the container's limit or a quarter of the machine's memory, whichever is lower
     client_memory_max_bytes: usize = 0, Kind::Int(0, 1 << 42), "client.memory.max.bytes";
 
+    /// how long a consumer may leave its deliveries unread while other clients
+    /// [wait for that memory](limits.md#when-memory-is-short), before the broker closes it
+    client_unread_timeout_ms: u64 = 300000, Kind::Int(1000, 86_400_000), "client.unread.timeout.ms";
+
     /// how long the seed broker with the lowest id waits before it forms a new cluster, so that the
     /// brokers of an existing cluster can reach it first
     cluster_formation_delay_ms: u64 = 1000, Kind::Int(0, 600_000), "cluster.formation.delay.ms";

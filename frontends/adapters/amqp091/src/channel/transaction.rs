@@ -59,7 +59,8 @@ impl Channel {
             content.body.len() + property_bytes + targets.memory_bytes() + PUBLISH_OVERHEAD_BYTES;
         let room = context.budgets.buffer(bytes)?;
         let transaction = self.transaction.get_or_insert_default();
-        let memory = (transaction.memory).get_or_insert_with(|| context.client.account.charge());
+        let memory =
+            (transaction.memory).get_or_insert_with(|| context.client.account.transaction());
         let header_bytes = content.properties.headers.as_ref().map_or(0, table_bytes);
         let charged = memory.try_resize(memory.bytes() + bytes + header_bytes);
         charged.map_err(|error| precondition(format!("{error}: commit more often")))?;
@@ -100,6 +101,8 @@ impl Channel {
                 needs_route: false,
             });
         }
+        let kept = returned.iter().flatten().map(|content| content.body.len());
+        let _kept = context.client.account.allocated(kept.sum());
         self.status.lock().awaits_publishes = !messages.is_empty();
         let committed = context
             .core

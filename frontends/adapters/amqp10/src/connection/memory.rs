@@ -23,8 +23,8 @@ pub fn charge_outgoing(account: &Account, messages: &mut [Outgoing]) {
     let of_message = |message: &Outgoing| size_of::<Outgoing>() + message.payload.len();
     let bytes = messages.iter().map(of_message).sum();
     if let Some(last) = messages.last_mut() {
-        last.payload = account
-            .allocated(bytes)
-            .attach(std::mem::take(&mut last.payload));
+        let mut charge = account.read_ahead();
+        charge.set(bytes);
+        last.payload = charge.attach(std::mem::take(&mut last.payload));
     }
 }

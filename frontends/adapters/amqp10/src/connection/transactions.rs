@@ -61,7 +61,7 @@ fn grow(memory: &mut Charge, bytes: usize) -> Result {
 }
 
 impl Transaction {
-    async fn publish(&self) -> Result {
+    async fn publish(&mut self) -> Result {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.clone());
         }
@@ -69,8 +69,10 @@ impl Transaction {
             source.prepare(receipts, how).await?;
         }
         let (mut caller, mut together, mut others) = (None, Vec::new(), Vec::new());
-        for (target, payload) in &self.messages {
-            match target.enlist(Sections::decode(payload)?).await? {
+        for (target, payload) in &mut self.messages {
+            // Each payload is freed as soon as it is converted.
+            let (target, payload) = (&*target, std::mem::take(payload));
+            match target.enlist(Sections::decode(&payload)?).await? {
                 Some((by, message)) => {
                     caller = Some(by);
                     together.extend(message);
@@ -89,7 +91,7 @@ impl Transaction {
         // transactions.
         let mut commits = Vec::new();
         for (target, payload) in others {
-            commits.push(target.publish(vec![Sections::decode(payload)?]).await?);
+            commits.push(target.publish(vec![Sections::decode(&payload)?]).await?);
         }
         for commit in commits {
             if !commit.await? {
@@ -127,7 +129,7 @@ impl Transactions {
         Transactions {
             open: BTreeMap::new(),
             next_id: 0,
-            memory: account.charge(),
+            memory: account.transaction(),
         }
     }
 
@@ -212,7 +214,7 @@ impl Transactions {
     }
 
     async fn discharge(&mut self, id: &Item, commits: bool) -> Result {
-        let transaction = number(id)
+        let mut transaction = number(id)
             .and_then(|id| self.open.remove(&id))
             .ok_or_else(unknown)?;
         let published = if commits {

@@ -76,7 +76,7 @@ impl CatchUpRead {
         let (core, client) = (link.server.core.clone(), link.client.clone());
         let task = async move {
             core.await_delivery_quota(&client).await;
-            let mut charge = client.account.charge();
+            let mut charge = client.account.read_ahead();
             let result = charge.read(read, CatchUpResult::memory_bytes).await?;
             Ok((result, charge))
         };

@@ -66,7 +66,7 @@ impl Socket {
             upload: UploadWatch::default(),
             stalled_at: None,
             output: Vec::new(),
-            output_charge: account.charge(),
+            output_charge: account.read_ahead(),
             written: 0,
             held_from: None,
             is_broken: false,
