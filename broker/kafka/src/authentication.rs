@@ -297,6 +297,9 @@ fn record_failure(
         "" => session.principal.clone(),
         user => Principal::named(user),
     };
+    session.log_close(&format!(
+        "the authentication of {principal} has failed: {reason}"
+    ));
     let at = (session.peer, &*session.listener);
     broker
         .audit
@@ -321,7 +324,7 @@ pub fn is_session_expired(session: &Session, request: &[u8]) -> bool {
         .filter(|_| !is_reauthentication)
     {
         sasl.expired.fetch_add(1, Ordering::Relaxed);
-        tracing::debug!(%session, "closing a connection: its SASL session has expired");
+        session.log_close("its SASL session has expired");
     }
     !is_reauthentication
 }

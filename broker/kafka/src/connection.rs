@@ -77,12 +77,13 @@ pub async fn serve(
     };
     // Clients retry after a closed connection, but treat a failed authentication as final.
     if !clients.broker.has_caught_up() {
-        tracing::debug!(%session, "closing a connection: not caught up with the metadata yet");
+        session.log_close("the broker has not caught up with the metadata yet");
         return halves.1.send_close_notify().await;
     }
     let (shared, state, mut stopped) = (clients.clone(), connection.clone(), stop.clone());
     let ((read, mut write), authenticated) = in_background(async move {
         let (mut read, mut write) = halves;
+        let unauthenticated = session.with_principal(session.principal.clone());
         let authentication =
             authentication::authenticate((&mut read, &mut write), session, &state, &sasl, &shared);
         let authenticated = tokio::select! {
@@ -90,6 +91,9 @@ pub async fn serve(
             () = state.closed() => None,
             _ = stopped.wait_for(|s| *s) => None,
         };
+        if let (None, Some(reason)) = (&authenticated, state.close_reason()) {
+            unauthenticated.log_close(&reason.to_string());
+        }
         ((read, write), authenticated)
     })
     .await;
@@ -142,10 +146,10 @@ pub async fn serve_authenticated(
             }
         }
         () = closed => {}
-        _ = stop.wait_for(|s| *s) => {}
+        _ = stop.wait_for(|s| *s) => session.log_close("broker shutdown"),
     }
     if let Some(reason) = connection.close_reason() {
-        tracing::info!(%session, "closing a connection: {reason}");
+        session.log_close(&reason.to_string());
     }
     shares.end_connection(session);
     write.send_close_notify().await;
@@ -180,7 +184,8 @@ impl ConnectionTask<'_> {
             };
             let (frame, memory) = match frame {
                 Ok(Some(frame)) => frame,
-                Ok(None) | Err(FrameError::Disconnected) => return,
+                Ok(None) => return session.log_close("it was idle for connections.max.idle.ms"),
+                Err(FrameError::Disconnected) => return,
                 Err(error) => return tracing::warn!(%session, "closing a connection: {error}"),
             };
             if authentication::is_session_expired(session, &frame) {
@@ -264,7 +269,7 @@ impl ConnectionTask<'_> {
             let bytes_in = in_flight.started.bytes;
             let response = AssertUnwindSafe(in_flight.started.response).catch_unwind();
             let Ok(response) = response.await else {
-                tracing::error!(api, "a request handler panicked; closing its connection");
+                tracing::error!(%session, api, "a request handler panicked; closing its connection");
                 return Ok(());
             };
             let charged = response.and_then(|reply| {
@@ -324,11 +329,11 @@ impl ConnectionTask<'_> {
     fn log_failure(&self, api: &str, error: &anyhow::Error) {
         let session = &self.session;
         if error.is::<AcksZeroError>() {
-            tracing::info!("closing a connection: {error}");
+            tracing::info!(%session, "closing a connection: {error}");
         } else if error.is::<Exceeded>() {
             tracing::warn!(%session, api, "closing a connection: {error}");
         } else {
-            tracing::error!(api, "cannot send a response: {error}");
+            tracing::error!(%session, api, "closing a connection: cannot send a response: {error}");
         }
     }
 }

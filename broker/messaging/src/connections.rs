@@ -4,6 +4,7 @@ use crate::catalog::{ConnectionId, DEFAULT_NAMESPACE, Protocol, Queue};
 use crate::{Client, Delivery, Result, Table, User};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,9 +58,47 @@ pub trait Session: Send + Sync + 'static {
     /// Resolves with the reason when the connection must end: the broker shuts down, the
     /// credentials have expired or were removed, or the budget has closed the account.
     fn ended(&self) -> BoxFuture<'_, String>;
+
+    /// Logs why the broker closes the connection, with its user and address. Only the first reason is
+    /// logged, and [`Session::ended`] logs its own.
+    fn log_close(&self, reason: &str);
 }
 
 impl dyn Session {
+    /// Calls [`Session::log_close`] if a read has failed because the broker rejects the input, and not
+    /// because the client has left.
+    pub fn log_read_failure(&self, error: &io::Error) {
+        if matches!(
+            error.kind(),
+            io::ErrorKind::InvalidData | io::ErrorKind::Other
+        ) {
+            self.log_close(&error.to_string());
+        }
+    }
+
+    /// Runs a step of a handshake. Returns `None`, and logs the reason, if the client is too slow.
+    pub async fn in_time<T>(&self, limit: Duration, step: impl Future<Output = T>) -> Option<T> {
+        let result = tokio::time::timeout(limit, step).await.ok();
+        if result.is_none() {
+            self.log_close(&format!(
+                "the client did not finish its handshake within {limit:?}"
+            ));
+        }
+        result
+    }
+
+    /// Like [`in_time`](Self::in_time), for a step that can also fail to read.
+    pub async fn read_in_time<T>(
+        &self,
+        limit: Duration,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> Option<T> {
+        let result = self.in_time(limit, step).await?;
+        result
+            .inspect_err(|error| self.log_read_failure(error))
+            .ok()
+    }
+
     /// Calls [`Session::authenticate`] with [`Credentials::Password`].
     pub fn authenticate_as<'a>(
         &'a self,

@@ -95,7 +95,8 @@ impl crate::Connection for Status {
         }
     }
 
-    fn close(&self, _reason: &str) {
+    fn close(&self, reason: &str) {
+        self.session.log_close(reason);
         self.close.notify_one();
     }
 

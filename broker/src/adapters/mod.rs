@@ -95,7 +95,9 @@ impl Adapters {
             let (routes, idle) = (routes.clone(), Duration::from_millis(idle_ms));
             async move {
                 tokio::select! {
-                    () = http::serve_connection(stream, (caller, extensions), routes, idle) => {}
+                    reason = http::serve_connection(stream, (caller, extensions), routes, idle) => {
+                        reason.inspect(|reason| session.log_close(reason));
+                    }
                     _ = session.ended() => {}
                     () = closed => {}
                 }
@@ -135,11 +137,21 @@ impl Adapters {
                         Some(_) => broker.has_caught_up(),
                         None => broker.can_authorize(&session.principal),
                     };
-                    if is_ready {
-                        let session = AdapterSession::new(broker.clone(), &stream, session, stop);
-                        let _registration = broker.connections.register(&session.connection);
-                        let account = session.connection.account.clone();
-                        account.meter(serve(stream, Arc::new(session))).await;
+                    if !is_ready {
+                        return session
+                            .log_close("the broker has not caught up with the metadata yet");
+                    }
+                    let session =
+                        Arc::new(AdapterSession::new(broker.clone(), &stream, session, stop));
+                    let connection = &session.connection;
+                    let _registration = broker.connections.register(connection);
+                    connection
+                        .account
+                        .meter(serve(stream, session.clone()))
+                        .await;
+                    // An adapter may see a closed account only as a failed read or write.
+                    if let Some(reason) = connection.close_reason() {
+                        session.log_close(&reason.to_string());
                     }
                 }
             },

@@ -31,6 +31,7 @@ pub struct AdapterSession {
     session: Session,
     is_encrypted: bool,
     is_authenticated: AtomicBool,
+    has_logged_close: AtomicBool,
     pub connection: Arc<Connection>,
     /// When the OAuth token or `connections.max.reauth.ms` ends the session, in milliseconds since
     /// the Unix epoch.
@@ -51,6 +52,7 @@ impl AdapterSession {
             session,
             is_encrypted: matches!(stream, Stream::Tls(_)),
             is_authenticated: AtomicBool::new(false),
+            has_logged_close: AtomicBool::new(false),
             connection: Arc::new(Connection::new(account, certificate_expires_at_ms(stream))),
             expires_at_ms: watch::Sender::new(None),
             stop,
@@ -274,6 +276,16 @@ impl tidelog_messaging::Session for AdapterSession {
         // A connection polls this several times for each message, and each of the three branches takes
         // a lock. The set polls them only after one of them has woken it.
         let mut woken = FuturesUnordered::from_iter([ended.boxed()]);
-        async move { woken.next().await.unwrap_or_default() }.boxed()
+        Box::pin(async move {
+            let reason = woken.next().await.unwrap_or_default();
+            self.log_close(&reason);
+            reason
+        })
+    }
+
+    fn log_close(&self, reason: &str) {
+        if !self.has_logged_close.swap(true, Ordering::Relaxed) {
+            self.session.log_close(reason);
+        }
     }
 }

@@ -24,6 +24,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tidelog_broker_cluster::budget;
 use tidelog_broker_cluster::listeners::replaceable::ACTIVITY;
+use tidelog_broker_cluster::listeners::session::log_close;
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_budget::{Account, Budget, Owner};
 use tidelog_net::{Activity, Busy, ConnectionLimiter, Stream};
@@ -88,7 +89,13 @@ impl Port {
                 }
                 (slot, _) => slot.zip(Some(&routes)),
             };
+            let origin = (address, "http.listener");
             let Some((mut slot, routes)) = admitted else {
+                log_close(
+                    &Account::default(),
+                    origin,
+                    "http.max.connections is reached",
+                );
                 continue;
             };
             if let Err(error) = stream.close_when_unresponsive() {
@@ -105,36 +112,46 @@ impl Port {
                 let (stream, caller) = accept::open(stream, address, tls.as_deref()).await?;
                 let client = (caller, extensions);
                 let served = serve_requests(stream, client, routes, activity, stop);
-                served.await.ok()
+                rejection(served.await)
             });
             tasks::spawn(async move {
-                tokio::select! {
+                let reason = tokio::select! {
                     biased;
-                    () = slot.expired() => {}
-                    _ = account.closed() => {}
-                    _ = served => {}
+                    () = slot.expired() => Some(slot.expiry_reason()),
+                    reason = account.closed() => Some(reason.to_string()),
+                    reason = served => reason,
+                };
+                if let Some(reason) = reason {
+                    log_close(&account, origin, &reason);
                 }
             });
         }
     }
 }
 
-/// Serves a connection that another listener has admitted. Its requests get the extensions.
+/// Serves a connection that another listener has admitted. Its requests get the extensions. Returns the
+/// reason if the broker closes it.
 pub async fn serve_connection(
     stream: Stream,
     client: (Caller, Extensions),
     routes: Router,
     idle_timeout: Duration,
-) {
+) -> Option<String> {
     let mut limiter = ConnectionLimiter::new("max.connections", idle_timeout);
-    let Some(mut slot) = limiter.admit(client.0.address.ip(), 1).await else {
-        return;
-    };
+    let mut slot = limiter.admit(client.0.address.ip(), 1).await?;
     let handle = handler(client, routes, slot.activity());
     tokio::select! {
-        () = slot.expired() => {}
-        () = parking::serve(stream, builder(), handle) => {}
+        () = slot.expired() => Some(slot.expiry_reason()),
+        ended = parking::serve(stream, builder(), handle) => rejection(ended),
     }
+}
+
+/// The reason, if a connection has ended because of a malformed request.
+fn rejection(ended: hyper::Result<()>) -> Option<String> {
+    ended
+        .err()
+        .filter(hyper::Error::is_parse)
+        .map(|error| error.to_string())
 }
 
 fn builder() -> http1::Builder {

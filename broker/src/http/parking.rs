@@ -72,7 +72,7 @@ pub async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     builder: http1::Builder,
     handle: impl Fn(Request<Incoming>) -> Handling,
-) {
+) -> hyper::Result<()> {
     let handover = Arc::<Mutex<Handover>>::default();
     let mut socket = Socket {
         stream,
@@ -90,14 +90,14 @@ pub async fn serve(
         let (response, mut unread) = {
             let mut connection = Box::new(builder.serve_connection(TokioIo::new(socket), service));
             let slow = poll_fn(|cx| match (connection.poll_unpin(cx), handover.lock()) {
-                (Poll::Ready(_), _) => Poll::Ready(None),
+                (Poll::Ready(ended), _) => Poll::Ready(ended.map(|()| None)),
                 (_, mut state) if state.slow.is_some() && !state.is_writing => {
-                    Poll::Ready(state.slow.take())
+                    Poll::Ready(Ok(state.slow.take()))
                 }
                 _ => Poll::Pending,
             });
-            let Some((response, stand_in)) = slow.await else {
-                return;
+            let Some((response, stand_in)) = slow.await? else {
+                return Ok(());
             };
             let parts = connection.into_parts();
             socket = parts.io.into_inner();
@@ -114,7 +114,7 @@ pub async fn serve(
         };
         tokio::select! {
             biased;
-            () = closed => return,
+            () = closed => return Ok(()),
             response = response => handover.lock().ready = Some(response),
         }
         socket.unread = unread.into();
@@ -221,7 +221,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn closing_a_parked_connection_cancels_its_request() {
         let ((mut client, server), began) = (duplex(256), Instant::now());
-        tokio::join!(serve(server, http1::Builder::new(), handle), async move {
+        let _ = tokio::join!(serve(server, http1::Builder::new(), handle), async move {
             client
                 .write_all(b"GET /20 HTTP/1.1\r\n\r\n")
                 .await

@@ -7,7 +7,6 @@ use tidelog_broker::RunningBroker;
 use tidelog_broker::config::Service;
 use tidelog_messaging::{Accepted, Messaging};
 use tokio::io::AsyncReadExt as _;
-use tokio::time::timeout;
 
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -34,11 +33,12 @@ pub fn serve(running: &mut RunningBroker) {
 /// The first eight bytes name the protocol. AMQP 0-9-1 responds to all that are unknown.
 async fn serve_any(core: Arc<dyn Messaging>, mut accepted: Accepted, http_idle_timeout: Duration) {
     let mut header = [0; 8];
+    let read = accepted.reader.read_exact(&mut header);
     tokio::select! {
-            read = timeout(HEADER_TIMEOUT, accepted.reader.read_exact(&mut header)) => {
-                let Ok(Ok(_)) = read else { return };
-            }
-            _ = accepted.session.ended() => return,
+        read = accepted.session.read_in_time(HEADER_TIMEOUT, read) => {
+            let Some(_) = read else { return };
+        }
+        _ = accepted.session.ended() => return,
     }
     accepted.reader = Box::new(Cursor::new(header).chain(accepted.reader));
     if tidelog_amqp10::is_protocol_header(&header) {

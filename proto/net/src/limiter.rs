@@ -154,6 +154,17 @@ impl Slot {
         self.activity.clone()
     }
 
+    /// Says why [`Slot::expired`] has returned.
+    pub fn expiry_reason(&self) -> String {
+        match *self.state.borrow() {
+            State::Evicted => "the port has reached its limit of connections".to_owned(),
+            _ => format!(
+                "the client has completed no request for {:?}",
+                self.idle_timeout
+            ),
+        }
+    }
+
     /// Waits until the connection must be closed because it timed out or was evicted. Cancel-safe.
     pub async fn expired(&mut self) {
         loop {

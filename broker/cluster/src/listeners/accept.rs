@@ -2,7 +2,7 @@
 
 use super::admission::Limits;
 use super::listener::Bound;
-use super::session::Session;
+use super::session::{Session, log_close};
 use super::tls::Tls;
 use crate::budget::{TLS_BYTES, owner_of};
 use crate::cluster::Cluster;
@@ -89,13 +89,16 @@ pub async fn serve<S, C>(
 async fn detect_tls(
     tls: &Tls,
     (mut stream, peer): (Stream, SocketAddr),
-    account: &Account,
+    (account, listener): (&Account, &str),
 ) -> Option<(Stream, Option<Box<Charge>>)> {
     let first = tokio::time::timeout(FIRST_BYTE_TIMEOUT, stream.peek()).await;
+    let log = |reason: &str| log_close(account, (peer, listener), reason);
+    let first = first.inspect_err(|_| log("the client has sent nothing in time"));
     if first.ok()?.ok()?? != TLS_HANDSHAKE {
         return Some((stream, None));
     }
-    let memory = Box::new(account.reserve(TLS_BYTES).ok()?);
+    let memory = account.reserve(TLS_BYTES);
+    let memory = Box::new(memory.inspect_err(|error| log(&error.to_string())).ok()?);
     let (stream, _) = tls.open(stream, peer, &[]).await?;
     Some((stream, Some(memory)))
 }
@@ -135,7 +138,7 @@ async fn accept<S, C>(
             let opened = match (tls, optional_tls) {
                 (None, None) => Some((stream, Principal::anonymous())),
                 (None, Some(tls)) => tokio::select! {
-                    opened = Box::pin(detect_tls(&tls, (stream, peer), &account)) => {
+                    opened = Box::pin(detect_tls(&tls, (stream, peer), (&account, &listener.name))) => {
                         opened.map(|(stream, memory)| {
                             _tls_memory = memory;
                             (stream, Principal::anonymous())
@@ -160,10 +163,13 @@ async fn accept<S, C>(
                     ..Session::new(principal, peer, listener)
                 };
                 serve(stream, session, stop).await;
+            } else if let Some(reason) = account.close_reason() {
+                log_close(&account, (peer, &listener.name), &reason.to_string());
             }
             drop(admitted);
         });
     };
+    let log_refusal = |peer, reason| log_close(&Account::default(), (peer, &listener.name), reason);
     let mut waiting = FuturesUnordered::new();
     loop {
         let accepted = tokio::select! {
@@ -177,7 +183,9 @@ async fn accept<S, C>(
         };
         match accepted {
             // The client tries another broker.
-            Ok(_) if !cluster.serves_clients() => {}
+            Ok((_, peer)) if !cluster.serves_clients() => {
+                log_refusal(peer, "the broker does not serve clients at present")
+            }
             Ok((stream, peer)) => {
                 let settings = cluster.settings();
                 let rate_max = settings.broker.max_connection_creation_rate;
@@ -188,6 +196,7 @@ async fn accept<S, C>(
                         _ = stop.wait_for(|s| *s) => return,
                     },
                     Admission::CloseAfter(delay) => {
+                        log_refusal(peer, "the address exceeds its connection_creation_rate");
                         tasks::spawn(async move {
                             tokio::time::sleep(delay).await;
                             drop(stream);

@@ -6,7 +6,21 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tidelog_broker_metadata::acl::Principal;
-use tidelog_budget::Account;
+use tidelog_budget::{Account, Owner};
+
+/// A reason can quote the client.
+const REASON_CHARS_MAX: usize = 1000;
+
+/// Logs that the broker closes a client's connection. The user is the owner of the account.
+pub fn log_close(account: &Account, (peer, listener): (SocketAddr, &str), reason: &str) {
+    let principal = match account.owner() {
+        Some(Owner::User(name)) => Principal::named(&name),
+        _ => Principal::anonymous(),
+    };
+    let session = format!("{principal} from {peer} on {listener}");
+    let protocol = account.protocol();
+    tracing::info!(%session, protocol, "closing a connection: {reason:.REASON_CHARS_MAX$}");
+}
 
 /// The principal and origin of a client connection.
 #[derive(Debug)]
@@ -46,6 +60,11 @@ impl Session {
             auth: self.auth.clone(),
             account: self.account.clone(),
         }
+    }
+
+    /// Logs that the broker closes the connection.
+    pub fn log_close(&self, reason: &str) {
+        log_close(&self.account, (self.peer, &self.listener.name), reason);
     }
 
     /// Whether the client authenticated with a delegation token.

@@ -18,7 +18,6 @@ use tidelog_net::ConnectionLimiter;
 use tidelog_websocket::Endpoint;
 use tidelog_websocket::handshake::REQUEST_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::timeout;
 
 /// The time limit for reading the header of the first request and, for WebSocket, completing the
 /// upgrade.
@@ -56,15 +55,15 @@ pub fn serve_http(
     Box::pin(async move {
         let session = accepted.session.clone();
         let opened = tokio::select! {
-            opened = timeout(HANDSHAKE_TIMEOUT, open(accepted).boxed()) => opened,
+            opened = session.in_time(HANDSHAKE_TIMEOUT, open(accepted).boxed()) => opened,
             _ = session.ended() => return,
         };
-        match opened {
-            Ok(Some(Opened::WebSocket(accepted))) => crate::serve(core, accepted).await,
-            Ok(Some(Opened::Administration(accepted))) => {
+        match opened.flatten() {
+            Some(Opened::WebSocket(accepted)) => crate::serve(core, accepted).await,
+            Some(Opened::Administration(accepted)) => {
                 administer(core, accepted, idle_timeout).boxed().await
             }
-            Ok(None) | Err(_) => {}
+            None => {}
         }
     })
 }
@@ -105,6 +104,7 @@ async fn open(
         || header(&head, "sec-fetch-site").is_some()
         || (!is_upgrade && header(&head, "origin").is_some());
     if is_browser && !session.has_sasl() {
+        session.log_close("a listener without authentication refuses web pages");
         writer.write_all(NO_WEB_PAGES).await.ok()?;
         writer.shutdown().await.ok()?;
         return None;
@@ -119,6 +119,7 @@ async fn open(
     }
     let upgraded = tidelog_websocket::accept(reader, writer, &WEBSOCKET)
         .await
+        .inspect_err(|error| session.log_read_failure(error))
         .ok()?;
     let (reader, writer) = (Box::new(upgraded.reader), Box::new(upgraded.writer));
     Some(Opened::WebSocket(Accepted {
@@ -149,7 +150,11 @@ async fn administer(core: Arc<dyn Messaging>, accepted: Accepted, idle_timeout: 
     } = accepted;
     let mut limiter = ConnectionLimiter::new("max.connections", idle_timeout);
     let slot = limiter.admit(session.peer().ip(), 1).await;
-    let (Some(mut slot), Ok(_buffers)) = (slot, session.account().reserve(HTTP_BYTES)) else {
+    let buffers = session
+        .account()
+        .reserve(HTTP_BYTES)
+        .inspect_err(|error| session.log_close(&error.to_string()));
+    let (Some(mut slot), Ok(_buffers)) = (slot, buffers) else {
         return;
     };
     let connection = HttpConnection::new(session.clone(), "Service Bus administration", "TOKEN");
@@ -166,9 +171,11 @@ async fn administer(core: Arc<dyn Messaging>, accepted: Accepted, idle_timeout: 
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(stream, service);
     tokio::select! {
-        _ = served => {}
+        ended = served => if let Some(error) = ended.err().filter(hyper::Error::is_parse) {
+            session.log_close(&error.to_string());
+        },
         _ = session.ended() => {}
-        () = slot.expired() => {}
+        () = slot.expired() => session.log_close(&slot.expiry_reason()),
         () = connection.closed() => {}
     }
 }

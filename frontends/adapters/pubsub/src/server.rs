@@ -32,6 +32,15 @@ const PING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct Server(Arc<Context>);
 
+/// The reason, unless the connection has failed because the client has left.
+fn rejection(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+    let is_incomplete = error
+        .downcast_ref::<hyper::Error>()?
+        .is_incomplete_message();
+    let cause = error.source().unwrap_or(error);
+    (!is_incomplete && !cause.is::<std::io::Error>()).then(|| cause.to_string())
+}
+
 impl Server {
     /// Creates the server, and registers the forwarder of push subscriptions, which every broker
     /// needs.
@@ -99,9 +108,13 @@ impl Server {
                 .max_concurrent_streams(CALLS_MAX)
                 .max_header_list_size(HEADER_BYTES_MAX);
             tokio::select! {
-                _ = builder.serve_connection(stream, service) => {}
+                ended = builder.serve_connection(stream, service) => {
+                    if let Some(reason) = ended.err().and_then(|error| rejection(&*error)) {
+                        session.log_close(&reason);
+                    }
+                }
                 _ = session.ended() => {}
-                () = slot.expired() => {}
+                () = slot.expired() => session.log_close(&slot.expiry_reason()),
                 () = closed => {}
             }
         })

@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tidelog_messaging::Accepted;
 use tidelog_messaging::socket::{Input, RESPONSE_BACKLOG_BYTES};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of writes that may wait for their commits before the broker stops reading. A write is
@@ -52,7 +52,7 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
                 biased;
                 // The connection closes without an error reply, because a client would take it for
                 // the reply to a write that may yet be committed.
-                reason = status.ended(&*transport) => tracing::debug!("closing Redis client {}: {reason:?}", transport.peer()),
+                reason = status.ended(&*transport) => transport.log_close(&reason),
                 () = connection.run() => {}
             }
             connection.input
@@ -79,14 +79,20 @@ impl Connection {
         if !self.session.transport.has_sasl()
             && let Err(failure) = self.session.authenticate(b"", b"").boxed().await
         {
+            self.session.transport.log_close(&failure.0);
             return self.send(&[Reply::Error(failure)]);
         }
+        let transport = self.session.transport.clone();
         let login = async {
             while !self.session.is_authenticated() && !self.session.is_closing {
                 self.step(Limits::UNAUTHENTICATED).await;
             }
         };
-        if timeout(LOGIN_TIMEOUT, login.boxed()).await.is_ok() {
+        if transport
+            .in_time(LOGIN_TIMEOUT, login.boxed())
+            .await
+            .is_some()
+        {
             while !self.session.is_closing {
                 self.step(Limits::AUTHENTICATED).await;
             }
@@ -107,6 +113,9 @@ impl Connection {
                 Reply::Error(failure(format!("Protocol error: {reason}")))
             }
         };
+        if let (Reply::Error(failure), true) = (&reply, self.session.is_closing) {
+            self.session.transport.log_close(&failure.0);
+        }
         if let (Reply::Error(_), Some(transaction)) = (&reply, &mut self.transaction) {
             transaction.is_aborted = true;
         }
@@ -126,6 +135,7 @@ impl Connection {
             biased;
             Some(replies) = self.writes.next() => self.send(&replies),
             read = self.input.fill() => {
+                let read = read.inspect_err(|error| self.session.transport.log_read_failure(error));
                 self.session.is_closing = read.is_err();
                 self.session.status.received_bytes.fetch_add(read.unwrap_or(0) as u64, Relaxed);
             }

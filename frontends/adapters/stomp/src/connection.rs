@@ -44,6 +44,7 @@ pub fn serve(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static,
         session: accepted.session,
         parser: Parser::default(),
         silence_max: Duration::MAX,
+        has_input_ended: false,
     };
     Box::pin(async move { status.output.serve(accepted.writer, connection.run()).await })
 }
@@ -57,7 +58,7 @@ pub fn serve_websocket(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFutur
             session,
         } = accepted;
         let upgrade = tidelog_websocket::accept(reader, writer, &WEBSOCKET);
-        if let Ok(Ok(upgraded)) = timeout(CONNECT_TIMEOUT, upgrade).await {
+        if let Some(upgraded) = session.read_in_time(CONNECT_TIMEOUT, upgrade).await {
             let (reader, writer) = (Box::new(upgraded.reader), Box::new(upgraded.writer));
             serve(
                 core,
@@ -79,6 +80,8 @@ struct Connection {
     input: Input,
     parser: Parser,
     silence_max: Duration,
+    /// Whether a read has failed before `CONNECT`, as it does for a health check.
+    has_input_ended: bool,
 }
 
 /// Returns the intervals at which the client sends and expects heart-beats, in milliseconds. An
@@ -125,7 +128,9 @@ impl Connection {
             message, receipt, ..
         }: Failure,
     ) {
-        tracing::debug!("closing STOMP client {}: {message:?}", self.session.peer());
+        if !self.has_input_ended {
+            self.session.log_close(&message);
+        }
         let mut frame = Frame::new("ERROR")
             .with("message", &message)
             .with("version", "1.0,1.1,1.2")
@@ -148,7 +153,9 @@ impl Connection {
                 None => self.input.held_bytes = self.parser.held_bytes(),
             }
             let read = self.input.fill().await;
-            read.map_err(|error| failure(error.to_string()))?;
+            self.has_input_ended = read.is_err();
+            read.inspect_err(|error| self.session.log_read_failure(error))
+                .map_err(|error| failure(error.to_string()))?;
         };
         let accepted = frame.get("accept-version").unwrap_or("1.0");
         let version = VERSIONS
@@ -246,6 +253,7 @@ impl Connection {
                                 self.send(&Frame::new("RECEIPT").with("receipt-id", id));
                             },
                             read = self.input.fill(), if is_reading => {
+                                let read = read.inspect_err(|error| self.session.log_read_failure(error));
                                 is_last = read.is_err();
                                 self.status.received_bytes.fetch_add(read.unwrap_or(0) as u64, Relaxed);
                                 heard = Instant::now();

@@ -62,6 +62,8 @@ impl Handshake<'_> {
     /// Runs the handshake up to `connection.open`, to which the caller responds.
     pub async fn run(mut self) -> Result<ConnectionInfo, Refusal> {
         if self.input.exactly(PROTOCOL_HEADER.len()).await? != PROTOCOL_HEADER[..] {
+            self.session
+                .log_close("the client does not use a supported version of AMQP");
             self.write(&[Bytes::from_static(PROTOCOL_HEADER)]).await?;
             return Err(Refusal::Silent);
         }

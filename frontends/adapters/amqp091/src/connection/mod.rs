@@ -10,7 +10,7 @@ use crate::budgets::Budgets;
 use crate::codec::method::{ConnectionClose, ConnectionCloseOk, ConnectionOpen, ConnectionOpenOk};
 use crate::codec::{FrameKind, Frames, method_id};
 use crate::context::{Capabilities, Context};
-use crate::error::{Code, Exception};
+use crate::error::Code;
 use crate::output::{Output, Socket, write_all};
 use crate::status::{Ending, Status};
 use futures_util::future::BoxFuture;
@@ -20,7 +20,7 @@ use reader::Reader;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::Protocol;
-use tidelog_messaging::{Accepted, Client, Messaging, Registration, Session};
+use tidelog_messaging::{Accepted, Messaging, Registration, Session};
 use tokio::io::AsyncWriteExt as _;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -74,7 +74,7 @@ pub fn serve(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static,
             core.delete_queues_of(registration.id).await;
             drop(registration);
         };
-        close(&context, input, writer, released).await;
+        close(&context, &*session, input, writer, released).await;
     })
 }
 
@@ -89,8 +89,8 @@ async fn open(
         socket,
         session,
     };
-    let opened = timeout(HANDSHAKE_TIMEOUT, handshake.run()).await;
-    let opened = opened.map_err(|_| Refusal::Silent)??;
+    let opened = session.in_time(HANDSHAKE_TIMEOUT, handshake.run()).await;
+    let opened = opened.ok_or(Refusal::Silent)??;
     let status = Arc::new(Status::new(opened, session.account()));
     let refused = |code: Code, reason: String| code.because(reason).in_method(ConnectionOpen::ID);
     let unavailable =
@@ -105,7 +105,7 @@ async fn open(
 
 async fn refuse(refusal: Refusal, mut input: Input, mut socket: Socket, session: &dyn Session) {
     if let Refusal::Close(exception) = refusal {
-        tracing::debug!("refused AMQP client {}: {exception}", session.peer());
+        session.log_close(&exception.to_string());
         let frames = Frames::of(0, ConnectionClose::from(&exception));
         if write_all(&mut socket, &frames.into_chunks(), session.account())
             .await
@@ -122,6 +122,7 @@ async fn refuse(refusal: Refusal, mut input: Input, mut socket: Socket, session:
 /// Closes the socket in the way that the connection's ending requires, and runs `released`.
 async fn close(
     context: &Context,
+    session: &dyn Session,
     mut input: Input,
     mut writer: JoinHandle<()>,
     released: impl Future<Output = ()>,
@@ -138,7 +139,7 @@ async fn close(
             // The client's last acknowledgements may have failed in the meantime, and the client
             // must learn of that.
             if let Some(Ending::Failed(exception)) = context.status.ending() {
-                log_failure(&context.client, &exception);
+                session.log_close(&exception.to_string());
                 output.send_close(Frames::of(0, ConnectionClose::from(&exception)));
                 output.finish();
             } else {
@@ -149,7 +150,7 @@ async fn close(
             let _ = timeout(CLOSE_TIMEOUT, input.discard()).await;
         }
         Ending::Failed(exception) => {
-            log_failure(&context.client, &exception);
+            session.log_close(&exception.to_string());
             output.send_close(Frames::of(0, ConnectionClose::from(&exception)));
             let confirmed = async {
                 let method = timeout(CLOSE_TIMEOUT, closing_method(&mut input)).await;
@@ -165,14 +166,6 @@ async fn close(
     let finished = async { tokio::join!(&mut writer, input.discard()) };
     if timeout(CLOSE_TIMEOUT, finished).await.is_err() {
         writer.abort();
-    }
-}
-
-fn log_failure(client: &Client, exception: &Exception) {
-    let peer = client.user.address;
-    match exception.code {
-        Code::ConnectionForced => tracing::debug!("closing AMQP client {peer}: {exception}"),
-        _ => tracing::warn!("closing AMQP client {peer}: {exception}"),
     }
 }
 

@@ -98,11 +98,14 @@ impl Reader {
                     let received_bytes = &self.context.status.received_bytes;
                     received_bytes.fetch_add(bytes as u64, Relaxed);
                 }
-                Ok(Err(_)) => return Ending::Lost,
+                Ok(Err(error)) => {
+                    self.session.log_read_failure(&error);
+                    return Ending::Lost;
+                }
                 Err(_) if input.is_paused() => {}
                 Err(_) => {
-                    let peer = self.session.peer();
-                    tracing::warn!("AMQP client {peer} sent no heartbeat for {silence_max:?}");
+                    self.session
+                        .log_close(&format!("the client sent no heartbeat for {silence_max:?}"));
                     return Ending::Lost;
                 }
             }

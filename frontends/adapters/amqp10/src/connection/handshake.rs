@@ -55,14 +55,16 @@ impl Handshake<'_> {
     /// Runs the handshake up to the client's `open`, or returns `None` if the connection must be
     /// closed. The caller responds with [`open`].
     pub async fn run(mut self) -> Option<Opened> {
-        let mut header = self.input.exactly(8).await.ok()?;
+        let mut header = self.header().await?;
         let (mut mechanism, mut user) = ("ANONYMOUS".to_owned(), None);
         if header == SASL_HEADER {
             (mechanism, user) = self.authenticate().await?;
-            header = self.input.exactly(8).await.ok()?;
+            header = self.header().await?;
         }
         self.output.send(|out| out.extend_from_slice(AMQP_HEADER));
-        (header == AMQP_HEADER).then_some(())?;
+        if header != AMQP_HEADER {
+            return self.refuse("the client does not use AMQP 1.0");
+        }
         if user.is_none() && !self.session.has_sasl() {
             user = self.session.authenticate_as("", "").await;
         }
@@ -105,7 +107,7 @@ impl Handshake<'_> {
         let (mechanism, mut response) = {
             let init = self.receive(FrameKind::Sasl, SASL_INIT).await?;
             (
-                cut(init.at(0).text()?),
+                cut(init.at(0).text().unwrap_or_default()),
                 init.at(1).text().map(str::to_owned),
             )
         };
@@ -132,7 +134,21 @@ impl Handshake<'_> {
             SASL_OUTCOME,
             vec![Item::U8(user.is_none().into()), Item::Null],
         );
-        Some((mechanism, user?))
+        match user {
+            Some(user) => Some((mechanism, user)),
+            None => self.refuse("the authentication has failed"),
+        }
+    }
+
+    fn refuse<T>(&self, reason: &str) -> Option<T> {
+        self.session.log_close(reason);
+        None
+    }
+
+    async fn header(&mut self) -> Option<Bytes> {
+        let read = self.input.exactly(8).await;
+        read.inspect_err(|error| self.session.log_read_failure(error))
+            .ok()
     }
 
     fn send(&self, code: u64, fields: Vec<Item>) {
@@ -146,12 +162,18 @@ impl Handshake<'_> {
 
     async fn receive(&mut self, kind: FrameKind, code: u64) -> Option<Item> {
         loop {
-            match Frame::split(&mut self.input.buffer, kind, FRAME_BYTES_MAX as usize).ok()? {
-                Some(frame) if frame.performative.is_null() => {}
-                Some(frame) => {
-                    return Some(frame.performative).filter(|found| found.code() == Some(code));
+            match Frame::split(&mut self.input.buffer, kind, FRAME_BYTES_MAX as usize) {
+                Ok(Some(frame)) if frame.performative.is_null() => {}
+                Ok(Some(frame)) if frame.performative.code() == Some(code) => {
+                    return Some(frame.performative);
                 }
-                None => drop(self.input.fill().await.ok()?),
+                Ok(Some(_)) => return self.refuse("the handshake has an unexpected frame"),
+                Err(_) => return self.refuse("the handshake has a malformed frame"),
+                Ok(None) => {
+                    let read = self.input.fill().await;
+                    read.inspect_err(|error| self.session.log_read_failure(error))
+                        .ok()?;
+                }
             }
         }
     }

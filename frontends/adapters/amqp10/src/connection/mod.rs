@@ -37,7 +37,7 @@ use tidelog_messaging::socket::{DELIVERY_BACKLOG_BYTES, Input, RESPONSE_BACKLOG_
 use tidelog_messaging::status::Status;
 use tidelog_messaging::{Accepted, Messaging, Registration, User};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// The time that a client has to send `open`, and again to present its first token.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -95,7 +95,7 @@ pub fn serve(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFuture<'static,
                 output: &status.output,
                 session: &*login,
             };
-            if let Ok(Some(opened)) = timeout(HANDSHAKE_TIMEOUT, handshake.run()).await {
+            if let Some(Some(opened)) = login.in_time(HANDSHAKE_TIMEOUT, handshake.run()).await {
                 let connection = Connection {
                     core,
                     transactions: transactions::Transactions::new(login.account()),
@@ -148,7 +148,7 @@ impl Connection {
             self.core.delete_queues_of(registration.id).await;
         }
         if let Err(fault) = &result {
-            tracing::debug!("closing AMQP 1.0 client {}: {fault:?}", login.peer());
+            login.log_close(&fault.description);
         }
         self.channel(0).send(CLOSE, vec![self.error(result.err())]);
     }
@@ -237,6 +237,7 @@ impl Connection {
                                 self.on_event(serial, event).await?;
                             }
                             read = input.fill(), if is_reading => {
+                                let read = read.inspect_err(|error| self.login.log_read_failure(error));
                                 let Ok(bytes) = read else { return Ok(()) };
                                 status.received_bytes.fetch_add(bytes as u64, Relaxed);
                                 heard = Instant::now();

@@ -20,7 +20,6 @@ use tidelog_messaging::{
     record,
 };
 use tidelog_values::clock::now_ms;
-use tokio::time::timeout;
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a CONNECT packet, which is enough for the largest will and an OAuth token.
@@ -52,15 +51,20 @@ pub async fn open(server: Arc<Server>, accepted: Accepted) -> Option<Box<Task>> 
         &*accepted.session,
     );
     let first = tokio::select! {
-        first = timeout(CONNECT_TIMEOUT, first_packet(&mut socket)) => first.ok()??,
+        first = transport.in_time(CONNECT_TIMEOUT, first_packet(&mut socket)) => first?,
         _ = transport.ended() => return None,
     };
-    let mut connect = match first {
+    socket.log_read_failure(transport);
+    let mut connect = match first? {
         Ok(Packet::Connect(connect)) => connect,
         Err(failure) if failure.reason == Reason::UNSUPPORTED_VERSION => {
             return refuse(socket, transport, failure).await;
         }
-        _ => return None,
+        Err(failure) => {
+            transport.log_close(&failure.text);
+            return None;
+        }
+        Ok(_) => return None,
     };
     socket.version = connect.version;
     if let Some(bytes) = connect.properties.number(id::MAXIMUM_PACKET_SIZE) {
@@ -120,7 +124,13 @@ pub async fn open(server: Arc<Server>, accepted: Accepted) -> Option<Box<Task>> 
 }
 
 async fn first_packet(socket: &mut Socket) -> Option<Result<Packet>> {
-    while socket.fill().await && socket.first_byte() == Some(0x10) {
+    while socket.fill().await {
+        if socket.first_byte() != Some(0x10) {
+            return Some(Err(Failure::new(
+                Reason::PROTOCOL_ERROR,
+                "the first packet must be CONNECT",
+            )));
+        }
         if let Some(packet) = socket.packet(CONNECT_BYTES_MAX).transpose() {
             return Some(packet);
         }
@@ -133,7 +143,7 @@ async fn refuse(
     transport: &dyn Transport,
     failure: Failure,
 ) -> Option<Box<Task>> {
-    tracing::debug!("refused MQTT client {}: {}", transport.peer(), failure.text);
+    transport.log_close(&failure.text);
     let reason = match (socket.version, failure.reason) {
         (Version::V31 | Version::V311, reason) => reason.return_code(),
         // The reason code "Session taken over" is not allowed in a CONNACK.

@@ -22,7 +22,6 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_messaging::Accepted;
 use tidelog_websocket::Endpoint;
-use tokio::time::timeout;
 
 /// The WebSocket endpoint. It includes the root path, because some clients use that path unless
 /// they are given another.
@@ -40,7 +39,7 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
         // phase.
         if let Some(mut task) = handshake::open(server, accepted).boxed().await {
             let ending = task.run(&*transport).boxed().await;
-            task.finish(ending).boxed().await;
+            task.finish(ending, &*transport).boxed().await;
         }
     })
 }
@@ -49,7 +48,12 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
 pub fn serve_websocket(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let upgrade = tidelog_websocket::accept(accepted.reader, accepted.writer, &ENDPOINT);
-        if let Ok(Ok(upgraded)) = timeout(handshake::CONNECT_TIMEOUT, upgrade).boxed().await {
+        let upgraded = accepted
+            .session
+            .read_in_time(handshake::CONNECT_TIMEOUT, upgrade)
+            .boxed()
+            .await;
+        if let Some(upgraded) = upgraded {
             let accepted = Accepted {
                 reader: Box::new(upgraded.reader),
                 writer: Box::new(upgraded.writer),

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use tidelog_messaging::Session as Transport;
 use tidelog_messaging::budget::{Account, Charge, SMALL_BYTES_MAX};
 use tidelog_messaging::socket::UploadWatch;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -42,6 +43,7 @@ pub struct Socket {
     held_from: Option<usize>,
     /// Whether a write has failed. The broker still reads the client's last packets after that.
     pub is_broken: bool,
+    read_failure: Option<io::Error>,
     pub version: Version,
     /// The client's Maximum Packet Size.
     pub packet_bytes_max: usize,
@@ -70,6 +72,7 @@ impl Socket {
             written: 0,
             held_from: None,
             is_broken: false,
+            read_failure: None,
             version: Version::V311,
             packet_bytes_max: 1 << 28,
             received_bytes: 0,
@@ -121,7 +124,14 @@ impl Socket {
         self.statistics
             .bytes_received
             .fetch_add(buffer.filled().len() as u64, Relaxed);
-        Poll::Ready(result.is_ok() && !buffer.filled().is_empty())
+        self.read_failure = result.err();
+        Poll::Ready(self.read_failure.is_none() && !buffer.filled().is_empty())
+    }
+
+    pub fn log_read_failure(&self, transport: &dyn Transport) {
+        if let Some(error) = &self.read_failure {
+            transport.log_read_failure(error);
+        }
     }
 
     /// Reads more input, and yields `false` if the input has ended.

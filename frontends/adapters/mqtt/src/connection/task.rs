@@ -259,7 +259,7 @@ impl Task {
     }
 
     /// Closes the socket, and releases the session after the client's last publishes.
-    pub async fn finish(mut self: Box<Task>, ending: Result<()>) {
+    pub async fn finish(mut self: Box<Task>, ending: Result<()>, transport: &dyn Transport) {
         self.outbound.skip_unselected(&mut self.link);
         resumption::release_former_topics(&mut self.link, &mut self.outbound);
         if !self.link.session.is_persistent() {
@@ -292,13 +292,9 @@ impl Task {
             ..
         } = link;
         socket.discard_held();
+        socket.log_read_failure(transport);
         if let Err(Failure { reason, text }) = ending {
-            match reason {
-                Reason::SHUTTING_DOWN | Reason::TAKEN_OVER | Reason::KEEP_ALIVE_TIMEOUT => {
-                    tracing::debug!("closing MQTT client {:?}: {text}", session.client_id);
-                }
-                _ => tracing::info!("closing MQTT client {:?}: {text:?}", session.client_id),
-            }
+            transport.log_close(&format!("{text} (client id {:?})", session.client_id));
             // The reason code "Server unavailable" is not allowed in a DISCONNECT.
             let reason = if reason == Reason::UNAVAILABLE {
                 Reason::BUSY
