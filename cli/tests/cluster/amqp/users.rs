@@ -208,6 +208,15 @@ async fn only_alter_on_the_cluster_changes_users(site: &Site) -> Result<()> {
         &json!(["monitoring", "policymaker"]),
     )?;
     same(&watcher.get("queues/watched/depth").await?["messages"], 0)?;
+    let _open = site.connect("plain", "watched").await?;
+    let listed = watcher.get("vhosts/watched/connections").await?;
+    let name = listed[0]["name"].as_str().context("a connection")?;
+    let close = format!(
+        "DELETE connections/{}",
+        name.replace(' ', "%20").replace('>', "%3E")
+    );
+    watcher.status(401, &close).await?;
+    chief.status(204, &close).await?;
     watcher
         .status(401, "DELETE queues/watched/depth/contents")
         .await?;

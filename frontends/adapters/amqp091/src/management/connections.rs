@@ -5,6 +5,7 @@ use super::json::of_table;
 use super::listing::{Listing, list_described};
 use super::request::{Call, checked};
 use super::response::{ApiError, Reply, no_content, ok};
+use axum::http::StatusCode;
 use serde_json::{Value, json};
 use tidelog_messaging::{ChannelInfo, ListedConnection};
 
@@ -59,7 +60,16 @@ async fn close(call: &Call, name: &str) -> Reply {
         .core()
         .close_connection(&call.user, connection.id, reason);
     let closed = closed.await;
-    checked(&call.client(&connection.info.namespace), closed)?;
+    let is_closed = checked(&call.client(&connection.info.namespace), closed)?;
+    // A connection that has just ended by itself counts as closed.
+    if !is_closed
+        && find(call, name)
+            .await
+            .is_ok_and(|open| open.id == connection.id)
+    {
+        let reason = "closing another user's connection needs Alter on the cluster";
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, reason));
+    }
     no_content()
 }
 
