@@ -32,6 +32,7 @@
 mod actor;
 pub mod copies;
 mod engine;
+pub mod gaps;
 pub mod group_settings;
 mod inboxes;
 mod index;

@@ -1,13 +1,19 @@
 //! The state that a leader keeps between the trims of streams. None of it is replicated.
 
+use crate::gaps::Gaps;
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use uuid::Uuid;
+
+type SharedGaps = Arc<tokio::sync::Mutex<Gaps>>;
 
 #[derive(Default)]
 pub struct StreamManager {
     /// The highest log start offset that the unfinished trims of a partition ask for.
     trims: Mutex<HashMap<(Uuid, i32), i64>>,
+    /// By topic, partition and leader epoch.
+    gaps: Mutex<HashMap<(Uuid, i32, i32), SharedGaps>>,
 }
 
 impl StreamManager {
@@ -28,5 +34,14 @@ impl StreamManager {
         {
             trims.remove(&partition);
         }
+    }
+
+    /// Returns the known gaps of a partition in a leader epoch. `exists` tells which topics are left.
+    pub fn gaps(&self, key: (Uuid, i32, i32), exists: impl Fn(Uuid) -> bool) -> SharedGaps {
+        let mut all = self.gaps.lock();
+        if !all.contains_key(&key) {
+            all.retain(|other, _| (other.0, other.1) != (key.0, key.1) && exists(other.0));
+        }
+        all.entry(key).or_default().clone()
     }
 }

@@ -6,11 +6,15 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
-use tidelog_broker_queues::Source as _;
+use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_queues::{Source as _, gaps};
 use tidelog_messaging::{EntryId, Trim};
 
 /// The name of the writer whose lock makes the trims of a partition run one at a time.
 const TRIMMER: &str = "\0trim";
+
+/// The most offsets that a trim reads only to report how many entries it has removed.
+const COUNTED_MAX: i64 = 100_000;
 
 impl Log {
     pub(super) fn has_append_time(&self) -> bool {
@@ -93,21 +97,39 @@ impl Log {
         if let Some(reason) = self.trim_refusal() {
             return Some(QueueReply::of(QueueStatus::Invalid, reason));
         }
-        let (replica, source) = self.open().await?;
+        let (replica, mut source) = self.open().await?;
         let ((start, end), key) = (source.bounds(), (self.topic.id, self.partition));
         let log = replica.partition.log();
+        let (streams, mut has_gaps) = (&self.broker.queues.streams, source.markers_end() > start);
         if trim.kept > 0 {
-            let end = trim.before.saturating_add(trim.kept);
-            trim.before = log
-                .with_deleted(|deleted| deleted.start_keeping(trim.kept, end))
-                .max(0);
+            // The records of an open transaction may never become entries.
+            let end = trim.before.saturating_add(trim.kept).min(end);
+            let exists = |id| {
+                self.broker
+                    .cluster
+                    .metadata
+                    .load()
+                    .topic_by_id(id)
+                    .is_some()
+            };
+            let gaps = streams.gaps((key.0, key.1, replica.epoch), exists);
+            let mut gaps = gaps.lock().await;
+            let undeleted = |count| log.with_deleted(|deleted| deleted.start_keeping(count, end));
+            trim.before = gaps
+                .start_keeping(&mut source, (trim.kept, end), undeleted)
+                .ok()?;
+            has_gaps |= !gaps.is_empty();
         }
-        let (target, streams) = (trim.start_of(start..end), &self.broker.queues.streams);
+        let target = trim.start_of(start..end);
         if target == start {
             return Some(QueueReply::ok());
         }
         let removed = streams.request_trim(key, target).max(start)..target;
-        let deleted = log.with_deleted(|deleted| deleted.count_within(removed.clone()));
+        let mut absent = log.with_deleted(|deleted| deleted.count_within(removed.clone()));
+        if has_gaps && removed.end - removed.start <= COUNTED_MAX {
+            let gaps = blocking(|| gaps::find(&mut source, removed.clone())).unwrap_or_default();
+            absent += gaps.iter().map(|gap| gap.end - gap.start).sum::<i64>();
+        }
         let _turn = self
             .broker
             .topic_logs
@@ -122,7 +144,7 @@ impl Log {
         streams.end_trims(key, reached);
         result.ok()?;
         Some(QueueReply {
-            next_offset: (removed.end - removed.start - deleted).max(0),
+            next_offset: (removed.end - removed.start - absent).max(0),
             ..QueueReply::ok()
         })
     }
