@@ -1,6 +1,7 @@
 //! The context that the commands of one authenticated connection work with.
 
 use crate::clients::{ClientRecord, Clients};
+use crate::creations::Creations;
 use crate::database::Database;
 use crate::error::{Result, failure};
 use crate::reply::{self, Reply, Version};
@@ -10,10 +11,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
-use tidelog_messaging::budget::{BudgetError, Charge, Owner, Places, SMALL_BYTES_MAX};
-use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind, REDIS_STREAM, Role};
+use tidelog_messaging::budget::{BudgetError, Charge, SMALL_BYTES_MAX};
+use tidelog_messaging::catalog::{NAME_BYTES_MAX, QueueDefinition, QueueKind, Role};
 use tidelog_messaging::{Client, Delivery, DeliveryId, EntryId, Messaging, Stream, StreamAccess};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
 /// The attribute of a subscription that has the name of its consumer group.
 pub const GROUP_ATTRIBUTE: &str = "redis-group";
@@ -34,9 +35,7 @@ pub struct Server {
     pub(crate) core: Arc<dyn Messaging>,
     pub(crate) settings: Settings,
     pub(crate) clients: Clients,
-    /// A lock that is held from counting the streams until a new stream exists, so that concurrent
-    /// creations cannot exceed the limit at this broker.
-    creating: Mutex<()>,
+    creations: Creations,
 }
 
 impl Server {
@@ -45,7 +44,7 @@ impl Server {
             core,
             settings,
             clients: Clients::default(),
-            creating: Mutex::new(()),
+            creations: Creations::default(),
         })
     }
 }
@@ -113,12 +112,13 @@ impl Context {
     }
 
     pub async fn create(&self, key: &[u8], access: StreamAccess) -> Result<Stream> {
-        let _creating = self.server.creating.lock().await;
+        let (creations, max) = (&self.server.creations, self.server.settings.streams_max);
+        let _turn = creations.turn(&self.client).lock_owned().await;
         if let Some(stream) = self.open(key, access).await? {
             return Ok(stream);
         }
-        self.check_places()?;
         let name = self.database().stream_name(key)?.into_owned();
+        let _place = creations.reserve(self.core(), &self.client, &name, max)?;
         let definition = QueueDefinition {
             attributes: Database::of_name(&name).attributes(),
             name,
@@ -131,33 +131,6 @@ impl Context {
         };
         self.core().declare_queue(&self.client, definition).await?;
         self.existing(key, access).await
-    }
-
-    fn check_places(&self) -> Result<()> {
-        let streams = self.core().entries_with(&self.client, REDIS_STREAM);
-        let of_user = match self.client.account.owner() {
-            Some(Owner::User(user)) => {
-                let creators = streams.iter().filter_map(|stream| stream.creator.as_ref());
-                creators.filter(|creator| **creator == user).count()
-            }
-            // Anonymous clients have no count of their own, because the catalog cannot tell them
-            // apart.
-            _ => 0,
-        };
-        let (max, of_all) = (self.server.settings.streams_max, streams.len());
-        match (Places {
-            max,
-            of_all,
-            of_user,
-        })
-        .has_room()
-        {
-            true => Ok(()),
-            false => Err(failure(format!(
-                "the cluster has {of_all} streams, and this user has created {of_user}; delete some, \
-                 or raise redis.max.streams"
-            ))),
-        }
     }
 
     /// Returns the range of offsets of the entries from the id `first` on.

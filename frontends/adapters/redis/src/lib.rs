@@ -47,6 +47,7 @@ mod clients;
 mod commands;
 mod connection;
 mod context;
+mod creations;
 mod database;
 pub mod entry;
 mod error;
