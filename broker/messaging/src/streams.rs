@@ -86,6 +86,15 @@ pub enum StreamAccess {
     Delete,
 }
 
+/// What a client may want to do with an entry of the catalog, apart from [`StreamAccess`].
+#[derive(Clone, Copy)]
+pub enum EntryAccess<'a> {
+    Create,
+    Delete,
+    /// Consuming from a subscription on this stream.
+    Consume(&'a Stream),
+}
+
 /// Records that have been queued.
 pub struct AppendedEntries {
     /// How long the client's quota asks the adapter to stop reading.
@@ -199,6 +208,10 @@ pub trait Streams: Send + Sync + 'static {
         stream: Option<&'a Stream>,
         subscription: Option<&'a str>,
     ) -> BoxFuture<'a, ()>;
+
+    /// Fails with `Forbidden` if an operation on the entry `name` would. It changes nothing, and grants
+    /// nothing.
+    fn check_entry_access(&self, client: &Client, name: &str, access: EntryAccess) -> Result<()>;
 
     /// Makes a call about a subscription's pending entries, and resolves after the commit. Fails
     /// with `NotFound` unless the subscription is on the stream's topic and has the attribute

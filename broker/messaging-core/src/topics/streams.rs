@@ -18,8 +18,8 @@ use tidelog_broker_metadata::metadata::{self, MetadataImage};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_messaging::catalog::{Kind, Queue, Storage, Use, namespace_prefix};
 use tidelog_messaging::{
-    AppendedEntries, Client, Cursor, DeletedEntries, EntryId, EntryIds, Error, NAMED_LEASES,
-    NamedCall, NamedReply, Result, Stream, StreamAccess, Streams, Topic, Trim,
+    AppendedEntries, Client, Cursor, DeletedEntries, EntryAccess, EntryId, EntryIds, Error,
+    NAMED_LEASES, NamedCall, NamedReply, Result, Stream, StreamAccess, Streams, Topic, Trim,
 };
 use uuid::Uuid;
 
@@ -276,6 +276,26 @@ impl Streams for Core {
                 }
             }
         })
+    }
+
+    fn check_entry_access(&self, client: &Client, name: &str, access: EntryAccess) -> Result<()> {
+        let image = self.broker.cluster.metadata.load();
+        let mut subject = Subject::queue(&image.catalog, &client.namespace, name);
+        let exists = image.catalog.queue(&client.namespace, name).is_some();
+        match access {
+            EntryAccess::Create if exists => {}
+            EntryAccess::Create => {
+                self.authorize(client, "DeclareQueue", Operation::Create, &subject)?;
+            }
+            EntryAccess::Delete => {
+                self.authorize(client, "DeleteQueue", Operation::Delete, &subject)?;
+            }
+            EntryAccess::Consume(stream) => {
+                subject.subscribed = Some(&stream.topic.name);
+                self.authorize_read(client, "Consume", &subject)?;
+            }
+        }
+        Ok(())
     }
 
     fn call_named<'a>(

@@ -83,7 +83,15 @@ async fn users_reach_only_their_streams_and_groups() -> Result<()> {
         "XGROUP DESTROY jobs own",
     ] {
         bob.fails(command, "NOPERM").await?;
+        if command != "FLUSHALL" {
+            bob.call("MULTI\nXADD jobs * a b").await?;
+            bob.fails(command, "NOPERM").await?;
+            bob.fails("EXEC", "EXECABORT").await?;
+        }
     }
+    bob.fails("MULTI\nSELECT 1\nXADD jobs * a b", "NOPERM")
+        .await?;
+    assert_eq!(bob.call("DISCARD\nXLEN jobs").await?, 0);
     bob.fails("XGROUP CREATE jobs own 0", "BUSYGROUP").await?;
     assert_eq!(bob.call("KEYS *").await?, json!(["jobs"]));
     assert_eq!(bob.call("DBSIZE").await?, 1);

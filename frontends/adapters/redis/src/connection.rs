@@ -210,7 +210,22 @@ impl Connection {
         match (command.action, &mut self.transaction) {
             (Action::Transaction, _) => self.transact(command.name).boxed().await.map(Some),
             (action, Some(open)) if command.name != "quit" => {
-                open.queue(action, arguments).map(Some)
+                let context = self.session.context()?;
+                let current = context.database();
+                // The keys are those of the database that the queued commands will have selected.
+                context.select(open.database.unwrap_or(current));
+                let checked = commands::permissions::check(context, command, arguments)
+                    .boxed()
+                    .await;
+                if let ("select", Action::Read(select)) = (command.name, action)
+                    && select(context, arguments).await.is_ok()
+                {
+                    open.database = Some(context.database());
+                }
+                context.select(current);
+                checked
+                    .and_then(|()| open.queue(action, arguments))
+                    .map(Some)
             }
             (Action::Add, _) => {
                 let add = Add::parse(arguments)?;

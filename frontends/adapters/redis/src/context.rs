@@ -99,6 +99,10 @@ impl Context {
         self.record.activity.lock().database
     }
 
+    pub fn select(&self, database: Database) {
+        self.record.activity.lock().database = database;
+    }
+
     pub async fn open(&self, key: &[u8], access: StreamAccess) -> Result<Option<Stream>> {
         let (core, client) = (self.core(), &*self.client);
         let name = self.database().stream_name(key)?;

@@ -10,6 +10,7 @@ use crate::arguments::Arguments;
 use crate::commands::add::{Add, Adds};
 use crate::commands::{Action, Handler};
 use crate::context::Context;
+use crate::database::Database;
 use crate::error::{Failure, Result, failure};
 use crate::reply::Reply;
 use crate::request::Limits;
@@ -75,6 +76,8 @@ pub struct Transaction {
     record_bytes: usize,
     memory: Charge,
     pub is_aborted: bool,
+    /// The database of the last queued `SELECT`.
+    pub database: Option<Database>,
 }
 
 impl Transaction {
@@ -87,6 +90,7 @@ impl Transaction {
             record_bytes: 0,
             memory: account.transaction(),
             is_aborted: false,
+            database: None,
         }
     }
 

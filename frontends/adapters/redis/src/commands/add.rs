@@ -15,7 +15,7 @@ use tidelog_messaging::{Stream, StreamAccess};
 
 pub struct Add<'a> {
     pub key: &'a Bytes,
-    creates: bool,
+    pub creates: bool,
     trimming: Trimming,
     record: Bytes,
 }

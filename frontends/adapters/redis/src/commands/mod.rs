@@ -7,6 +7,7 @@ mod groups;
 mod info;
 mod keys;
 mod pending;
+pub mod permissions;
 mod range;
 mod read;
 mod server;

@@ -51,6 +51,13 @@ struct Options<'a> {
     is_settled: bool,
 }
 
+/// Returns the keys of a read, and its group.
+pub fn targets(arguments: Arguments<'_>, has_group: bool) -> Result<(Vec<&Bytes>, Option<&Bytes>)> {
+    let (options, starts) = parse(arguments, has_group)?;
+    let keys = starts.into_iter().map(|(key, _)| key).collect();
+    Ok((keys, options.group.map(|(group, _)| group)))
+}
+
 fn parse(
     mut arguments: Arguments<'_>,
     has_group: bool,
