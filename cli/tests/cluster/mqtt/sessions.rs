@@ -196,3 +196,17 @@ async fn a_delivery_that_cannot_be_repeated_ends_the_session(cluster: &Cluster) 
     assert!(!connect(cluster, 1, persistent("owed")).await?.has_session);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_message_with_an_unreleased_packet_id_is_delivered() -> Result<()> {
+    let cluster = super::cluster(1, &[]).await?;
+    let mut reader = subscriber(&cluster, 1, clean(""), "reused", 1).await?;
+    for payloads in [["a", "a"], ["b", "b"], ["b", "c"]] {
+        let mut device = connect(&cluster, 1, persistent("device")).await?;
+        for payload in payloads {
+            device.publish(message("reused", payload, 2)).await?;
+        }
+    }
+    assert_eq!(reader.payloads(3).await?, ["a", "b", "c"]);
+    Ok(())
+}

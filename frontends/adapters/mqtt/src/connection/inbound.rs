@@ -1,7 +1,7 @@
 //! Handles the client's PUBLISH and PUBREL packets. The broker acknowledges each publish after its
 //! commit, in the order of arrival.
 
-use super::intents::{follow_former_attempt, record_intents};
+use super::intents::{fingerprint, follow_former_attempt, record_intents};
 use super::link::{ALIASES_MAX, Link, RECEIVE_MAX};
 use crate::codec::{AckKind, Packet, Publish, Reason, Version, id};
 use crate::failure::{Failure, Result};
@@ -9,7 +9,7 @@ use crate::server::Routed;
 use crate::session::state::Part;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::future::{poll_fn, ready};
 use std::task::{self, Context, Poll};
 use std::time::Duration;
@@ -30,8 +30,8 @@ pub struct Inbound {
     /// their commits.
     gathered: Vec<(u16, Routed)>,
     /// The packet ids of this connection's QoS 2 publishes for which the client has not sent
-    /// PUBREL.
-    unreleased: HashSet<u16>,
+    /// PUBREL, with their fingerprints.
+    unreleased: HashMap<u16, u64>,
     aliases: HashMap<u32, (String, Charge)>,
     /// The version of the layout under which the pending and the gathered publishes were routed.
     layout: Option<u64>,
@@ -64,7 +64,11 @@ impl Inbound {
     pub async fn publish(&mut self, link: &mut Link, mut publish: Publish) -> Result<()> {
         self.resolve_alias(&link.client.account, &mut publish)?;
         let (qos, id) = (publish.qos, publish.id);
-        if qos == 2 && self.is_repeated(link, id).boxed().await?
+        if qos == 2
+            && self
+                .is_repeated(link, id, fingerprint(&publish))
+                .boxed()
+                .await?
             || link.server.discards(&publish.topic)
         {
             self.append_gathered(link).await?;
@@ -123,19 +127,34 @@ impl Inbound {
     }
 
     /// Returns whether the log already has the QoS 2 publish with this packet id.
-    async fn is_repeated(&mut self, link: &mut Link, id: u16) -> Result<bool> {
-        if self.unreleased.contains(&id) {
+    async fn is_repeated(&mut self, link: &mut Link, id: u16, fingerprint: u64) -> Result<bool> {
+        if self.unreleased.contains_key(&id) {
             // The first attempt may still be rejected, so its outcome must be known first.
             self.drain(link).await?;
         }
-        let is_known = !self.unreleased.insert(id);
+        let known = self.unreleased.insert(id, fingerprint);
+        let stored = link
+            .session
+            .state
+            .receipts
+            .get(&id)
+            .and_then(|intent| intent.fingerprint);
+        if known
+            .or(stored)
+            .is_some_and(|earlier| earlier != fingerprint)
+        {
+            // The client has lost its state. Like Mosquitto, the broker takes the message as a new one.
+            let client_id = &link.session.client_id;
+            tracing::info!("MQTT client {client_id:?} has reused the unreleased packet id {id}");
+            forget_receipt(link, id);
+        }
         if link.socket.version == Version::V5 && self.unreleased.len() > RECEIVE_MAX {
             return Err(Failure::new(
                 Reason::RECEIVE_MAXIMUM_EXCEEDED,
                 format!("more than {RECEIVE_MAX} publishes are incomplete"),
             ));
         }
-        Ok(is_known
+        Ok(known == Some(fingerprint)
             || link
                 .session
                 .state
@@ -194,7 +213,7 @@ impl Inbound {
                 "PUBREL came before PUBREC",
             ));
         }
-        let is_known = forget_receipt(link, id) | self.unreleased.remove(&id);
+        let is_known = forget_receipt(link, id) | self.unreleased.remove(&id).is_some();
         let reason = if is_known {
             Reason::SUCCESS
         } else {
@@ -213,7 +232,7 @@ impl Inbound {
 
     async fn append_unique(&mut self, link: &mut Link) -> Result<()> {
         let mut gathered = std::mem::take(&mut self.gathered);
-        record_intents(link, &mut gathered).await?;
+        record_intents(link, &mut gathered, &self.unreleased).await?;
         link.commit().await?;
         poll_fn(|context| self.poll_responses(link, context)).await?;
         let partition = |routed: &Routed| (routed.target.topic.id, routed.target.partition);

@@ -4,17 +4,39 @@
 //! The session stores an [`Intent`] for each such publish before the first attempt.
 
 use super::link::Link;
+use crate::codec::Publish;
 use crate::envelope::name_of;
 use crate::failure::Result;
 use crate::layout::Placement;
 use crate::layout::history::offset_of;
 use crate::server::Routed;
 use crate::session::state::{Intent, Part};
+use ring::digest;
 use std::collections::HashMap;
 use tidelog_messaging::{Error, Selection};
 
+/// Tells a repeated publish from another one with the same packet id.
+pub fn fingerprint(publish: &Publish) -> u64 {
+    let mut hash = digest::Context::new(&digest::SHA256);
+    // No name contains U+0000.
+    for part in [publish.topic.as_bytes(), b"\0", &publish.payload] {
+        hash.update(part);
+    }
+    u64::from_be_bytes(
+        *hash
+            .finish()
+            .as_ref()
+            .first_chunk()
+            .expect("a hash has 32 bytes"),
+    )
+}
+
 /// Records an intent for each publish, or reuses the intent of its earlier attempt.
-pub async fn record_intents(link: &mut Link, gathered: &mut [(u16, Routed)]) -> Result<()> {
+pub async fn record_intents(
+    link: &mut Link,
+    gathered: &mut [(u16, Routed)],
+    fingerprints: &HashMap<u16, u64>,
+) -> Result<()> {
     let (session, mut ends) = (&mut link.session, HashMap::new());
     for (id, routed) in gathered {
         let (topic, partition) = (&routed.target.topic, routed.target.partition);
@@ -29,10 +51,11 @@ pub async fn record_intents(link: &mut Link, gathered: &mut [(u16, Routed)]) -> 
                 None => link.server.core.offsets((topic, partition)).await?.end,
             };
             ends.insert((topic.id, partition), since);
-            session
-                .state
-                .receipts
-                .insert(*id, Intent::new(topic, partition, since));
+            let intent = Intent {
+                fingerprint: fingerprints.get(id).copied(),
+                ..Intent::new(topic, partition, since)
+            };
+            session.state.receipts.insert(*id, intent);
             session.touch(Part::Receipt(*id));
         }
         let (intent, target) = (&session.state.receipts[id], &mut routed.target);

@@ -50,6 +50,10 @@ pub struct Intent {
     /// Whether the append is known to be committed.
     #[prost(bool, tag = "5")]
     pub is_done: bool,
+    /// A hash of the name and the payload of a QoS 2 publish. Older builds drop it, and then every
+    /// publish with the same packet id counts as a repetition.
+    #[prost(fixed64, optional, tag = "6")]
+    pub fingerprint: Option<u64>,
 }
 
 impl Intent {
@@ -60,6 +64,7 @@ impl Intent {
             partition: partition as u32,
             since,
             is_done: false,
+            fingerprint: None,
         }
     }
 }
