@@ -91,6 +91,12 @@ pub struct ViewUpdate {
     pub changes: Vec<FieldChange>,
 }
 
+impl ViewUpdate {
+    /// Stands for the records of another topic, from `metadata.version` 9 on. Such an update applies
+    /// wherever the view ends, and only the precedences of its changes can keep it out.
+    pub const OTHER_TOPIC: u32 = u32::MAX;
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct ViewPage {
     /// The offset at which the view ends in each partition. The default is 0.

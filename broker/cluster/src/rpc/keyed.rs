@@ -148,6 +148,12 @@ pub struct UpdateCall {
     pub changes: Vec<Field>,
 }
 
+impl UpdateCall {
+    pub fn is_of_other_topic(&self) -> bool {
+        self.partition == tidelog_messaging::ViewUpdate::OTHER_TOPIC
+    }
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadCall {
     #[prost(bytes = "vec", tag = "1")]

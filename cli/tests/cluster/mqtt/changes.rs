@@ -97,6 +97,12 @@ async fn sessions_and_retained_messages_follow_a_change_of_the_routes() -> Resul
     assert_eq!(values, ["limit", "new"]);
     moved.publish(message("alarm/fire", "live", 1)).await?;
     assert_eq!(newcomer.payloads(1).await?, ["live"]);
+
+    // The values that the deleted topic has replaced do not return.
+    run(&cluster, "topic delete alarms")?;
+    let mut last = subscriber(&cluster, 2, clean(""), "alarm/cleared", 1).await?;
+    last.subscribe("alarm/limit", 1).await?;
+    assert_eq!(last.payloads(1).await?, ["limit"]);
     Ok(())
 }
 

@@ -6,7 +6,8 @@
 //! with the order of the log, whichever broker fails.
 //!
 //! A name that has moved has values in several partitions or topics. The cuts of the layout decide
-//! which of those values is the newest.
+//! which of those values is the newest. The older values are removed from the views of their topics,
+//! because the deletion of the newest one's topic would otherwise uncover them.
 
 use crate::codec::Reason;
 use crate::envelope::{Envelope, RETAIN};
@@ -78,6 +79,16 @@ struct Latest {
     has_value: bool,
     expires_ms: Option<i64>,
     dropped: Option<MqttDiscard>,
+}
+
+/// The first `metadata.version` with [`ViewUpdate::OTHER_TOPIC`].
+const FIRST_WITH_REMOVALS: u32 = 9;
+
+/// The values that other topics have for some names.
+#[derive(Default)]
+struct Elsewhere {
+    newest: HashMap<String, Precedence>,
+    names_by_topic: Vec<(Topic, Vec<String>)>,
 }
 
 /// The state of a view that this broker has last seen.
@@ -220,12 +231,10 @@ impl Retained {
         topic: &Topic,
         latest: BTreeMap<String, Latest>,
     ) -> Result<Vec<FieldChange>> {
-        let ending: Vec<&str> = latest
-            .iter()
-            .filter(|(_, it)| !it.has_value || it.expires_ms.is_some())
-            .map(|(name, _)| name.as_str())
-            .collect();
-        let elsewhere = self.elsewhere(layout, topic, &ending).await?;
+        let names = Vec::from_iter(latest.keys().map(String::as_str));
+        let elsewhere = self.elsewhere(layout, topic, &names).await?;
+        self.remove_replaced(elsewhere.names_by_topic, &latest)
+            .await?;
         let (mut changes, now_ms) = (Vec::new(), now_ms());
         for (name, latest) in latest {
             let Latest {
@@ -234,10 +243,12 @@ impl Retained {
                 expires_ms,
                 ..
             } = latest;
+            let newest = elsewhere.newest.get(&name);
             let (is_stored, expires_ms) = match has_value {
+                _ if newest.is_some_and(|newest| *newest > stored.precedence()) => (false, None),
                 // This field is kept without an expiry, because its removal would uncover the value
                 // in the other topic.
-                _ if elsewhere.contains_key(&name) => (true, None),
+                _ if newest.is_some() => (true, None),
                 true => (true, expires_ms),
                 false => (
                     layout.is_recorded() && topic.partitions > 1,
@@ -260,15 +271,35 @@ impl Retained {
         Ok(changes)
     }
 
-    /// Returns, for each of the names, the precedence of its newest value in the other topics that
-    /// any routes have stored it in.
-    async fn elsewhere(
+    /// Removes the values of other topics that `latest` replaces. The store keeps those that are newer.
+    async fn remove_replaced(
         &self,
-        layout: &Layout,
-        topic: &Topic,
-        names: &[&str],
-    ) -> Result<HashMap<String, Precedence>> {
-        let mut found = HashMap::<String, Precedence>::new();
+        names_by_topic: Vec<(Topic, Vec<String>)>,
+        latest: &BTreeMap<String, Latest>,
+    ) -> Result<()> {
+        if names_by_topic.is_empty() || self.core.cluster().metadata_version < FIRST_WITH_REMOVALS {
+            return Ok(());
+        }
+        for (topic, names) in names_by_topic {
+            let removal = |name: String| FieldChange {
+                precedence: Some(latest[&name].stored.precedence()),
+                name,
+                value: None,
+                expires_ms: None,
+            };
+            let update = ViewUpdate {
+                partition: ViewUpdate::OTHER_TOPIC,
+                offsets: 0..0,
+                changes: names.into_iter().map(removal).collect(),
+            };
+            self.core.update_view(key(&topic), topic.id, update).await?;
+        }
+        Ok(())
+    }
+
+    /// Finds the values of the names in the other topics that any routes have stored them in.
+    async fn elsewhere(&self, layout: &Layout, topic: &Topic, names: &[&str]) -> Result<Elsewhere> {
+        let mut found = Elsewhere::default();
         if !layout.has_former() {
             return Ok(found);
         }
@@ -278,6 +309,7 @@ impl Retained {
             };
             let mut wanted: BTreeSet<&str> = names.iter().copied().collect();
             wanted.retain(|name| layout.has_routed(name, &other.name));
+            let mut present = Vec::new();
             while let (Some(first), Some(last)) = (wanted.first(), wanted.last()) {
                 let (from, until) = ((*first).to_owned(), format!("{last}\0"));
                 let page = self
@@ -291,7 +323,11 @@ impl Retained {
                             .route_of(name, (&other, stored.partition as usize), stored.offset)
                             .is_some()
                     {
-                        let newest = found.entry(name.clone()).or_insert(stored.precedence());
+                        present.push(name.clone());
+                        let newest = found
+                            .newest
+                            .entry(name.clone())
+                            .or_insert(stored.precedence());
                         *newest = stored.precedence().max(*newest);
                     }
                 }
@@ -299,6 +335,9 @@ impl Retained {
                     Some((reached, _)) => wanted.retain(|name| *name > reached.as_str()),
                     None => break,
                 }
+            }
+            if !present.is_empty() {
+                found.names_by_topic.push((other, present));
             }
         }
         Ok(found)
@@ -353,7 +392,7 @@ impl Retained {
         let mut envelopes = Vec::new();
         for (name, value) in page.fields {
             if let Ok(stored) = Stored::decode(value) {
-                let newest = elsewhere.get(&name);
+                let newest = elsewhere.newest.get(&name);
                 let is_replaced = newest.is_some_and(|newest| *newest > stored.precedence());
                 let mut envelope = stored.envelope();
                 envelope.is_retained &= !is_replaced;

@@ -406,11 +406,15 @@ impl KeyedShard {
                 return KeyedReply::default();
             }
             head = Head {
-                topic_id: call.topic_id,
+                topic_id: call.topic_id.clone(),
                 ..Head::default()
             };
         }
         head.follow_recoveries(turn);
+        if call.is_of_other_topic() {
+            self.set_fields(turn, key, call.changes, output);
+            return self.set_head(turn, key, head, output).summary();
+        }
         let end = head.ends.entry(call.partition).or_default();
         if (call.from..call.until).contains(end) {
             *end = call.until;
