@@ -166,12 +166,13 @@ impl Schema {
     /// [`encode`](Self::encode): every field is present, and the values of unions name their types.
     ///
     /// # Errors
-    /// Fails if the record does not match the schema or exceeds a limit.
+    /// Fails if the record does not match the schema, repeats a key or exceeds a limit.
     pub fn check_json(&self, record: &str) -> Result<(), CodecError> {
         match &self.0 {
             Parsed::Avro(schema) => schema.check_json(record),
             _ => self.encode(record, None).map(drop),
-        }
+        }?;
+        crate::json::Json::check_unique_keys(record)
     }
 
     /// Converts JSON to what follows the schema id in a record. It accepts all output of

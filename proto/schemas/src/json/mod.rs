@@ -15,6 +15,7 @@ pub use writer::{Numbers, Style, write_string};
 
 use crate::error::{CodecError, SchemaError};
 use crate::limits::JSON_BYTES_MAX;
+use std::collections::BTreeSet;
 
 /// A JSON value.
 #[derive(Debug, Clone)]
@@ -46,6 +47,34 @@ impl Json {
             )));
         }
         Ok(Json::parse(text, Syntax::Standard)?)
+    }
+
+    /// Rejects a text in which an object has a key twice, because parsers disagree about its value.
+    pub fn check_unique_keys(text: &str) -> Result<(), CodecError> {
+        fn check(reader: &mut Reader<'_>) -> Result<(), CodecError> {
+            match reader.value()? {
+                Token::Array => {
+                    while reader.has_item()? {
+                        check(reader)?;
+                    }
+                }
+                Token::Object => {
+                    let mut keys = BTreeSet::new();
+                    while let Some(key) = reader.key()? {
+                        if let Some(key) = keys.replace(key) {
+                            return Err(CodecError(format!(
+                                "the key \"{}\" is repeated",
+                                excerpt(&key)
+                            )));
+                        }
+                        check(reader)?;
+                    }
+                }
+                _ => {}
+            }
+            Ok(())
+        }
+        check(&mut Reader::new(text, Syntax::Standard))
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Json, SyntaxError> {

@@ -167,5 +167,7 @@ fn the_standard_json_encoding_has_all_fields_and_wraps_the_values_of_unions() {
     assert_fails(check("{'a':'x'}"), "names one of the types");
     assert_fails(check("{'a':{'string':1}}"), "string");
     assert_fails(check("{}"), "the field is missing");
+    assert_fails(check("{'a':1,'a':null}"), "is repeated");
+    assert_fails(check("{'a':{'string':1,'string':'x'}}"), "is repeated");
     assert_fails(check("{'a':null,'b':1}"), "no such field");
 }
