@@ -17,12 +17,13 @@ impl Certificates {
     }
 
     /// Those of an unsecured cluster with AMQP listeners. Azure's administration clients use TLS even
-    /// with an emulator. `None` if the `overrides` configure TLS themselves.
+    /// with an emulator. `None` if the `overrides` name a key store, or decide about that TLS themselves.
     pub fn for_service_bus(data: &Path, overrides: &[String]) -> Option<Certificates> {
         let mut names = overrides
             .iter()
             .filter_map(|setting| setting.split('=').next());
-        let has_own = names.any(|name| name.contains("ssl.") || name.contains("tls"));
+        let has_own = names
+            .any(|name| name.contains("ssl.key") || name.trim() == "amqp.tls.detection.enable");
         (!has_own).then(|| Certificates(data.join("service-bus-tls")))
     }
 
@@ -58,5 +59,19 @@ impl Certificates {
             cert::create_all(&[(&keystore, &broker, SECRET)])?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frontends::optional::{Optional, settings};
+
+    #[test]
+    fn only_a_key_store_of_the_user_replaces_the_certificate() {
+        let mut overrides = settings(&[Optional::All, Optional::Sqs]);
+        assert!(Certificates::for_service_bus(Path::new("data"), &overrides).is_some());
+        overrides.push("listener.name.a.ssl.keystore.location=own.pem".to_owned());
+        assert!(Certificates::for_service_bus(Path::new("data"), &overrides).is_none());
     }
 }
