@@ -135,10 +135,12 @@ impl Optional {
 
 /// The settings that all brokers need for these front ends, as `NAME=VALUE`.
 pub fn settings(enabled: &[Optional]) -> Vec<String> {
-    // Templates that were written for AWS often ask for encryption and TLS, and tests flush Redis.
+    // Templates that were written for a cloud often ask for encryption, TLS or regions, and
+    // tests flush Redis.
     let lenient = [
         (Optional::Sqs, "sqs.encryption.attributes.ignore"),
         (Optional::Sqs, "sqs.tls.policies.ignore"),
+        (Optional::Pubsub, "pubsub.storage.policies.ignore"),
         (Optional::Redis, "redis.flush.enable"),
     ];
     let on = SWITCHES

@@ -24,6 +24,7 @@ pub fn settings(config: &BrokerConfig) -> Result<Config> {
     Ok(Config {
         oidc_issuer: is_url.then(|| issuer.trim_end_matches('/').to_owned()),
         default_project: project.clone(),
+        ignores_storage_policies: config.fixed.pubsub_storage_policies_ignore,
         idle_timeout: Duration::from_millis(config.fixed.http_connections_max_idle_ms),
     })
 }

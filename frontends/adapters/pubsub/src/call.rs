@@ -17,6 +17,8 @@ pub struct Config {
     pub idle_timeout: Duration,
     /// The issuer of the tokens that push subscriptions send, as a URL without a final slash.
     pub oidc_issuer: Option<String>,
+    /// Whether a topic may name the regions for its messages, which has no effect.
+    pub ignores_storage_policies: bool,
 }
 
 /// The state that all connections share.

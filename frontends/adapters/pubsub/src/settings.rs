@@ -67,12 +67,14 @@ pub fn split_parameters(parameters: &str) -> (&str, &str) {
     parameters.split_at(parameters.find(' ').unwrap_or(parameters.len()))
 }
 
-pub fn of_topic(topic: &Topic) -> Result<QueueSettings> {
+pub fn of_topic(topic: &Topic, ignores_storage_policies: bool) -> Result<QueueSettings> {
+    let policy = topic.message_storage_policy.as_ref();
+    let has_regions = policy.is_some_and(|policy| !policy.allowed_persistence_regions.is_empty());
     refuse(&[
         (!topic.kms_key_name.is_empty(), "KMS keys"),
         (
-            topic.message_storage_policy.is_some(),
-            "message storage policies",
+            has_regions && !ignores_storage_policies,
+            "message storage policies, unless pubsub.storage.policies.ignore is set",
         ),
         (topic.ingestion_data_source_settings.is_some(), "ingestion"),
         (!topic.message_transforms.is_empty(), "message transforms"),
@@ -282,5 +284,15 @@ mod tests {
         subscription.normalize().expect("valid");
         let delays = [1, 2, 3, u16::MAX].map(|count| subscription.backoff(count, (0, 0)).as_secs());
         assert_eq!(delays, [10, 20, 40, 600]);
+    }
+
+    #[test]
+    fn regions_are_refused_unless_the_operator_waives_them() {
+        let mut topic = Topic::default();
+        let policy = topic.message_storage_policy.get_or_insert_default();
+        policy
+            .allowed_persistence_regions
+            .push("europe-west1".to_owned());
+        assert!(of_topic(&topic, false).is_err() && of_topic(&topic, true).is_ok());
     }
 }

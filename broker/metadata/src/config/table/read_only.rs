@@ -515,6 +515,9 @@ settings! {
     /// at which receivers reach a Pub/Sub listener. Empty: `urn:tidelog:` and the cluster id
     pubsub_oidc_issuer: String = "", Kind::Text, "pubsub.oidc.issuer";
 
+    /// stores the message storage policies of Pub/Sub topics without effect, instead of refusing them
+    pubsub_storage_policies_ignore: bool = false, Kind::Bool, "pubsub.storage.policies.ignore";
+
     /// maximum total size of the Kafka requests held in memory; at most a quarter of
     /// `client.memory.max.bytes` applies
     queued_max_request_bytes: usize = 134217728, Kind::Int(1 << 20, 1 << 36),

@@ -101,7 +101,7 @@ pub async fn create(call: &Call, mut topic: Topic) -> Result<Topic> {
     let text = topic.name;
     let name = Topics.parse(&text)?;
     topic.name = name.id.to_owned();
-    let settings = settings::of_topic(&topic)?;
+    let settings = settings::of_topic(&topic, call.context.config.ignores_storage_policies)?;
     if let Some(settings) = &mut topic.schema_settings {
         call.attach_schema(settings).await?;
     }
@@ -194,7 +194,7 @@ pub async fn update(call: &Call, request: UpdateTopicRequest) -> Result<Topic> {
             .replace(
                 name,
                 &entry,
-                settings::of_topic(&topic)?,
+                settings::of_topic(&topic, call.context.config.ignores_storage_policies)?,
                 topic.encode_to_vec(),
             )
             .await?

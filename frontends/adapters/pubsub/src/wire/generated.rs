@@ -18,6 +18,16 @@ pub struct ListRequest {
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct MessageStoragePolicy {
+    #[prost(string, repeated, tag = "1")]
+    pub allowed_persistence_regions: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
+    #[prost(bool, tag = "2")]
+    pub enforce_in_transit: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct Topic {
@@ -29,7 +39,7 @@ pub struct Topic {
         ::prost::alloc::string::String,
     >,
     #[prost(message, optional, tag = "3")]
-    pub message_storage_policy: ::core::option::Option<crate::wire::Struct>,
+    pub message_storage_policy: ::core::option::Option<MessageStoragePolicy>,
     #[prost(string, tag = "5")]
     pub kms_key_name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
