@@ -16,9 +16,14 @@ pub struct Places {
 impl Places {
     /// Whether the user may take one more.
     pub fn has_room(self) -> bool {
-        let has_few = self.of_user <= self.max / FEW_FRACTION;
+        self.has_room_for(1)
+    }
+
+    /// Whether the user may take `count` more.
+    pub fn has_room_for(self, count: usize) -> bool {
+        let has_few = self.of_user + count <= self.max / FEW_FRACTION + 1;
         let kept = if has_few { 0 } else { self.max / KEPT_FRACTION };
-        self.of_all < self.max - kept
+        self.of_all + count <= self.max - kept
     }
 }
 

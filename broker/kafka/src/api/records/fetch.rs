@@ -164,6 +164,7 @@ async fn serve(
             }
         }
     }
+    fetch.owner = context.session.account.owner();
     let mut response = sessions.finish(fetch, responses, Instant::now());
     response.endpoints = endpoints;
     encode(head, response).map(Some)

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tidelog_broker_cluster::listeners::session::Session as Connection;
 use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_budget::{Owner, Places};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -60,6 +61,18 @@ struct Key {
     member: Arc<str>,
 }
 
+/// The connection of a session. Tests have their own.
+pub trait Owned {
+    /// The user for whom the connection's sessions count.
+    fn owner(&self) -> Option<Owner>;
+}
+
+impl Owned for Connection {
+    fn owner(&self) -> Option<Owner> {
+        self.account.owner()
+    }
+}
+
 /// One member's session.
 pub struct ShareSession<C = Connection> {
     key: Key,
@@ -71,6 +84,9 @@ pub struct ShareSession<C = Connection> {
     member_lock: Arc<MemberLock>,
     /// The number of partitions across all sessions.
     total_partitions: Arc<AtomicUsize>,
+    owner: Option<Owner>,
+    /// The number of partitions across the sessions of `owner`.
+    owner_partitions: Arc<AtomicUsize>,
 }
 
 struct State<C> {
@@ -149,7 +165,12 @@ impl<C> ShareSession<C> {
         let before = state.partitions.len();
         let mut known: HashSet<TopicIdPartition> = state.partitions.iter().copied().collect();
         added.retain(|partition| known.insert(*partition));
-        if self.total_partitions.load(Ordering::Relaxed) + added.len() > MAX_PARTITIONS {
+        let places = Places {
+            max: MAX_PARTITIONS,
+            of_all: self.total_partitions.load(Ordering::Relaxed),
+            of_user: self.owner_partitions.load(Ordering::Relaxed),
+        };
+        if !added.is_empty() && !places.has_room_for(added.len()) {
             return Err(SessionError::LimitReached);
         }
         state.partitions.append(&mut added);
@@ -159,9 +180,10 @@ impl<C> ShareSession<C> {
                 .partitions
                 .retain(|partition| !forgotten.contains(partition));
         }
-        self.total_partitions
-            .fetch_add(state.partitions.len(), Ordering::Relaxed);
-        self.total_partitions.fetch_sub(before, Ordering::Relaxed);
+        for count in [&self.total_partitions, &self.owner_partitions] {
+            count.fetch_add(state.partitions.len(), Ordering::Relaxed);
+            count.fetch_sub(before, Ordering::Relaxed);
+        }
         Ok(())
     }
 }
@@ -169,8 +191,9 @@ impl<C> ShareSession<C> {
 impl<C> Drop for ShareSession<C> {
     fn drop(&mut self) {
         let partitions = self.state.get_mut().partitions.len();
-        self.total_partitions
-            .fetch_sub(partitions, Ordering::Relaxed);
+        for count in [&self.total_partitions, &self.owner_partitions] {
+            count.fetch_sub(partitions, Ordering::Relaxed);
+        }
     }
 }
 
@@ -207,7 +230,7 @@ impl<C> Requester<'_, C> {
     }
 }
 
-impl<C> Sessions<C> {
+impl<C: Owned> Sessions<C> {
     /// The number of sessions.
     pub fn len(&self) -> usize {
         self.all.lock().len()
@@ -221,7 +244,7 @@ impl<C> Sessions<C> {
     /// released before it fetches.
     ///
     /// # Errors
-    /// Fails if other members have `max` sessions, or there are too many partitions.
+    /// Fails if the user has no room among `max` sessions, or there are too many partitions.
     pub fn open(
         &self,
         requester: &Requester<'_, C>,
@@ -230,14 +253,28 @@ impl<C> Sessions<C> {
     ) -> Result<Arc<ShareSession<C>>, SessionError> {
         let key = requester.key();
         let mut all = self.all.lock();
-        if all.len() >= max && !all.contains_key(&key) {
+        let owner = requester.connection.owner();
+        let has_room = |all: &HashMap<Key, Arc<ShareSession<C>>>| {
+            let of_user = all
+                .values()
+                .filter(|session| session.owner == owner)
+                .count();
+            Places {
+                max,
+                of_all: all.len(),
+                of_user,
+            }
+            .has_room()
+        };
+        if !has_room(&all) && !all.contains_key(&key) {
             // Evict the sessions of connections that were dropped without cleanup.
             all.retain(|_, session| session.is_closed() || session.is_connected());
-            if all.len() >= max {
+            if !has_room(&all) {
                 return Err(SessionError::LimitReached);
             }
         }
         let before = all.get(&key);
+        let sibling = all.values().find(|session| session.owner == owner);
         let session = Arc::new(ShareSession {
             key: key.clone(),
             number: self.last_number.fetch_add(1, Ordering::Relaxed) + 1,
@@ -251,6 +288,9 @@ impl<C> Sessions<C> {
             closed: watch::Sender::new(false),
             member_lock: before.map_or_else(Arc::default, |before| before.member_lock.clone()),
             total_partitions: self.partitions.clone(),
+            owner,
+            owner_partitions: sibling
+                .map_or_else(Arc::default, |other| other.owner_partitions.clone()),
         });
         session.update_partitions(&mut session.state.lock(), partitions, &[])?;
         if let Some(before) = before {

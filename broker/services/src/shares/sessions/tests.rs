@@ -6,6 +6,12 @@ use uuid::Uuid;
 
 const MAX: usize = 3;
 
+impl Owned for u8 {
+    fn owner(&self) -> Option<Owner> {
+        Some(Owner::User(self.to_string().into()))
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Open {
@@ -223,4 +229,18 @@ fn partitions_rotate_and_errors_are_reported_once() {
 #[test]
 fn epochs_wrap_around_past_the_reserved_values() {
     assert_eq!([0, 1, i32::MAX].map(next_epoch), [1, 2, 1]);
+}
+
+#[test]
+fn one_user_leaves_sessions_to_the_others() {
+    let (sessions, users) = (Sessions::<u8>::default(), [1, 2].map(Arc::new));
+    let opened = users.each_ref().map(|user| {
+        let open = |number: &u32| {
+            sessions
+                .open(&of(&format!("{user}-{number}"), user), Vec::new(), 64)
+                .is_ok()
+        };
+        (0..100).take_while(open).count()
+    });
+    assert_eq!(opened, [48, 3]);
 }

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_broker_cluster::connections::limits::ELEMENTS_MAX;
+use tidelog_budget::{Owner, Places};
 use uuid::Uuid;
 
 /// Special session epochs.
@@ -198,6 +199,7 @@ fn next_epoch(epoch: i32) -> i32 {
 
 /// A session in the cache.
 struct Slot {
+    owner: Option<Owner>,
     session: Arc<Mutex<Session>>,
     partitions: usize,
     created: Instant,
@@ -224,6 +226,8 @@ pub struct SessionFetch {
     pub requested: Arc<[RequestedPartition]>,
     /// The authorization to read all partitions, loaded from the session or to be stored in it.
     pub clearance: Option<CachedAuthorization>,
+    /// The user for whom a new session counts. Without one, only the limits of all sessions apply.
+    pub owner: Option<Owner>,
     kind: SessionKind,
 }
 
@@ -285,6 +289,7 @@ impl FetchSessions {
                 SessionKind::None
             };
             return Ok(SessionFetch {
+                owner: None,
                 requested: requested_partitions(request).collect(),
                 clearance: None,
                 kind,
@@ -311,14 +316,16 @@ impl FetchSessions {
         }
         let before = std::mem::replace(&mut slot.partitions, session.weight);
         slot.used = now;
+        let (owner, growth) = (slot.owner.clone(), session.weight.saturating_sub(before));
         cache.partitions = cache.partitions + session.weight - before;
-        if session.order.len() > ELEMENTS_MAX || !cache.make_room(0, now) {
+        if session.order.len() > ELEMENTS_MAX || (growth > 0 && !cache.make_room(&owner, 0, now)) {
             cache.remove(id);
             return Err(ResponseError::FetchSessionIdNotFound);
         }
         if session.order.is_empty() {
             cache.remove(id);
             return Ok(SessionFetch {
+                owner: None,
                 requested: Arc::default(),
                 clearance: None,
                 kind: SessionKind::None,
@@ -326,6 +333,7 @@ impl FetchSessions {
         }
         session.epoch = next_epoch(epoch);
         Ok(SessionFetch {
+            owner: None,
             requested: session
                 .order
                 .values()
@@ -377,7 +385,7 @@ impl FetchSessions {
                     session.record_result(requested.key(), result);
                 }
                 session.clearance = fetch.clearance;
-                let id = self.cache.lock().add(session, self.slots, now);
+                let id = self.cache.lock().add(session, fetch.owner, self.slots, now);
                 build_response(id, included.into_iter())
             }
             SessionKind::Incremental {
@@ -412,23 +420,65 @@ impl Cache {
         }
     }
 
+    /// Returns whether `owner` may take `count` more of `max` places, of which a session takes `size`.
+    fn has_room(
+        &self,
+        owner: &Option<Owner>,
+        (count, of_all, max): (usize, usize, usize),
+        size: impl Fn(&Slot) -> usize,
+    ) -> bool {
+        let fits = |of_user| {
+            Places {
+                max,
+                of_all,
+                of_user,
+            }
+            .has_room_for(count)
+        };
+        let own = self.by_id.values().filter(|slot| slot.owner == *owner);
+        match owner {
+            // The user's sessions are counted only if they matter.
+            Some(_) => fits(max) || fits(own.map(size).sum()),
+            None => of_all + count <= max,
+        }
+    }
+
+    fn evict_idle(&mut self, now: Instant) {
+        self.by_id
+            .retain(|_, slot| now.saturating_duration_since(slot.used) <= EVICTABLE_AFTER);
+        self.partitions = self.by_id.values().map(|slot| slot.partitions).sum();
+    }
+
     /// Returns whether this many further partitions fit, if necessary after the idle sessions are
     /// evicted. Nothing else removes the session of a client that has crashed.
-    fn make_room(&mut self, partitions: usize, now: Instant) -> bool {
-        if self.partitions + partitions > self.partitions_max {
-            self.by_id
-                .retain(|_, slot| now.saturating_duration_since(slot.used) <= EVICTABLE_AFTER);
-            self.partitions = self.by_id.values().map(|slot| slot.partitions).sum();
+    fn make_room(&mut self, owner: &Option<Owner>, partitions: usize, now: Instant) -> bool {
+        let fits = |cache: &Cache| {
+            cache.has_room(
+                owner,
+                (partitions, cache.partitions, cache.partitions_max),
+                |slot| slot.partitions,
+            )
+        };
+        if !fits(self) {
+            self.evict_idle(now);
         }
-        self.partitions + partitions <= self.partitions_max
+        fits(self)
     }
 
     /// Returns the new session's id, or 0 if the cache is full.
-    fn add(&mut self, session: Session, slots: usize, now: Instant) -> i32 {
+    fn add(&mut self, session: Session, owner: Option<Owner>, slots: usize, now: Instant) -> i32 {
         let partitions = session.weight;
-        let fits = self.make_room(partitions, now);
-        if !fits || slots == 0 || (self.by_id.len() >= slots && !self.evict(partitions, now)) {
+        if !self.make_room(&owner, partitions, now) {
             return 0;
+        }
+        while !self.has_room(&owner, (1, self.by_id.len(), slots), |_| 1) {
+            if self.evict_oldest_idle(now) {
+                continue;
+            }
+            match self.evict_smaller(&owner, partitions, now) {
+                true => break,
+                false => return 0,
+            }
         }
         // Session ids are random, so that a client cannot guess another's.
         let id = loop {
@@ -439,6 +489,7 @@ impl Cache {
         };
         self.partitions += partitions;
         let slot = Slot {
+            owner,
             session: Arc::new(Mutex::new(session)),
             partitions,
             created: now,
@@ -448,21 +499,27 @@ impl Cache {
         id
     }
 
-    /// Evicts a session to make space for one of this size. Prefers an idle session, and otherwise
-    /// takes the smallest that is old enough, if it is smaller than the new one.
-    fn evict(&mut self, partitions: usize, now: Instant) -> bool {
-        let is_old = |since: Instant| now.saturating_duration_since(since) > EVICTABLE_AFTER;
+    fn evict_oldest_idle(&mut self, now: Instant) -> bool {
         let oldest = self.by_id.iter().min_by_key(|(_, slot)| slot.used);
-        let victim = match oldest {
-            Some((id, slot)) if is_old(slot.used) => Some(*id),
-            _ => self
-                .by_id
-                .iter()
-                .filter(|(_, slot)| is_old(slot.created) && slot.partitions < partitions)
-                .min_by_key(|(_, slot)| slot.partitions)
-                .map(|(id, _)| *id),
-        };
-        victim.map(|id| self.remove(id)).is_some()
+        let idle =
+            oldest.filter(|(_, slot)| now.saturating_duration_since(slot.used) > EVICTABLE_AFTER);
+        idle.map(|(id, _)| *id).map(|id| self.remove(id)).is_some()
+    }
+
+    /// Evicts the owner's smallest session that is old enough, if it has fewer than `partitions`.
+    fn evict_smaller(&mut self, owner: &Option<Owner>, partitions: usize, now: Instant) -> bool {
+        let is_old = |slot: &Slot| now.saturating_duration_since(slot.created) > EVICTABLE_AFTER;
+        let smallest = self
+            .by_id
+            .iter()
+            .filter(|(_, slot)| {
+                slot.owner == *owner && is_old(slot) && slot.partitions < partitions
+            })
+            .min_by_key(|(_, slot)| slot.partitions);
+        smallest
+            .map(|(id, _)| *id)
+            .map(|id| self.remove(id))
+            .is_some()
     }
 }
 

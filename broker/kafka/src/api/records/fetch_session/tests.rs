@@ -405,5 +405,33 @@ fn long_names_count_against_the_limit_of_all_sessions() {
     let partitions: Vec<_> = (0..5_000).map(|index| (&*long, index, 0)).collect();
     let mut session = Session::new(false);
     requested_partitions(&request(0, 0, &partitions)).for_each(|requested| session.put(requested));
-    assert_eq!(sessions.cache.lock().add(session, 10, Instant::now()), 0);
+    assert_eq!(
+        sessions.cache.lock().add(session, None, 10, Instant::now()),
+        0
+    );
+}
+
+#[test]
+fn one_user_leaves_sessions_and_partitions_to_the_others() {
+    for (slots, expected) in [(8, (6, 1)), (1000, (75, 4))] {
+        let sessions = FetchSessions::new(slots, SMALL_BUDGET_BYTES);
+        let take_all = |user: &str| {
+            let add = || {
+                let session = Session {
+                    weight: 1,
+                    ..Session::new(false)
+                };
+                sessions.cache.lock().add(
+                    session,
+                    Some(Owner::User(user.into())),
+                    slots,
+                    Instant::now(),
+                )
+            };
+            std::iter::repeat_with(add)
+                .take_while(|id| *id != 0)
+                .count()
+        };
+        assert_eq!((take_all("ann"), take_all("bob")), expected);
+    }
 }
