@@ -198,6 +198,12 @@ impl Consumer {
         self.fetcher.add(topic_partition, start);
     }
 
+    /// Limits [`OffsetReset::Latest`] to the topics with these names and [IDs](crate::TopicInfo::id). A
+    /// topic with one of the names and another ID was created later, so it is read from its start.
+    pub fn set_first_topic_ids(&mut self, ids: BTreeMap<String, [u8; 16]>) {
+        self.fetcher.first_topic_ids = ids;
+    }
+
     /// Removes these partitions from the assignment.
     pub fn unassign<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         for topic_partition in partitions {

@@ -177,5 +177,10 @@ async fn a_group_that_starts_at_the_end_skips_no_later_record() -> Result<()> {
 
     run(&cluster, "topic alter wide --partitions 5")?;
     run(&cluster, "produce wide 2 --partition 4")?;
-    read_from(rest, &second, 2, &[4]).await
+    read_from(rest, &second, 2, &[4]).await?;
+
+    run(&cluster, "topic delete wide")?;
+    topics::create(&cluster, "wide", 5, 1).await?;
+    run(&cluster, "produce wide 3 --partition 1")?;
+    read_from(rest, &second, 3, &[1]).await
 }

@@ -39,6 +39,8 @@ pub(super) struct Fetcher {
     cluster: Cluster,
     config: ConsumerConfig,
     pub history: ReadHistory,
+    /// The IDs that topics had when the caller began to read them.
+    pub first_topic_ids: BTreeMap<String, [u8; 16]>,
     partitions: BTreeMap<u64, Partition>,
     ids: HashMap<TopicPartition, u64>,
     next_id: u64,
@@ -119,6 +121,7 @@ impl Fetcher {
             cluster,
             config,
             history: ReadHistory::default(),
+            first_topic_ids: BTreeMap::new(),
             partitions: BTreeMap::new(),
             ids: HashMap::new(),
             next_id: 0,

@@ -158,11 +158,17 @@ impl Fetcher {
         let mut requested = Vec::new();
         for id in ids {
             if let Some(partition) = self.partitions.get_mut(&id)
-                && let Start::At(start) = partition.start
+                && let Start::At(mut start) = partition.start
             {
                 partition.lookup_id = Some(number);
                 let topic_partition = &partition.topic_partition;
                 let key = (topic_partition.topic.to_string(), topic_partition.partition);
+                let first_id = self.first_topic_ids.get(&key.0);
+                if partition.is_reset_to_latest
+                    && first_id.is_some_and(|id| id != partition.topic_id.as_bytes())
+                {
+                    start = StartPosition::Earliest;
+                }
                 lookups.insert(key.clone(), start);
                 requested.push((id, key));
             }

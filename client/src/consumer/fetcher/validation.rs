@@ -156,9 +156,11 @@ impl Fetcher {
             partition.start_at(first);
             return Ok(());
         }
+        let is_successor = matches!(&reason, Error::TopicRecreated { topic, .. } if self.first_topic_ids.contains_key(topic));
         let (start, name) = match self.config.offset_reset {
             OffsetReset::Fail => return self.report_later_again(id, reason),
             OffsetReset::Earliest => (StartPosition::Earliest, "start"),
+            OffsetReset::Latest if is_successor => (StartPosition::Earliest, "start"),
             OffsetReset::Latest => (StartPosition::Latest, "end"),
         };
         if let Some(partition) = self.partitions.get_mut(&id) {

@@ -32,6 +32,8 @@ pub struct Instance {
     committed: BTreeMap<TopicPartition, i64>,
     /// For a subscription that starts at the end, how many partitions each topic had at that time.
     first_partitions: BTreeMap<String, i32>,
+    /// The ids of the topics at that time, which are zeros for those that did not exist.
+    first_ids: BTreeMap<String, [u8; 16]>,
     /// The assigned partitions beyond those, once their start is decided.
     added: BTreeSet<TopicPartition>,
 }
@@ -81,6 +83,7 @@ impl Instance {
             topics: BTreeSet::new(),
             committed: BTreeMap::new(),
             first_partitions: BTreeMap::new(),
+            first_ids: BTreeMap::new(),
             added: BTreeSet::new(),
         })
     }
@@ -180,19 +183,36 @@ impl Instance {
         }
         if topics != self.topics {
             self.unsubscribe().await?;
-            if matches!(self.settings.offset_reset, OffsetReset::Latest) {
-                let existing = self.clients.admin().await?.list_topics().await?;
-                self.first_partitions = topics.iter().map(|name| (name.clone(), 0)).collect();
-                for topic in existing {
-                    if let Some(count) = self.first_partitions.get_mut(&topic.name) {
-                        *count = topic.partitions.len() as i32;
-                    }
-                }
-            }
+            self.first_partitions = self.note_first_topics(&topics).await?;
             self.reader.consumer.subscribe(topics.clone()).await?;
             self.topics = topics;
         }
         Ok(())
+    }
+
+    /// With `latest`, records which topics exist now, because all records of a later one are new. Returns
+    /// their numbers of partitions.
+    async fn note_first_topics(
+        &mut self,
+        names: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, i32>> {
+        let mut counts = BTreeMap::new();
+        if matches!(self.settings.offset_reset, OffsetReset::Latest) {
+            let existing = self.clients.admin().await?.list_topics().await?;
+            counts = names.iter().map(|name| (name.clone(), 0)).collect();
+            self.first_ids = names.iter().map(|name| (name.clone(), [0; 16])).collect();
+            for topic in existing
+                .into_iter()
+                .filter(|topic| names.contains(&topic.name))
+            {
+                counts.insert(topic.name.clone(), topic.partitions.len() as i32);
+                self.first_ids.insert(topic.name.clone(), topic.id);
+            }
+            self.reader
+                .consumer
+                .set_first_topic_ids(self.first_ids.clone());
+        }
+        Ok(counts)
     }
 
     pub async fn unsubscribe(&mut self) -> Result<()> {
@@ -217,10 +237,20 @@ impl Instance {
             return Ok(());
         }
         let committed = self.reader.consumer.committed(&missing).await?;
+        let mut later = self.clients.admin().await?.list_topics().await?;
+        later.retain(|topic| {
+            self.first_ids
+                .get(&topic.name)
+                .is_some_and(|id| *id != topic.id)
+        });
+        let start = |name: &str| match later.iter().any(|topic| topic.name == name) {
+            true => StartPosition::Earliest,
+            false => StartPosition::Latest,
+        };
         let lookups: Vec<_> = missing
             .iter()
             .filter(|partition| !committed.contains_key(*partition))
-            .map(|it| (it.topic.to_string(), it.partition, StartPosition::Latest))
+            .map(|it| (it.topic.to_string(), it.partition, start(&it.topic)))
             .collect();
         let ends = self
             .clients
@@ -240,6 +270,11 @@ impl Instance {
             return Err(Code::AlreadySubscribed.error("the instance has a subscription"));
         }
         self.unsubscribe().await?;
+        let topics = partitions
+            .iter()
+            .map(|fields| fields.topic.clone())
+            .collect();
+        self.note_first_topics(&topics).await?;
         let start = |p: &PartitionFields| (p.topic.clone(), p.partition, StartPosition::Earliest);
         let starts: Vec<_> = partitions.iter().map(start).collect();
         self.reader.consumer.assign(starts).await?;
