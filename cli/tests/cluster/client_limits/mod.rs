@@ -4,6 +4,7 @@
 //! `access` run the same scenarios against every row. The other modules test what only some have.
 
 mod access;
+mod closures;
 mod inspection;
 mod listeners;
 mod memory;
@@ -11,4 +12,5 @@ mod owners;
 mod peer;
 mod pools;
 mod site;
+mod well_behaved;
 mod work;

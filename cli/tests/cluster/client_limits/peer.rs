@@ -13,6 +13,8 @@ use tokio::time::timeout;
 pub struct Peer {
     stream: Box<dyn Stream>,
     pub received: Vec<u8>,
+    /// The address that the broker sees.
+    pub address: SocketAddr,
 }
 
 impl Peer {
@@ -20,8 +22,10 @@ impl Peer {
     pub async fn plain(address: SocketAddr) -> Result<Peer> {
         let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(32 << 10)?;
+        let socket = socket.connect(address).await?;
         Ok(Peer {
-            stream: Box::new(socket.connect(address).await?),
+            address: socket.local_addr()?,
+            stream: Box::new(socket),
             received: Vec::new(),
         })
     }
@@ -37,6 +41,7 @@ impl Peer {
             Some(roots) => {
                 let socket = tokio::net::TcpStream::connect(address).await?;
                 Peer {
+                    address: socket.local_addr()?,
                     stream: TlsClient::new(roots).connect("127.0.0.1", socket).await?,
                     received: Vec::new(),
                 }

@@ -256,6 +256,19 @@ impl Site {
             .sum()
     }
 
+    /// Waits until broker 1 logs that it closes a connection of `origin` for a reason that begins so.
+    pub async fn logs_close(&self, origin: &str, reason: &str) -> Result<()> {
+        let text = format!("closing a connection: {reason}");
+        wait::until(&text, RECOVERY_TIMEOUT, async || {
+            let log = std::fs::read_to_string(&self.cluster.broker(1).log_path)?;
+            Ok(log
+                .lines()
+                .any(|line| line.contains(&text) && line.contains(origin))
+                .then_some(()))
+        })
+        .await
+    }
+
     /// Stores [`MESSAGES`] for every protocol to read, and a large schema with the id 1.
     pub async fn fill(&self) -> Result<()> {
         let (login, body) = (self.user("filler").await?, "x".repeat(MESSAGE_BYTES));
