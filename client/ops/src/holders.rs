@@ -39,7 +39,7 @@ pub async fn find(admin: &Admin, topics: &BTreeSet<String>) -> Result<Vec<Holder
     for chunk in groups.chunks(CONCURRENT_GROUPS_MAX) {
         let mut requests = Vec::new();
         for group in chunk {
-            requests.push(admin.group_offsets(&group.group_id));
+            requests.push(admin.current_group_offsets(&group.group_id));
         }
         for (group, committed) in chunk.iter().zip(join_all(requests).await) {
             let committed = match committed {

@@ -57,7 +57,7 @@ impl GroupStatus {
         let committed = if description.kind == SHARE {
             BTreeMap::new()
         } else {
-            admin.group_offsets(group).await?
+            admin.current_group_offsets(group).await?
         };
         Ok(GroupStatus::of(description, committed))
     }

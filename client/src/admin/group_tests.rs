@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     BrokerId, FindCoordinatorRequest, FindCoordinatorResponse, GroupId, ListGroupsRequest,
     ListGroupsResponse, MetadataRequest, OffsetCommitRequest, OffsetCommitResponse,
 };
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 async fn admin(
     handler: impl Fn(&MockRequest) -> Option<BytesMut> + Send + Sync + 'static,
@@ -74,4 +75,21 @@ async fn offsets_are_kept_with_their_metadata_only_for_a_group_without_members()
         let kept = admin.keep_group_offsets("g", &offsets, keep).await;
         assert_eq!(kept.err().map(|error| error.code().unwrap()), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_continues_without_a_broker_that_has_stopped() {
+    let has_stopped = AtomicBool::new(false);
+    let client = mock::client(move |incoming| {
+        let mut metadata = mock::cluster("t", &[Some(1)]);
+        metadata
+            .brokers
+            .truncate(if has_stopped.load(Relaxed) { 2 } else { 3 });
+        let listed = incoming.with(|_: ListGroupsRequest| ListGroupsResponse::default());
+        listed
+            .filter(|_| has_stopped.swap(true, Relaxed))
+            .or_else(|| incoming.with(|_: MetadataRequest| metadata))
+    });
+    let admin = Admin::new(client).await.unwrap();
+    assert!(admin.list_groups().await.unwrap().is_empty());
 }

@@ -9,6 +9,7 @@ use crate::error::{Error, ErrorCode, Result};
 use crate::group::commit::Commit;
 use crate::group::coordinator::{Coordinator, Kind};
 use crate::group::{CommittedOffset, Group, decode_assignment};
+use futures_util::future::try_join_all;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -99,34 +100,42 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
-        let mut listings = BTreeMap::new();
-        self.cluster.refresh().await?;
-        let brokers: Vec<i32> = self.cluster.metadata().brokers.keys().copied().collect();
-        for broker in brokers {
-            let groups = self.groups_at(broker).await?.into_iter();
-            listings.extend(groups.map(|group| (group.group_id.clone(), group)));
-        }
+        let groups = self
+            .ask_all_brokers(|broker| self.groups_at(broker))
+            .await?;
+        let listings = BTreeMap::from_iter(
+            groups
+                .into_iter()
+                .map(|group| (group.group_id.clone(), group)),
+        );
         Ok(listings.into_values().collect())
+    }
+
+    /// Collects the results of all brokers. After a failure, all that are left are asked again,
+    /// because they take over the groups of a broker that has stopped.
+    pub(super) async fn ask_all_brokers<T, F: Future<Output = Result<Vec<T>>>>(
+        &self,
+        ask: impl Fn(i32) -> F,
+    ) -> Result<Vec<T>> {
+        let mut retry = self.cluster.retry("list the groups");
+        self.cluster.refresh().await?;
+        loop {
+            let brokers: Vec<i32> = self.cluster.metadata().brokers.keys().copied().collect();
+            match try_join_all(brokers.into_iter().map(&ask)).await {
+                Ok(all) => return Ok(all.into_iter().flatten().collect()),
+                Err(error) => retry.pause(error).await?,
+            }
+            self.refresh_metadata().await;
+        }
     }
 
     /// The groups that a broker coordinates.
     pub(super) async fn groups_at(&self, broker: i32) -> Result<Vec<GroupListing>> {
-        let mut retry = self.cluster.retry("list the groups");
-        let response = loop {
-            let attempt = async {
-                let connection = self.cluster.broker(broker, Lane::Main).await?;
-                let request = ListGroupsRequest::default();
-                let deadline = retry.deadline();
-                let response = self.cluster.send(&connection, &request, deadline).await?;
-                Error::check("list the groups", response.error_code, None)?;
-                Ok(response)
-            };
-            match attempt.await {
-                Ok(response) => break response,
-                Err(error) => retry.pause(error).await?,
-            }
-            self.refresh_metadata().await;
-        };
+        let deadline = self.cluster.retry("list the groups").deadline();
+        let connection = self.cluster.broker(broker, Lane::Main).await?;
+        let request = ListGroupsRequest::default();
+        let response = self.cluster.send(&connection, &request, deadline).await?;
+        Error::check("list the groups", response.error_code, None)?;
         let groups = response.groups.into_iter().map(|group| GroupListing {
             group_id: group.group_id.0.to_string(),
             state: group.group_state.to_string(),
@@ -168,7 +177,28 @@ impl Admin {
         Ok(described.unwrap_or(description))
     }
 
-    /// Returns a group's committed offsets for all partitions.
+    /// Like [`Admin::group_offsets`], but does not wait for transactions. It returns the offsets that the
+    /// group had before those that are still open.
+    ///
+    /// # Errors
+    /// Fails if the group's coordinator cannot be reached.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
+    #[boxed]
+    pub async fn current_group_offsets(
+        &self,
+        group_id: &str,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>> {
+        let group = Group::new(self.cluster.clone(), group_id, None);
+        let committed = group.fetch_offsets(None, false).await?.into_iter();
+        Ok(committed
+            .map(|(partition, (offset, _))| (partition, offset))
+            .collect())
+    }
+
+    /// Returns a group's committed offsets for all partitions. It waits until the open transactions
+    /// that have offsets for the group have ended.
     ///
     /// # Errors
     /// Fails if the group's coordinator cannot be reached.

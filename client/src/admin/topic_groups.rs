@@ -8,7 +8,7 @@ use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, ErrorCode, Result};
 use crate::metadata::TopicInfo;
-use futures_util::future::join_all;
+
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -51,15 +51,9 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn readers(&self, topic: &TopicInfo) -> Result<Vec<TopicReader>> {
-        self.cluster.refresh().await?;
-        let brokers: Vec<i32> = self.cluster.metadata().brokers.keys().copied().collect();
-        let requested = brokers
-            .into_iter()
-            .map(|broker| self.readers_at(broker, topic));
-        let mut readers = Vec::new();
-        for found in join_all(requested).await {
-            readers.extend(found?);
-        }
+        let mut readers = self
+            .ask_all_brokers(|broker| self.readers_at(broker, topic))
+            .await?;
         readers.sort_by(|a, b| a.group.group_id.cmp(&b.group.group_id));
         // A group whose coordinator changed during the listing is reported by two brokers.
         readers.dedup_by(|a, b| a.group.group_id == b.group.group_id);

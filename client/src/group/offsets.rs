@@ -116,10 +116,19 @@ impl Group {
         &self,
         topic_partitions: Option<&[TopicPartition]>,
     ) -> Result<Committed> {
+        self.fetch_offsets(topic_partitions, true).await
+    }
+
+    /// With `must_be_stable`, waits for pending transactional offset commits.
+    pub(crate) async fn fetch_offsets(
+        &self,
+        topic_partitions: Option<&[TopicPartition]>,
+        must_be_stable: bool,
+    ) -> Result<Committed> {
         let build = |version: i16| {
             let mut request = OffsetFetchRequest::default();
             if version >= 7 {
-                request.require_stable = true;
+                request.require_stable = must_be_stable;
             }
             let topics = topic_partitions.map(by_topic);
             if version >= FIRST_BATCHED_FETCH_VERSION {
