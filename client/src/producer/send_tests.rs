@@ -141,19 +141,24 @@ async fn a_send_waits_for_buffer_space_until_the_call_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn records_are_retried_until_the_delivery_timeout_whatever_the_policy_allows() {
-    for is_leaderless in [true, false] {
+    let (before, after) = (
+        ErrorCode::NOT_ENOUGH_REPLICAS,
+        ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+    );
+    for (is_leaderless, code) in [(true, before), (false, before), (false, after)] {
         let (client, topics) = mock_topics::start();
         let client = client.with_retry(RetryPolicy::fixed(SECOND).with_tries(1));
         topics.lock().is_leaderless = is_leaderless;
-        topics.lock().produce_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS);
+        topics.lock().produce_error = Some(code);
         let config = ProducerConfig::default().with_delivery_timeout(10 * SECOND);
         let producer = Producer::new(client, config).await.unwrap();
         let began = Instant::now();
         let error = producer.send(record(1)).await.unwrap().await.unwrap_err();
         assert_eq!(began.elapsed().as_secs(), 10);
+        assert!(is_leaderless || topics.lock().requests.len() > 5);
         match error {
-            Error::Timeout { .. } => assert!(is_leaderless),
-            Error::Uncertain { .. } => assert!(topics.lock().requests.len() > 5),
+            Error::Timeout { .. } => assert_eq!(code, before),
+            Error::Uncertain { .. } => assert_eq!(code, after),
             error => panic!("{error}"),
         }
     }

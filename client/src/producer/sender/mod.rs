@@ -580,7 +580,7 @@ impl Sender {
             // new producer ID.
             slot.gap |= !slot.has_earlier(batch.id);
         } else if is_retriable {
-            batch.maybe_written |= true;
+            batch.maybe_written |= error.code() != Some(ErrorCode::NOT_ENOUGH_REPLICAS);
             self.schedule_refresh();
         } else {
             return self.abandon(batch, batch_error);
