@@ -145,7 +145,7 @@ impl RebalanceHook for Revocations {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hook_sees_a_revocation_after_the_auto_commit_but_not_the_close() {
+async fn the_hook_sees_a_revocation_and_the_close_after_the_auto_commit() {
     let mut group = GroupConfig::new("g");
     group.heartbeat_interval = SECOND / 50;
     let (mut consumer, cluster) = consumer(&[3, 2], Some(group)).await;
@@ -157,7 +157,7 @@ async fn the_hook_sees_a_revocation_after_the_auto_commit_but_not_the_close() {
     drain(&mut consumer, SECOND / 5).await;
     assert_eq!(consumer.assignment(), [partition(1)]);
     consumer.close().await.unwrap();
-    assert_eq!(*revoked.lock(), [Some(3)]);
+    assert_eq!(*revoked.lock(), [Some(3), Some(2)]);
 }
 
 #[test]

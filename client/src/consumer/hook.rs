@@ -6,8 +6,8 @@ use futures_util::future::BoxFuture;
 use std::fmt;
 
 /// Receives assignment changes. Called from within [`Consumer::next`](crate::Consumer::next).
-/// Closing the consumer, unsubscribing, or replacing the subscription or assignment does not call
-/// it, so without auto-commit, commit before those.
+/// Closing the consumer, unsubscribing and replacing the subscription also call it, with all partitions
+/// that the group has assigned. Dropping the consumer does not.
 pub trait RebalanceHook: Send {
     /// Called when these partitions have been assigned.
     fn assigned(&mut self, partitions: &[TopicPartition]) {

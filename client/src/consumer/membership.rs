@@ -207,8 +207,8 @@ impl Consumer {
         self.fetcher.finish_rewind(group).await
     }
 
-    /// Stops consuming: commits the remaining offsets if auto-commit is enabled, and leaves the
-    /// group. A static member keeps its membership.
+    /// Stops consuming: commits the remaining offsets if auto-commit is enabled, calls the
+    /// [`RebalanceHook`], and leaves the group. A static member keeps its membership.
     ///
     /// # Errors
     /// Fails if the final commit fails. The consumer still leaves the group. It is no error if the
@@ -216,8 +216,8 @@ impl Consumer {
     /// again.
     ///
     /// # Cancel safety
-    /// If the call is cancelled during the commit, the consumer is in the state after a cancelled
-    /// [`Consumer::commit`]. If it is cancelled later, the consumer has no partitions, and the group
+    /// If the call is cancelled during the commit or the hook, the consumer is in the state after a
+    /// cancelled [`Consumer::commit`]. If it is cancelled later, the consumer has no partitions, and the group
     /// removes it after the session timeout at the latest. The call can be repeated.
     #[boxed]
     pub async fn unsubscribe(&mut self) -> Result<()> {
@@ -230,6 +230,8 @@ impl Consumer {
         } else {
             Ok(())
         };
+        self.report_departure(matches!(committed, Err(Error::Rebalanced { .. })))
+            .await;
         let membership = self.member.take().and_then(|member| member.membership);
         if membership.is_some() {
             self.release_partitions(&self.assignment());
@@ -246,6 +248,29 @@ impl Consumer {
             Err(Error::Rebalanced { .. }) => Ok(()),
             other => other,
         }
+    }
+
+    /// Tells the hook that a member gives up all its partitions.
+    async fn report_departure(&mut self, has_rebalanced: bool) {
+        let partitions = self.assignment();
+        let member = self
+            .member
+            .as_mut()
+            .filter(|m| m.has_joined() && !partitions.is_empty());
+        let Some((member, hook)) = member.zip(self.hook.0.as_mut()) else {
+            return;
+        };
+        let _polling = member.polling();
+        if member.poll_for_change() {
+            member.next_event().await;
+        }
+        let change = member.change.as_ref().map(|change| &change.kind);
+        if has_rebalanced || matches!(change, Some(ChangeKind::Lost(_) | ChangeKind::Failed(_))) {
+            return hook.lost(&partitions);
+        }
+        // An earlier commit must not overtake those of the hook.
+        let _ = member.commits.finish().await;
+        hook.revoked(&partitions, &member.commits.committer).await;
     }
 
     /// Calls [`Consumer::unsubscribe`] and drops the consumer.
