@@ -1,6 +1,7 @@
 //! The configuration shared by all clients: bootstrap servers, timeouts and security.
 
 use crate::connector::Connector;
+use crate::durations::cap_all;
 use crate::error::{Error, Result};
 use crate::retry::RetryPolicy;
 use crate::security::Sasl;
@@ -172,12 +173,20 @@ impl ClientConfig {
         Ok(())
     }
 
-    /// Validates the configuration and normalizes the addresses to `host:port`.
+    /// Validates the configuration, caps its durations, and normalizes the addresses to `host:port`.
     ///
     /// # Errors
     /// As [`ClientConfig::check`].
     pub(crate) fn checked(mut self) -> Result<ClientConfig> {
         self.check()?;
+        cap_all([
+            &mut self.connect_timeout,
+            &mut self.request_timeout,
+            &mut self.metadata_timeout,
+            &mut self.call_timeout,
+            &mut self.unknown_topic_timeout,
+            &mut self.metadata_age_max,
+        ]);
         for address in &mut self.bootstrap {
             if let Ok(parsed) = address.parse::<Address>() {
                 *address = parsed.to_string();

@@ -4,6 +4,7 @@
 use crate::TopicPartition;
 use crate::boxed;
 use crate::consumer::Consumer;
+use crate::durations::cap_all;
 use crate::error::{Error, Result};
 use crate::producer::Producer;
 use crate::record::{ConsumerRecord, Header, Record};
@@ -92,6 +93,7 @@ impl DeadLetters {
     #[must_use]
     pub fn with_retry_topics(mut self, delays: impl Into<Vec<Duration>>) -> DeadLetters {
         self.delays = delays.into();
+        cap_all(&mut self.delays);
         self
     }
 

@@ -31,6 +31,7 @@ mod count_check;
 mod dead_letters;
 #[cfg(test)]
 mod documentation_tests;
+mod durations;
 mod error;
 mod error_code;
 mod former_names;

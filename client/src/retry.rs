@@ -4,6 +4,7 @@
 //! which errors are retried.
 
 use crate::config::ClientConfig;
+use crate::durations::capped;
 use crate::error::{Error, Result};
 use crate::waits::{FailureHistory, WaitReporter};
 use std::future::Future;
@@ -241,7 +242,7 @@ impl Iterator for Pauses {
         {
             return None;
         }
-        let base = self.base_delay();
+        let base = capped(self.base_delay());
         self.failures = self.failures.saturating_add(1);
         let random_fraction = next_random(&mut self.random) as f64 / f64::from(u32::MAX);
         Some(base.mul_f64(1.0 - self.policy.jitter * random_fraction.min(1.0)))

@@ -5,6 +5,7 @@ use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::consumer::Isolation;
+use crate::durations::capped;
 use crate::error::{Error, Result};
 use crate::metadata::TopicInfo;
 use crate::offsets::{self, PartitionMap, StartPosition};
@@ -92,7 +93,7 @@ impl Admin {
         topics: &[Arc<TopicInfo>],
         limit: Duration,
     ) -> BTreeMap<TopicPartition, PartitionContents> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + capped(limit);
         let pending = by_leader(topics)
             .into_iter()
             .map(|(leader, partition_keys)| self.contents_at(leader, partition_keys, deadline));
@@ -128,7 +129,7 @@ impl Admin {
         topics: &[Arc<TopicInfo>],
         limit: Duration,
     ) -> BTreeMap<TopicPartition, PartitionSize> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + capped(limit);
         let by_leader = by_leader(topics);
         let mut pending = Vec::new();
         for (leader, partition_keys) in &by_leader {

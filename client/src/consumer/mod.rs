@@ -26,6 +26,7 @@ use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Cluster;
 use crate::config::ClientConfig;
+use crate::durations::cap_all;
 use crate::error::{Error, Result};
 use crate::offsets::{self, StartPosition};
 use crate::record::ConsumerRecord;
@@ -135,6 +136,16 @@ impl Consumer {
     #[boxed]
     pub async fn new(client: ClientConfig, config: ConsumerConfig) -> Result<Consumer> {
         config.check()?;
+        let mut config = config;
+        cap_all([&mut config.wait_max]);
+        if let Some(group) = &mut config.group {
+            cap_all([
+                &mut group.session_timeout,
+                &mut group.heartbeat_interval,
+                &mut group.max_poll_interval,
+            ]);
+            cap_all(&mut group.auto_commit);
+        }
         let cluster = Cluster::connect(client).await?;
         Ok(Consumer {
             fetcher: Fetcher::new(cluster.clone(), config.clone()),

@@ -25,6 +25,7 @@ use crate::batch::size_bound;
 use crate::boxed;
 use crate::cluster::Cluster;
 use crate::config::ClientConfig;
+use crate::durations::cap_all;
 use crate::error::{Error, Result};
 use crate::metadata::TopicInfo;
 use crate::record::Record;
@@ -119,6 +120,12 @@ impl Producer {
     #[boxed]
     pub async fn new(client: ClientConfig, config: ProducerConfig) -> Result<Producer> {
         config.check()?;
+        let mut config = config;
+        cap_all([
+            &mut config.linger,
+            &mut config.delivery_timeout,
+            &mut config.transaction_timeout,
+        ]);
         let cluster = Cluster::connect(client).await?;
         let (create_topics, trace) = (config.create_topics, config.trace);
         let transactional = match &config.transactional_id {

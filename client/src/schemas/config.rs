@@ -2,6 +2,7 @@
 
 use super::error::{Error, Result};
 use super::url::RegistryUrl;
+use crate::durations::capped;
 use crate::{RetryPolicy, Sasl};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -65,7 +66,7 @@ impl RegistryConfig {
     /// Limits the time of one request to one URL. The default is 10 seconds.
     #[must_use]
     pub fn with_request_timeout(mut self, timeout: Duration) -> RegistryConfig {
-        self.request_timeout = timeout;
+        self.request_timeout = capped(timeout);
         self
     }
 

@@ -3,6 +3,7 @@
 use super::acks::AcknowledgeType;
 use super::config::ErrorHook;
 use super::in_flight::{InFlightRecords, LockPolicy, PartitionKey};
+use crate::durations::capped;
 use crate::error::{Error, Result};
 use crate::record::ConsumerRecord;
 use parking_lot::Mutex;
@@ -122,7 +123,7 @@ impl Job {
     }
 
     pub(super) fn release_after(&self, pause: Duration) {
-        let until = Instant::now() + pause;
+        let until = Instant::now() + capped(pause);
         if self.set_lock_policy(LockPolicy::ReleaseAt(until)) {
             self.acknowledged.store(true, Ordering::Relaxed);
             self.session.wake.notify_one();

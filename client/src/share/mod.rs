@@ -28,6 +28,7 @@ pub use worker::{Verdict, Worker};
 
 use crate::cluster::Cluster;
 use crate::config::ClientConfig;
+use crate::durations::cap_all;
 use crate::error::{Error, Result};
 use config::ErrorHook;
 use engine::Engine;
@@ -89,6 +90,8 @@ impl ShareConsumer {
         topics: impl IntoIterator<Item = T>,
     ) -> Result<ShareConsumer> {
         config.check()?;
+        let mut config = config;
+        cap_all([&mut config.wait_max]);
         let topics: Vec<String> = topics.into_iter().map(Into::into).collect();
         if topics.is_empty() {
             return Err(Error::Config {

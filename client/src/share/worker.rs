@@ -4,6 +4,7 @@ use super::acks::AcknowledgeType;
 use super::in_flight::LockPolicy;
 use super::job::Job;
 use super::{ShareConsumer, config::ErrorHook};
+use crate::durations::capped;
 use crate::error::{Error, Result};
 use std::fmt::Display;
 use std::future::Future;
@@ -89,7 +90,7 @@ where
     /// their jobs released. The default is 30 seconds.
     #[must_use]
     pub fn with_grace(mut self, grace: Duration) -> Worker<H> {
-        self.grace = grace;
+        self.grace = capped(grace);
         self
     }
 
