@@ -42,7 +42,8 @@ pub struct ClientConfig {
     /// The age after which a topic's cached metadata is fetched again when it is needed. A producer
     /// notices added partitions within this time.
     pub metadata_age_max: Duration,
-    /// The maximum size of a response.
+    /// The maximum size of a response. It also bounds the decoded form: a response may have one field
+    /// for every 8 of these bytes, and an array one element for every 64.
     pub response_bytes_max: usize,
     /// The TLS configuration. `None` uses plaintext.
     #[cfg(feature = "tls")]

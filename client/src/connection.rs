@@ -58,6 +58,7 @@ impl WeakConnection {
 
 #[derive(Debug)]
 struct Inner {
+    response_bytes_max: usize,
     address: Arc<str>,
     client_id: StrBytes,
     versions: ApiVersions,
@@ -197,6 +198,7 @@ impl Connection {
         ];
         Connection {
             inner: Arc::new(Inner {
+                response_bytes_max: config.response_bytes_max,
                 address,
                 client_id: StrBytes::from_string(config.client_id.clone()),
                 versions: ApiVersions::default(),
@@ -404,7 +406,13 @@ impl Connection {
         let header = ResponseHeader::decode(&mut frame, header_version);
         header
             .map_err(|error| error.to_string())
-            .and_then(|_| count_check::decode(frame, version, header_version > 0))
+            .and_then(|_| {
+                count_check::decode(
+                    frame,
+                    (version, header_version > 0),
+                    self.inner.response_bytes_max,
+                )
+            })
             .map_err(|reason| self.malformed(reason))
     }
 

@@ -29,9 +29,13 @@ type Result<T, E = Malformed> = std::result::Result<T, E>;
 /// Maximum number of array elements to preallocate, because the declared count is untrusted.
 const PREALLOCATE_MAX: usize = 1024;
 
+/// The most memory that the elements of all arrays of one message may take.
+const ELEMENT_BYTES_MAX: usize = 256 << 20;
+
 /// The unread part of a message.
 pub struct Reader {
     remaining: Bytes,
+    element_bytes_left: usize,
     pub(crate) version: i16,
     pub(crate) flexible: bool,
 }
@@ -59,6 +63,7 @@ impl Reader {
                 ..*self
             };
             take(tag, &mut content)?;
+            self.element_bytes_left = content.element_bytes_left;
         }
         Ok(())
     }
@@ -422,6 +427,10 @@ impl<T: Element> Nullable for Vec<T> {
         let Some(count) = from.length(LengthWidth::FourBytes)? else {
             return Ok(None);
         };
+        let left = from
+            .element_bytes_left
+            .checked_sub(count.saturating_mul(size_of::<T>()));
+        from.element_bytes_left = left.ok_or(Malformed::Length(count as i64))?;
         let mut elements = Vec::with_capacity(count.min(PREALLOCATE_MAX));
         for _ in 0..count {
             elements.push(T::read(from)?);
@@ -513,6 +522,7 @@ pub(crate) fn decode<S: Struct>(table: &Table, from: &mut impl ByteBuf, version:
     let all = from.remaining();
     let mut reader = Reader {
         remaining: from.peek_bytes(0..all),
+        element_bytes_left: ELEMENT_BYTES_MAX,
         version,
         flexible: table.is_flexible(version)?,
     };
