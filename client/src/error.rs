@@ -1,6 +1,7 @@
 //! The error type and its classification into retriable and fatal errors.
 
 pub use crate::error_code::ErrorCode;
+use crate::error_kind::ErrorKind;
 use kafka_protocol::messages::ApiKey;
 use std::sync::Arc;
 use std::time::Duration;
@@ -246,6 +247,18 @@ impl Error {
             Error::Broker { code, .. }
             | Error::Fenced { code, .. }
             | Error::Rebalanced { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// Returns the cause of an [`Error::NoBroker`], an [`Error::Connection`] or an
+    /// [`Error::Authentication`], if it is a known one. Unlike the messages, the kinds are stable.
+    pub fn kind(&self) -> Option<ErrorKind> {
+        match self {
+            Error::NoBroker { last: reason, .. } | Error::Connection { reason, .. } => {
+                ErrorKind::of_connection(reason)
+            }
+            Error::Authentication { reason, .. } => Some(ErrorKind::of_authentication(reason)),
             _ => None,
         }
     }

@@ -34,6 +34,7 @@ mod documentation_tests;
 mod durations;
 mod error;
 mod error_code;
+mod error_kind;
 mod former_names;
 mod frames;
 mod group;
@@ -88,6 +89,7 @@ pub use consumer::{
 };
 pub use dead_letters::{DeadLetters, Handled};
 pub use error::{Error, ErrorCode, Result};
+pub use error_kind::ErrorKind;
 #[doc(hidden)]
 pub use former_names::*;
 pub use group::{Assignor, CommittedOffset};

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io::{IsTerminal, stderr};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tidelog_client::{Admin, ClientConfig, Error, RetryPolicy, WaitHook};
+use tidelog_client::{Admin, ClientConfig, Error, ErrorKind, RetryPolicy, WaitHook};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -92,7 +92,7 @@ impl WaitHook for Hook {
 
 /// Whether the error is a timeout without further detail.
 fn is_timeout(cause: &Error) -> bool {
-    matches!(cause, Error::Connection { reason, .. } if reason.starts_with("no response"))
+    matches!(cause, Error::Connection { .. }) && cause.kind() == Some(ErrorKind::NoResponse)
 }
 
 /// Whether the error names a partition without a leader, which does not say why.
@@ -102,15 +102,13 @@ fn is_leaderless(cause: &Error) -> bool {
 
 /// Describes the cause without details that vary between attempts.
 fn describe(cause: &Error) -> String {
-    let Error::Connection { address, reason } = cause else {
+    let Error::Connection { address, .. } = cause else {
         return cause.to_string();
     };
-    if reason.contains("Connection refused") {
-        format!("broker {address} refuses connections")
-    } else if reason.starts_with("no response within") {
-        format!("broker {address} does not respond")
-    } else {
-        cause.to_string()
+    match cause.kind() {
+        Some(ErrorKind::Refused) => format!("broker {address} refuses connections"),
+        Some(ErrorKind::NoResponse) => format!("broker {address} does not respond"),
+        _ => cause.to_string(),
     }
 }
 

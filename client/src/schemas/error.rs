@@ -1,5 +1,6 @@
 //! Why a call to a registry fails.
 
+use crate::error_kind::ErrorKind;
 use tidelog_schemas::{CodecError, SchemaError};
 
 /// The result of a call to a registry.
@@ -61,6 +62,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// Why no registry has responded, if that is the error and its cause is a known one.
+    pub fn kind(&self) -> Option<ErrorKind> {
+        match self {
+            Error::Unreachable(reason) => ErrorKind::of_connection(reason),
+            _ => None,
+        }
+    }
+
     /// The registry's `error_code`, if it rejected the request.
     pub fn code(&self) -> Option<u32> {
         match self {

@@ -1,6 +1,7 @@
 //! Remedies for the errors of a schema registry.
 
 use std::sync::OnceLock;
+use tidelog_client::ErrorKind;
 use tidelog_client::schemas::{Error, codes};
 
 static WITHHELD: OnceLock<&'static str> = OnceLock::new();
@@ -12,11 +13,11 @@ pub(crate) fn set_withheld(reason: &'static str) {
 
 pub(crate) fn remedy(error: &Error) -> Option<&'static str> {
     Some(match error {
-        Error::Unreachable(reason) if reason.contains("UnknownIssuer") => {
+        Error::Unreachable(_) if error.kind() == Some(ErrorKind::UnknownIssuer) => {
             "trust the registry's CA with --tls-ca FILE, or with `authorities` in the profile's \
              registry"
         }
-        Error::Unreachable(reason) if reason.contains("refused") => {
+        Error::Unreachable(_) if error.kind() == Some(ErrorKind::Refused) => {
             "is the registry running? `tidelog dev --enable registry` starts a local one, and \
              --registry selects another"
         }

@@ -13,6 +13,7 @@ use plan::{Plan, Step};
 use serde_json::json;
 use snapshot::Snapshot;
 use std::path::PathBuf;
+use tidelog_client::ErrorKind;
 use tidelog_client::schemas::{self, Credentials, Deleted, Mode, Registry};
 
 /// The start of a subject in a context other than the default one.
@@ -135,7 +136,7 @@ fn source_error(error: schemas::Error) -> Error {
         schemas::Error::Rejected { status: 401, .. } => {
             "; authenticate with --from-user and --from-password-file, or --from-token-file"
         }
-        schemas::Error::Unreachable(reason) if reason.contains("UnknownIssuer") => {
+        schemas::Error::Unreachable(_) if error.kind() == Some(ErrorKind::UnknownIssuer) => {
             "; trust its CA with --from-ca FILE"
         }
         _ => "",
