@@ -26,6 +26,7 @@ mod client;
 ))]
 mod client_limits;
 mod client_metrics;
+mod client_promises;
 mod cluster_check;
 mod command_line;
 mod compaction;
