@@ -58,6 +58,7 @@ mod idempotence;
 mod in_sync;
 mod joining;
 mod journal_dir;
+mod kafka_settings;
 mod leaders;
 mod link;
 mod listener_limits;

@@ -1,6 +1,7 @@
 //! Listening and connecting.
 
 use crate::{SimulatedListener, SimulatedNetwork, Stream};
+use rustix::net::sockopt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -91,6 +92,28 @@ impl Listener {
         }
     }
 
+    /// Sets the sizes of the socket buffers, which accepted connections inherit. With `None`, the kernel
+    /// keeps adapting that buffer to each connection.
+    ///
+    /// # Errors
+    /// Returns the operating system's errors.
+    pub fn set_buffer_sizes(
+        &self,
+        send_bytes: Option<usize>,
+        receive_bytes: Option<usize>,
+    ) -> io::Result<()> {
+        let Listener::Tcp(listener) = self else {
+            return Ok(());
+        };
+        if let Some(bytes) = send_bytes {
+            sockopt::set_socket_send_buffer_size(listener, bytes)?;
+        }
+        if let Some(bytes) = receive_bytes {
+            sockopt::set_socket_recv_buffer_size(listener, bytes)?;
+        }
+        Ok(())
+    }
+
     /// The bound port, which the system chooses if port 0 was requested.
     pub fn port(&self) -> Option<u16> {
         match self {
@@ -124,5 +147,19 @@ mod tests {
         let connected = network.connect("broker-1:9094", Duration::from_millis(5));
         let error = connected.await.err().expect("the connection times out");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
+    async fn connections_inherit_the_sizes_of_the_buffers() -> io::Result<()> {
+        let listener = Network::System.bind("127.0.0.1:0").await?;
+        listener.set_buffer_sizes(Some(20_000), Some(30_000))?;
+        let _client = TcpStream::connect(("127.0.0.1", listener.port().expect("a port"))).await?;
+        let (Stream::Tcp(socket), _) = listener.accept().await? else {
+            panic!("not TCP")
+        };
+        // Linux doubles the sizes for its own bookkeeping.
+        assert_eq!(sockopt::socket_send_buffer_size(&socket)?, 40_000);
+        assert_eq!(sockopt::socket_recv_buffer_size(&socket)?, 60_000);
+        Ok(())
     }
 }

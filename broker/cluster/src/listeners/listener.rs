@@ -143,7 +143,13 @@ async fn bind_one(
         }
     };
     let address = listener.address.to_string();
-    let socket = network.bind(&address).await;
+    let send_bytes = config.fixed.socket_send_buffer_bytes.try_into().ok();
+    let receive_bytes = config.fixed.socket_receive_buffer_bytes.try_into().ok();
+    let socket = network.bind(&address).await.and_then(|socket| {
+        socket
+            .set_buffer_sizes(send_bytes, receive_bytes)
+            .map(|()| socket)
+    });
     let socket = socket.map_err(|cause| StartError::Listen {
         setting,
         address,

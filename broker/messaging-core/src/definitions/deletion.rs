@@ -55,6 +55,25 @@ async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
     try_join_all(partitions.map(flush)).await.map(drop)
 }
 
+impl Core {
+    /// Applies `delete.topic.enable` to a queue whose topic would be deleted with it. A queue that ends
+    /// with its clients was never meant to last.
+    pub(crate) fn check_topic_deletion(&self, queue: &Queue) -> Result<()> {
+        let definition = &queue.definition;
+        let is_lasting = !definition.auto_delete && definition.owner.is_none();
+        if queue.storage == Storage::Own
+            && is_lasting
+            && !self.broker.cluster.config.fixed.delete_topic_enable
+        {
+            let name = &definition.name;
+            return Err(Error::Invalid(format!(
+                "'{name}' has a topic of its own, and delete.topic.enable is false"
+            )));
+        }
+        Ok(())
+    }
+}
+
 /// Returns the counts that decide a conditional deletion. The leader of a queue with one partition
 /// also deletes it if they allow that, before it accepts another message or consumer.
 async fn count_for_deletion(
@@ -104,6 +123,7 @@ pub async fn delete(
     };
     check_owner(client, queue)?;
     core.check_use(client, queue, Use::Delete)?;
+    core.check_topic_deletion(queue)?;
     match flush_dead_letters(core, queue).await {
         Err(Error::Invalid(_)) if conditions.if_empty => {
             return Err(Error::NotEmpty(name.to_owned()));

@@ -61,6 +61,9 @@ pub async fn delete(core: &Core, client: &Client) -> Result<()> {
         core.confirm_unchanged(&image).await;
         return Ok(());
     }
+    for queue in image.catalog.queues_in(name) {
+        core.check_topic_deletion(queue)?;
+    }
     if name != DEFAULT_NAMESPACE {
         // A later namespace of this name must not inherit the permissions.
         core.remove_permissions_in(client).await?;

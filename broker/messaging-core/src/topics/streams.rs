@@ -143,6 +143,7 @@ impl Streams for Core {
         Box::pin(async move {
             self.authorize(client, API, Operation::Delete, &Subject::of(entry))?;
             self.check_use(client, entry, Use::Delete)?;
+            self.check_topic_deletion(entry)?;
             // The second round finds the subscriptions that were created during the first.
             for last in [Some(entry), None] {
                 let mut groups = self.entries_with(client, NAMED_LEASES);

@@ -64,7 +64,12 @@ macro_rules! bound {
     };
 }
 
-static BOUNDED: [Bounded; 12] = [
+const NO_MAX: Bound = Bound {
+    name: "2147483647",
+    value: |_| i32::MAX,
+};
+
+static BOUNDED: [Bounded; 14] = [
     bounded!(
         consumer_heartbeat_interval_ms,
         Some(bound!(group_consumer_min_heartbeat_interval_ms)),
@@ -124,6 +129,16 @@ static BOUNDED: [Bounded; 12] = [
         streams_num_standby_replicas,
         None,
         bound!(group_streams_max_standby_replicas)
+    ),
+    bounded!(
+        streams_num_warmup_replicas,
+        None,
+        bound!(group_streams_max_warmup_replicas)
+    ),
+    bounded!(
+        streams_task_offset_interval_ms,
+        Some(bound!(group_streams_min_task_offset_interval_ms)),
+        NO_MAX
     ),
 ];
 

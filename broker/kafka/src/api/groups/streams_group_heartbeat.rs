@@ -25,6 +25,7 @@ use tidelog_broker_coordinator::group::streams::topology::{
 use tidelog_broker_coordinator::group::{GroupResponse, Request};
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::config::table::GroupValues;
 use tidelog_broker_metadata::config::validate::{normalize, topic_setting};
 use tidelog_broker_metadata::metadata::features::STREAMS_VERSION;
 use tidelog_broker_metadata::topic_name::check_topic_name;
@@ -34,10 +35,6 @@ use tidelog_proto_kafka::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatRes
 
 /// How long a new topic may take to get leaders.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
-/// Kafka's defaults for how often members report task offsets, and for the lag at which a state
-/// store counts as caught up.
-const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
-const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 
 impl Layout for StreamsGroupHeartbeatRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
@@ -48,8 +45,9 @@ pub async fn handle(
     request: StreamsGroupHeartbeatRequest,
     _version: i16,
 ) -> StreamsGroupHeartbeatResponse {
+    let group = request.group_id.clone();
     match serve(context, request).await {
-        Ok(reply) => response(reply),
+        Ok(reply) => response(reply, &context.broker.cluster.settings().group(&group)),
         Err(rejection) => StreamsGroupHeartbeatResponse {
             error_code: rejection.error.code(),
             error_message: Some(text(rejection.message)),
@@ -315,7 +313,7 @@ fn topology(reported: &wire::Topology) -> Result<Topology, ApiError> {
     })
 }
 
-fn response(reply: Reply) -> StreamsGroupHeartbeatResponse {
+fn response(reply: Reply, settings: &GroupValues) -> StreamsGroupHeartbeatResponse {
     let statuses = reply.statuses.into_iter().map(|status| wire::Status {
         status_code: status.code,
         status_detail: text(status.detail),
@@ -328,9 +326,12 @@ fn response(reply: Reply) -> StreamsGroupHeartbeatResponse {
         member_id: text(reply.member_id),
         member_epoch: reply.epoch,
         heartbeat_interval_ms: reply.heartbeat_interval_ms,
-        acceptable_recovery_lag_legacy: ACCEPTABLE_RECOVERY_LAG,
-        task_offset_interval_ms: TASK_OFFSET_INTERVAL_MS,
-        acceptable_recovery_lag: ACCEPTABLE_RECOVERY_LAG.into(),
+        acceptable_recovery_lag_legacy: settings
+            .streams_acceptable_recovery_lag
+            .try_into()
+            .unwrap_or(i32::MAX),
+        task_offset_interval_ms: settings.streams_task_offset_interval_ms,
+        acceptable_recovery_lag: settings.streams_acceptable_recovery_lag,
         status: Some(statuses.collect()),
         active_tasks: tasks.map(|tasks| task_ids(&tasks.active)),
         standby_tasks: tasks.map(|tasks| task_ids(&tasks.standby)),

@@ -25,9 +25,7 @@ use tidelog_replication::BrokerId;
 
 /// The longest that a fetch waits, regardless of the request.
 const WAIT_MAX_MS: i32 = 60_000;
-/// The most record bytes in one response, regardless of the request, like Kafka's
-/// `fetch.max.bytes`. A single batch may be larger.
-const RESPONSE_MAX_BYTES: i32 = 55 << 20;
+
 const READ_COMMITTED: i8 = 1;
 /// First version whose clients can be redirected to a preferred replica.
 const FIRST_WITH_RACK: i16 = 11;
@@ -90,10 +88,11 @@ async fn serve(
     let wait = request.max_wait_ms.clamp(0, WAIT_MAX_MS);
     let usage = context.usage.as_ref();
     let quota_bytes = usage.map_or(usize::MAX, |usage| usage.fetch_bytes_max());
+    let response_bytes_max = context.broker.cluster.config.fixed.fetch_max_bytes;
     let params = FetchParams {
         wait: Duration::from_millis(u64::from(wait.unsigned_abs())),
-        bytes_min: quota_bytes.min(request.min_bytes.max(0) as usize),
-        bytes_max: quota_bytes.min(request.max_bytes.clamp(0, RESPONSE_MAX_BYTES) as usize),
+        bytes_min: quota_bytes.min(request.min_bytes.clamp(0, response_bytes_max) as usize),
+        bytes_max: quota_bytes.min(request.max_bytes.clamp(0, response_bytes_max) as usize),
         committed: request.isolation_level == READ_COMMITTED,
         rack: match head.version {
             FIRST_WITH_RACK.. => request.rack_id.as_str(),

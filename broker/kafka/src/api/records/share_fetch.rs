@@ -25,8 +25,7 @@ use tidelog_proto_kafka::ShareFetchRequest;
 
 /// The longest that a fetch waits, regardless of the request.
 const WAIT_MAX_MS: i32 = 60_000;
-/// The most record bytes in one response, regardless of the request. A single batch may be larger.
-const RESPONSE_MAX_BYTES: i32 = 55 << 20;
+
 /// The values of `ShareAcquireMode`.
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
@@ -212,10 +211,11 @@ async fn fetch(
     });
     let usage = context.usage.as_deref();
     let quota_bytes = usage.map_or(usize::MAX, |usage| usage.fetch_bytes_max());
+    let response_bytes_max = context.broker.cluster.config.fixed.fetch_max_bytes;
     let params = FetchParams {
         wait: wait(request),
-        min_bytes: quota_bytes.min(request.min_bytes.max(0) as usize),
-        max_bytes: quota_bytes.clamp(1, request.max_bytes.min(RESPONSE_MAX_BYTES) as usize),
+        min_bytes: quota_bytes.min(request.min_bytes.clamp(0, response_bytes_max) as usize),
+        max_bytes: quota_bytes.clamp(1, request.max_bytes.min(response_bytes_max) as usize),
         max_records: request.max_records as usize,
         is_strict: request.share_acquire_mode == RECORD_LIMIT,
         usage,

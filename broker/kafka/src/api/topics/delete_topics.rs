@@ -98,6 +98,17 @@ async fn delete(
     (name, id): (Option<&TopicName>, Uuid),
     version: i16,
 ) -> Result<Arc<Topic>, ApiError> {
+    if !context.broker.cluster.config.fixed.delete_topic_enable {
+        // Clients know the specific code from version 3 on.
+        let code = match version {
+            3.. => ResponseError::TopicDeletionDisabled,
+            _ => ResponseError::InvalidRequest,
+        };
+        return Err(ApiError::new(
+            code,
+            "Topic deletion is disabled by delete.topic.enable.",
+        ));
+    }
     let image = context.broker.cluster.metadata.load_full();
     let (topic, unknown) = match name {
         // The name and the id might refer to different topics by now.

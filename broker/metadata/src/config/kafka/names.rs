@@ -60,11 +60,8 @@ const NAMES: &[(&str, Counterpart)] = &[
         Unsupported(&[""], NO_POLICIES),
     ),
     (
-        "delete.topic.enable",
-        Unsupported(
-            &["", "true"],
-            "topic deletion is always enabled: remove this setting if that is acceptable",
-        ),
+        "group.streams.topology.description.plugin.class",
+        Always("Tidelog runs no plug-ins, and stores no descriptions of topologies"),
     ),
     ("host.name", Unsupported(&[""], REMOVED)),
     (

@@ -95,8 +95,7 @@ fn a_combined_node_forms_a_single_broker_cluster() {
         ignored_names(&config.kafka_lines).as_deref(),
         Some(
             "share.coordinator.state.topic.min.isr, \
-             share.coordinator.state.topic.replication.factor, \
-             socket.receive.buffer.bytes, socket.send.buffer.bytes"
+             share.coordinator.state.topic.replication.factor"
         )
     );
     assert_eq!(likely_mistakes(&config.kafka_lines), None);
@@ -182,7 +181,6 @@ fn settings_that_are_dangerous_to_ignore_are_rejected() {
             "create.topic.policy.class.name=com.example.Names",
             "policy classes are not supported",
         ),
-        ("delete.topic.enable=false", "always enabled"),
         ("unclean.leader.election.enable=true", "must be false"),
         ("log.dirs=/disk1,/disk2", "such as /disk1"),
         ("log.dirs=${env:DATA}", "TIDELOG_DATA_DIR"),
@@ -205,7 +203,7 @@ fn settings_that_are_dangerous_to_ignore_are_rejected() {
             "{line}: {error}"
         );
     }
-    let all = "delete.topic.enable=false\nlog.dirs=/a,/b\nssl.keystore.password=secret\n";
+    let all = "port=9092\nlog.dirs=/a,/b\nssl.keystore.password=secret\n";
     let error = load(all, &[]).expect_err("two of them");
     assert!(
         error.contains("\n  line 1: ") && error.contains("\n  line 2: "),
@@ -233,7 +231,7 @@ fn a_setting_configured_elsewhere_lifts_the_rejection() {
     }
     let config = load("listeners=SASL_SSL://:9093", &["listeners=:9092"]).expect("in plain text");
     assert_eq!(config.fixed.listeners, "0.0.0.0:9092");
-    assert!(load("delete.topic.enable=false", &["num.partitions=1"]).is_err());
+    assert!(load("port=9092", &["num.partitions=1"]).is_err());
 }
 
 #[test]

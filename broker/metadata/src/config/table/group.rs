@@ -81,6 +81,10 @@ settings! {
     share_session_timeout_ms: i32 = 45000, COUNT, "share.session.timeout.ms",
         "group.share.session.timeout.ms";
 
+    /// the lag up to which a member's state counts as caught up; it is passed on to the members
+    streams_acceptable_recovery_lag: i64 = 10000, Kind::Int(0, i64::MAX),
+        "streams.acceptable.recovery.lag", "group.streams.acceptable.recovery.lag";
+
     /// minimum time between two assignments of the group; members that join or leave in between do
     /// not change the assignment until then
     streams_assignment_interval_ms: i32 = 1000, Kind::Int(0, i32::MAX as i64),
@@ -107,7 +111,19 @@ settings! {
     streams_num_standby_replicas: i32 = 0, Kind::Int(0, i32::MAX as i64),
         "streams.num.standby.replicas", "group.streams.num.standby.replicas";
 
+    /// accepted for compatibility: the assignor moves tasks without warming them up
+    streams_num_warmup_replicas: i32 = 2, Kind::Int(0, i32::MAX as i64),
+        "streams.num.warmup.replicas", "group.streams.num.warmup.replicas";
+
+    /// accepted for compatibility: the assignor ignores the members' tags
+    streams_rack_aware_assignment_tags: String = "", Kind::List,
+        "streams.rack.aware.assignment.tags", "group.streams.rack.aware.assignment.tags";
+
     /// a member is removed if it sends no heartbeat for this long
     streams_session_timeout_ms: i32 = 45000, COUNT,
         "streams.session.timeout.ms", "group.streams.session.timeout.ms";
+
+    /// how often members report the offsets of their tasks
+    streams_task_offset_interval_ms: i32 = 60000, COUNT,
+        "streams.task.offset.interval.ms", "group.streams.task.offset.interval.ms";
 }

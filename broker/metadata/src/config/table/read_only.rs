@@ -135,9 +135,15 @@ settings! {
     /// both are disabled
     delegation_token_secret_key: Secret = "", Kind::Secret, "delegation.token.secret.key";
 
+    /// lets clients delete topics, and the durable queues and streams that have topics of their own
+    delete_topic_enable: bool = true, Kind::Bool, "delete.topic.enable";
+
     /// free space below which producers get a retriable storage error. Below twice this amount, the
     /// broker checks retention immediately
     disk_reserve_bytes: u64 = 67108864, NOT_NEGATIVE, "disk.reserve.bytes";
+
+    /// limit on the records in one Fetch or ShareFetch response; a single batch may be larger
+    fetch_max_bytes: i32 = 57671680, Kind::Int(1024, i32::MAX as i64), "fetch.max.bytes";
 
     /// NAME:PASSWORD of a user that is created if the cluster has no users, for initial access to a
     /// cluster with [authentication](../guides/authentication.md)
@@ -272,6 +278,10 @@ settings! {
     group_share_session_timeout_ms: i32 = 45000, COUNT,
         "group.share.session.timeout.ms";
 
+    /// the lag up to which a member's state counts as caught up; it is passed on to the members
+    group_streams_acceptable_recovery_lag: i64 = 10000, Kind::Int(0, i64::MAX),
+        "group.streams.acceptable.recovery.lag";
+
     /// assignors that streams groups may request; the first is the default
     group_streams_assignors: String = "sticky", Kind::SomeWords(&["sticky"]),
         "group.streams.assignors";
@@ -303,6 +313,10 @@ settings! {
     group_streams_max_standby_replicas: i32 = 2, Kind::Int(0, i32::MAX as i64),
         "group.streams.max.standby.replicas";
 
+    /// upper bound of the number of warm-up replicas, including per-group overrides
+    group_streams_max_warmup_replicas: i32 = 20, Kind::Int(0, i32::MAX as i64),
+        "group.streams.max.warmup.replicas";
+
     /// lower bound of the assignment interval, including per-group overrides
     group_streams_min_assignment_interval_ms: i32 = 0, Kind::Int(0, i32::MAX as i64),
         "group.streams.min.assignment.interval.ms";
@@ -315,13 +329,29 @@ settings! {
     group_streams_min_session_timeout_ms: i32 = 45000, COUNT,
         "group.streams.min.session.timeout.ms";
 
+    /// lower bound of the interval of task offsets, including per-group overrides
+    group_streams_min_task_offset_interval_ms: i32 = 15000, COUNT,
+        "group.streams.min.task.offset.interval.ms";
+
     /// number of other instances that keep a copy of a task's state, so that they can take over
     /// without restoring it
     group_streams_num_standby_replicas: i32 = 0, Kind::Int(0, i32::MAX as i64),
         "group.streams.num.standby.replicas";
 
+    /// accepted for compatibility: the assignor moves tasks without warming them up
+    group_streams_num_warmup_replicas: i32 = 2, Kind::Int(0, i32::MAX as i64),
+        "group.streams.num.warmup.replicas";
+
+    /// accepted for compatibility: the assignor ignores the members' tags
+    group_streams_rack_aware_assignment_tags: String = "", Kind::List,
+        "group.streams.rack.aware.assignment.tags";
+
     /// a member of a streams group is removed if it sends no heartbeat for this long
     group_streams_session_timeout_ms: i32 = 45000, COUNT, "group.streams.session.timeout.ms";
+
+    /// how often members report the offsets of their tasks
+    group_streams_task_offset_interval_ms: i32 = 60000, COUNT,
+        "group.streams.task.offset.interval.ms";
 
     /// closes an HTTP connection that has sent no complete request header or body for this long.
     /// Responses in progress, such as live streams, are not limited
@@ -726,9 +756,17 @@ settings! {
     /// a PEM file with the RSA key and the certificate that sign SNS notifications
     sns_signing_location: String = "", Kind::Text, "sns.signing.location";
 
+    /// size of the receive buffer of clients' sockets; -1: the kernel adapts it to each connection
+    socket_receive_buffer_bytes: i32 = -1, Kind::IntOr(-1, 1, i32::MAX as i64),
+        "socket.receive.buffer.bytes";
+
     /// maximum size of a request
     socket_request_max_bytes: usize = 104857600, Kind::Int(1024, 1 << 30),
         "socket.request.max.bytes";
+
+    /// size of the send buffer of clients' sockets; -1: the kernel adapts it to each connection
+    socket_send_buffer_bytes: i32 = -1, Kind::IntOr(-1, 1, i32::MAX as i64),
+        "socket.send.buffer.bytes";
 
     /// the account in the ARNs and queue URLs of SQS and SNS
     sqs_account: String = "000000000000", Kind::Text, "sqs.account";
