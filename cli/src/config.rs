@@ -73,6 +73,9 @@ fn check(files: &[PathBuf]) -> Result<()> {
         let mut out = std::io::stdout().lock();
         writeln!(out, "{shown}: broker {}", config.broker_id())?;
         print_kafka_lines(config.kafka_lines.iter(), &mut out)?;
+        for warning in warnings(&config) {
+            eprintln!("tidelog: warning: {shown}: {warning}");
+        }
         brokers.push((shown, config));
     }
     let disagreements = cluster::conflicts(&brokers);
@@ -80,6 +83,20 @@ fn check(files: &[PathBuf]) -> Result<()> {
         bail!(disagreements.join("\n"));
     }
     Ok(())
+}
+
+/// Describes valid settings that promise more in Kafka than they do here.
+fn warnings(config: &BrokerConfig) -> Vec<String> {
+    let pairs = config
+        .all()
+        .filter(|(name, value, _)| name.ends_with("replication.factor") && *value == "2");
+    let describe = |(name, ..)| {
+        format!(
+            "with {name}=2, a partition stops when either of its brokers fails, because a write \
+             needs a majority of the replicas; use 3"
+        )
+    };
+    pairs.map(describe).collect()
 }
 
 /// Prints how the lines of a Kafka properties file were translated.

@@ -103,7 +103,12 @@ pub fn check(kind: Kind, value: &str) -> Result<(), String> {
             _ => Err("must be a number above 0".to_owned()),
         },
         Kind::Word(words) if words.contains(&&*value) => Ok(()),
-        Kind::Word(words) => Err(format!("must be {}", words.join(" or "))),
+        Kind::Word(words) => {
+            let shown = words
+                .iter()
+                .map(|word| if word.is_empty() { "empty" } else { word });
+            Err(format!("must be {}", Vec::from_iter(shown).join(" or ")))
+        }
         Kind::Words(_) if value.is_empty() => Ok(()),
         Kind::Words(words) | Kind::SomeWords(words) => {
             let all_known = value.split(',').all(|w| words.contains(&w.trim()));

@@ -174,7 +174,21 @@ struct Librdkafka(Settings);
 impl Librdkafka {
     fn pem(&self, names: [&str; 2]) -> Result<Option<Pem>> {
         let pem = self.get(&names).map(Pem::new);
-        pem.map(Pem::into_absolute).transpose()
+        let Some(pem) = pem.map(Pem::into_absolute).transpose()? else {
+            return Ok(None);
+        };
+        // The key may share its file with the certificate, and even with the CAs.
+        let is_encrypted = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).contains("ENCRYPTED");
+        let Some(bytes) = pem.load().ok().filter(is_encrypted) else {
+            return Ok(Some(pem));
+        };
+        let passwords = Passwords {
+            store: "",
+            key: self.get(&["ssl.key.password"]),
+        };
+        let store = Store::read(StoreKind::Pem, &bytes, passwords).map_err(Error::msg);
+        let store = store.with_context(|| format!("decrypt {} with ssl.key.password", names[1]))?;
+        Ok(Some(Pem::new(store.to_pem())))
     }
 }
 

@@ -7,6 +7,7 @@ use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
 use des::TdesEde3;
+use md5::{Digest as _, Md5};
 use rc2::Rc2;
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA384, SHA512};
 use ring::pbkdf2;
@@ -43,9 +44,38 @@ pub enum Purpose {
 /// # Errors
 /// Fails if the password is wrong or the algorithm is unsupported.
 pub fn decrypt(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>, String> {
-    let plain = decrypt_bytes(algorithm, data, password)?;
+    checked(&decrypt_bytes(algorithm, data, password)?)
+}
+
+/// Decrypts a key in OpenSSL's traditional PEM format. `info` is the value of its `DEK-Info` header.
+///
+/// # Errors
+/// Fails if the password is wrong or the algorithm is unsupported.
+pub fn decrypt_traditional(info: &str, data: &[u8], password: &str) -> Result<Vec<u8>, String> {
+    let (name, hex) = info.split_once(',').ok_or(CORRUPT)?;
+    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    let iv: Vec<u8> = (0..hex.len())
+        .step_by(2)
+        .map(byte)
+        .collect::<Option<_>>()
+        .ok_or(CORRUPT)?;
+    // This is `EVP_BytesToKey` with one iteration.
+    let input = [password.as_bytes(), iv.get(..8).ok_or(CORRUPT)?].concat();
+    let mut key = Md5::digest(&input).to_vec();
+    key.extend(Md5::digest([&key[..], &input].concat()));
+    let plain = match name {
+        "DES-EDE3-CBC" => cbc::<TdesEde3>(&key[..24], &iv, data),
+        "AES-128-CBC" => cbc::<Aes128>(&key[..16], &iv, data),
+        "AES-192-CBC" => cbc::<Aes192>(&key[..24], &iv, data),
+        "AES-256-CBC" => cbc::<Aes256>(&key, &iv, data),
+        _ => Err(UNSUPPORTED.to_owned()),
+    };
+    checked(&plain?)
+}
+
+fn checked(plain: &[u8]) -> Result<Vec<u8>, String> {
     // One in 256 wrong passwords yields valid padding, so check the structure too.
-    match ber::normalize(&plain) {
+    match ber::normalize(plain) {
         Some((der, [])) => Ok(der),
         _ => Err(WRONG_PASSWORD.to_owned()),
     }

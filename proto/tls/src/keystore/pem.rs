@@ -13,6 +13,8 @@ const DASHES: &str = "-----";
 pub struct Block<'a> {
     pub label: &'a str,
     pub der: Vec<u8>,
+    /// The header `DEK-Info` of a key in OpenSSL's traditional encryption.
+    pub encryption: Option<&'a str>,
 }
 
 pub fn is_pem(bytes: &[u8]) -> bool {
@@ -37,16 +39,17 @@ pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
         rest = ends
             .and_then(|after| after.strip_prefix(DASHES))
             .ok_or_else(|| format!("-----BEGIN {label}----- is closed with a different label"))?;
-        if body.contains("Proc-Type:") {
-            return Err(format!(
-                "{label} uses legacy PEM encryption: convert it with `openssl pkcs8 -topk8 -in \
-                 OLD -out NEW`"
-            ));
-        }
-        let body: String = body.split_ascii_whitespace().collect();
+        let headed = body.split_once("DEK-Info:").map(|(_, rest)| rest);
+        let mut words = headed.unwrap_or(body).split_ascii_whitespace();
+        let encryption = headed.and_then(|_| words.next());
+        let body: String = words.collect();
         let der = BASE64.decode(body);
         let der = der.map_err(|error| format!("{label} is corrupt: {error}"))?;
-        blocks.push(Block { label, der });
+        blocks.push(Block {
+            label,
+            der,
+            encryption,
+        });
     }
     Ok(blocks)
 }
@@ -73,7 +76,7 @@ mod tests {
                 text += &format!("-----BEGIN A KEY-----{end}{body}{end}-----END A KEY-----{between}");
             }
             let read = super::blocks(&text).expect("PEM");
-            let expected = blocks.into_iter().map(|der| Block { label: "A KEY", der });
+            let expected = blocks.into_iter().map(|der| Block { label: "A KEY", der, encryption: None });
             prop_assert_eq!(read, expected.collect::<Vec<_>>());
         }
 

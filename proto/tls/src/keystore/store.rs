@@ -94,7 +94,19 @@ impl Store {
     fn of_pem(bytes: &[u8], password: &str) -> Result<Store, String> {
         let mut store = Store::default();
         let text = String::from_utf8_lossy(bytes);
-        for pem::Block { label, der } in pem::blocks(&text)? {
+        for pem::Block {
+            label,
+            der,
+            encryption,
+        } in pem::blocks(&text)?
+        {
+            let der = match encryption {
+                None => der,
+                Some(_) if password.is_empty() => {
+                    return Err("the key is encrypted, but no password is set".to_owned());
+                }
+                Some(info) => super::cipher::decrypt_traditional(info, &der, password)?,
+            };
             match label {
                 "CERTIFICATE" | "X509 CERTIFICATE" => store.add_certificate(der),
                 "PRIVATE KEY" => store.add_pkcs8(der),

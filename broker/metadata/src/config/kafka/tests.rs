@@ -155,6 +155,10 @@ fn a_controller_only_file_is_rejected() {
 fn settings_that_are_dangerous_to_ignore_are_rejected() {
     for (line, reason) in [
         (
+            "authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer",
+            "must be empty or",
+        ),
+        (
             "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI",
             "Kerberos (GSSAPI) is not supported",
         ),

@@ -224,7 +224,7 @@ impl UserBody {
                 let bytes = STANDARD.decode(hash);
                 let bytes =
                     bytes.map_err(|_| ApiError::invalid("'password_hash' must be in Base64"))?;
-                let hash = PasswordHash::parse(self.algorithm()?, &bytes);
+                let hash = PasswordHash::parse(self.algorithm(bytes.len())?, &bytes);
                 hash.map(PasswordChange::Hash)
                     .map_err(|error| ApiError::invalid(error.to_string()))
             }
@@ -234,8 +234,10 @@ impl UserBody {
         }
     }
 
-    fn algorithm(&self) -> Result<HashAlgorithm, ApiError> {
+    fn algorithm(&self, hash_bytes: usize) -> Result<HashAlgorithm, ApiError> {
         match self.hashing_algorithm.as_deref() {
+            // RabbitMQ before 3.6 names no algorithm. Its hashes have a salt and an MD5 digest.
+            None if hash_bytes == 4 + 16 => Ok(HashAlgorithm::Md5),
             None | Some("" | "rabbit_password_hashing_sha256") => Ok(HashAlgorithm::Sha256),
             Some("rabbit_password_hashing_sha512") => Ok(HashAlgorithm::Sha512),
             Some("rabbit_password_hashing_md5") => Ok(HashAlgorithm::Md5),
