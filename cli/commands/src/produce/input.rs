@@ -1,6 +1,6 @@
 //! Reads ahead, in blocks of whole lines.
 
-use super::line_ends::LineEnds;
+use super::line_ends::{Content, LineEnds};
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use std::fmt;
@@ -35,14 +35,14 @@ pub struct Block {
     pub read_bytes: u64,
 }
 
-/// Reads until the end of the input or until the receiver is dropped. Unless `raw`, converts UTF-16
+/// Reads until the end of the input or until the receiver is dropped. Unless it is raw, converts UTF-16
 /// to UTF-8, strips a byte-order mark, and ends lines at carriage returns if there is no line feed.
 ///
 /// # Errors
 /// Fails if the input cannot be read or a line is invalid. Earlier blocks have been sent by then.
-pub fn read_blocks(input: impl Read, raw: bool, blocks: &mpsc::Sender<Block>) -> Result<()> {
-    let mut decoded = Decoded::open(input, raw)?;
-    let mut line_ends = LineEnds::new(raw);
+pub fn read_blocks(input: impl Read, content: Content, blocks: &mpsc::Sender<Block>) -> Result<()> {
+    let mut decoded = Decoded::open(input, content == Content::Raw)?;
+    let mut line_ends = LineEnds::new(content);
     let mut buffer = BytesMut::new();
     loop {
         let filled = buffer.len();
@@ -187,7 +187,7 @@ pub mod tests {
         for piece in 1..12 {
             let text = b"one\n\ntwo three\nlast without end".to_vec();
             let (sender, mut receiver) = mpsc::channel(64);
-            read_blocks(ChunkedReader(text.clone(), piece), false, &sender).unwrap();
+            read_blocks(ChunkedReader(text.clone(), piece), Content::Text, &sender).unwrap();
             drop(sender);
             let mut all = Vec::new();
             while let Ok(block) = receiver.try_recv() {

@@ -189,6 +189,7 @@ mod tests {
     use super::*;
     use crate::produce::input::read_blocks;
     use crate::produce::input::tests::ChunkedReader;
+    use crate::produce::line_ends::Content;
     use proptest::prelude::*;
     use tokio::sync::mpsc;
 
@@ -201,7 +202,11 @@ mod tests {
         let (sender, mut receiver) = mpsc::channel(1 << 16);
         let done = read_blocks(
             ChunkedReader(input.to_vec(), chunk_bytes),
-            line_format.raw,
+            if line_format.raw {
+                Content::Raw
+            } else {
+                Content::Text
+            },
             &sender,
         );
         drop(sender);

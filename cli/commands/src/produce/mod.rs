@@ -28,6 +28,7 @@ use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
 use encode::{Encoder, SchemaOptions};
 use input::LINE_BYTES_MAX;
+use line_ends::Content;
 use line_set::LineSet;
 use lines::{Layout, LineFormat};
 use new_topic::MissingTopic;
@@ -220,6 +221,19 @@ impl Produce {
         let flushed = run.flush(&mut interrupts, &mut is_interrupted).await;
         run.end(sent.and(flushed), is_interrupted)?;
         Ok(is_interrupted)
+    }
+
+    fn content(&self) -> Content {
+        match self.input {
+            _ if self.raw => Content::Raw,
+            Input::Json => Content::Json,
+            // A key of plain text could have unmatched brackets.
+            Input::Lines if self.key_separator.is_some() && !self.schemas.has_key_schema() => {
+                Content::Text
+            }
+            Input::Lines if self.schemas.has_value_schema() => Content::Json,
+            Input::Lines => Content::Text,
+        }
     }
 
     /// Describes a conflict between options, if there is one.
