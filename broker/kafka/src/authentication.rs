@@ -94,13 +94,19 @@ async fn run_exchange(
             Err(error) => return Err(error.to_string()),
         };
         let written = if auth.is_raw() {
-            let challenge =
-                match process_sasl_message(&clients.broker, session, connection, &frame).await {
-                    SaslOutcome::Challenge(challenge)
-                    | SaslOutcome::Authenticated(challenge, _) => challenge,
-                    // Raw frames cannot carry an error.
-                    SaslOutcome::Rejected(_) | SaslOutcome::Unexpected => return Ok(None),
-                };
+            let challenge = match process_sasl_message(&clients.broker, session, connection, &frame)
+                .await
+            {
+                // GSSAPI has no final message, and its client would take an empty one for a response.
+                SaslOutcome::Authenticated(..) if auth.mechanism() == Some(Mechanism::Gssapi) => {
+                    return Ok(auth.principal().cloned());
+                }
+                SaslOutcome::Challenge(challenge) | SaslOutcome::Authenticated(challenge, _) => {
+                    challenge
+                }
+                // Raw frames cannot carry an error.
+                SaslOutcome::Rejected(_) | SaslOutcome::Unexpected => return Ok(None),
+            };
             let length = u32::try_from(challenge.len()).unwrap_or(0).to_be_bytes();
             write.write_all(&[&length, &*challenge].concat()).await
         } else {
@@ -188,6 +194,7 @@ pub async fn process_sasl_message(
                 .delegation_token_secret_key
                 .reveal(),
             oauth_validator: sasl.bearers.as_ref(),
+            kerberos: sasl.kerberos.as_ref(),
         };
         match exchange.next(&auth_context, message).await {
             Step::Challenge(challenge) => {

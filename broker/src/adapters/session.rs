@@ -93,6 +93,9 @@ impl AdapterSession {
         // A wrong secret is checked as a password too, so it takes as long as an unknown user.
         let outcome = match by_key {
             Some(proof) => Ok(proof),
+            None if mechanism.uses_password() && !accepts_passwords => {
+                Err("the listener offers only GSSAPI, which is for Kafka clients".to_owned())
+            }
             None => self.verify(sasl, mechanism, message.as_bytes()).await,
         };
         let proof = self
@@ -184,6 +187,7 @@ impl AdapterSession {
             passwords: &self.broker.passwords,
             token_secret: "",
             oauth_validator: sasl.bearers.as_ref(),
+            kerberos: None,
         };
         let mut exchange = Exchange::new(mechanism);
         match exchange.next(&context, message).await {

@@ -135,6 +135,7 @@ impl FrontEnd {
             passwords: &broker.passwords,
             token_secret: "",
             oauth_validator: None,
+            kerberos: None,
         };
         let message = format!("\0{}\0{password}", user.name);
         let mut exchange = Exchange::new(Mechanism::Plain);

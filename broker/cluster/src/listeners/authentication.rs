@@ -3,11 +3,12 @@
 //! A session can have a limited lifetime. Before it expires, the client re-authenticates on the
 //! same connection (KIP-368), as the same user and with the same mechanism.
 
+use crate::security::kerberos::Acceptor;
 use crate::security::oauth::TokenValidator;
 use crate::security::sasl::{AuthSuccess, Exchange};
 use parking_lot::Mutex;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::config::Mechanism;
@@ -26,6 +27,8 @@ pub struct SaslListener {
     pub settings: SaslSettings,
     /// Validates OAUTHBEARER tokens, if the listener accepts them.
     pub bearers: Option<TokenValidator>,
+    /// Verifies Kerberos tickets, if the listener accepts them.
+    pub kerberos: Option<Arc<Acceptor>>,
     pub accepted: AtomicU64,
     pub reauthenticated: AtomicU64,
     pub rejected: AtomicU64,
@@ -42,10 +45,15 @@ impl SaslListener {
         let settings = config.sasl_settings(listener)?;
         let accepts_tokens = settings.mechanisms.contains(&Mechanism::OAuthBearer);
         let bearers = accepts_tokens.then(|| TokenValidator::of(config, listener));
+        let kerberos = settings.mechanisms.contains(&Mechanism::Gssapi).then(|| {
+            Acceptor::new(config.kerberos_settings(listener)?)
+                .map_err(|reason| config.invalid_keytab(listener, reason))
+        });
         Ok(SaslListener {
             listener: listener.to_owned(),
             settings,
             bearers: bearers.transpose()?.flatten(),
+            kerberos: kerberos.transpose()?.map(Arc::new),
             accepted: AtomicU64::new(0),
             reauthenticated: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
@@ -179,6 +187,11 @@ impl AuthState {
                  re-authentication of mechanism '{before}'"
             )
         })
+    }
+
+    /// The mechanism with which the client has authenticated.
+    pub fn mechanism(&self) -> Option<Mechanism> {
+        Some(self.authenticated.get()?.mechanism)
     }
 
     /// The authenticated principal.

@@ -1,6 +1,7 @@
 //! Authentication and authorization.
 //!
-//! [`sasl`] runs the SASL mechanisms, [`oauth`] validates bearer tokens, and [`tokens`] and
+//! [`sasl`] runs the SASL mechanisms, [`oauth`] validates bearer tokens and [`kerberos`] tickets,
+//! and [`tokens`] and
 //! [`access_keys`] derive the secrets of delegation tokens and access keys. [`sealing`]
 //! encrypts the secrets that the metadata must contain.
 //! The principal of a client certificate is derived from its subject by
@@ -12,6 +13,7 @@
 
 pub mod access_keys;
 mod authorizer;
+pub mod kerberos;
 pub mod oauth;
 pub mod sasl;
 pub mod sealing;

@@ -13,14 +13,17 @@ pub enum Mechanism {
     ScramSha512,
     /// RFC 7628: a token signed by a trusted issuer.
     OAuthBearer,
+    /// RFC 4752: a Kerberos ticket.
+    Gssapi,
 }
 
 impl Mechanism {
-    pub const ALL: [Mechanism; 4] = [
+    pub const ALL: [Mechanism; 5] = [
         Mechanism::Plain,
         Mechanism::ScramSha256,
         Mechanism::ScramSha512,
         Mechanism::OAuthBearer,
+        Mechanism::Gssapi,
     ];
 
     /// Looks up a mechanism by its registered name.
@@ -34,12 +37,16 @@ impl Mechanism {
             Mechanism::ScramSha256 => "SCRAM-SHA-256",
             Mechanism::ScramSha512 => "SCRAM-SHA-512",
             Mechanism::OAuthBearer => "OAUTHBEARER",
+            Mechanism::Gssapi => "GSSAPI",
         }
     }
 
     /// Whether the mechanism verifies the passwords of this cluster's users.
     pub fn uses_password(self) -> bool {
-        self != Mechanism::OAuthBearer
+        matches!(
+            self,
+            Mechanism::Plain | Mechanism::ScramSha256 | Mechanism::ScramSha512
+        )
     }
 }
 

@@ -17,6 +17,10 @@ const SETTINGS: &[&str] = &[
     "max.connection.creation.rate",
     "max.connections",
     "sasl.enabled.mechanisms",
+    "sasl.kerberos.keytab",
+    "sasl.kerberos.principal",
+    "sasl.kerberos.principal.to.local.rules",
+    "sasl.kerberos.service.name",
     "sasl.oauthbearer.clock.skew.seconds",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",
@@ -92,9 +96,11 @@ pub fn find(name: &str) -> Option<(String, &'static Setting)> {
     let (listener, setting) = SETTINGS.iter().find_map(|setting| {
         let listener = rest.strip_suffix(setting)?.strip_suffix('.')?;
         // Kafka files may have the mechanism between the listener and the setting.
-        let without_mechanism = listener.strip_suffix(".oauthbearer");
-        let without_mechanism =
-            without_mechanism.filter(|_| setting.starts_with("sasl.oauthbearer."));
+        let without_mechanism = match setting.split('.').nth(1) {
+            Some("oauthbearer") => listener.strip_suffix(".oauthbearer"),
+            Some("kerberos") => listener.strip_suffix(".gssapi"),
+            _ => None,
+        };
         Some((without_mechanism.unwrap_or(listener), setting))
     })?;
     Some((name_of(listener, setting), broker_setting(setting)?))

@@ -1,8 +1,8 @@
 //! Maps a certificate's subject to a user name by Kafka's `ssl.principal.mapping.rules`. The
 //! results must match Kafka's exactly, because ACLs and quotas refer to them.
 
-use super::java_pattern;
-use fancy_regex::{Captures, Regex};
+use super::java_replacement::{LetterCase, Part, compile, parse_replacement, replace};
+use fancy_regex::Regex;
 use std::sync::Arc;
 
 /// A list of mapping rules. The first that matches applies.
@@ -20,21 +20,6 @@ enum MappingRule {
         replacement: Vec<Part>,
         case: LetterCase,
     },
-}
-
-/// A part of a replacement.
-#[derive(Debug)]
-enum Part {
-    Literal(char),
-    /// The text that the group with this number has matched.
-    Group(usize),
-}
-
-#[derive(Debug, Clone, Copy)]
-enum LetterCase {
-    Unchanged,
-    Lower,
-    Upper,
 }
 
 /// Keeps subjects unchanged.
@@ -93,21 +78,14 @@ impl MappingRule {
         let (pattern, replacement, rest) = parts.ok_or_else(|| {
             format!("invalid rule \"{text}\": write DEFAULT or RULE:PATTERN/REPLACEMENT/")
         })?;
-        let (case, rest) = match rest.as_bytes().first() {
-            Some(b'L') => (LetterCase::Lower, &rest[1..]),
-            Some(b'U') => (LetterCase::Upper, &rest[1..]),
-            _ => (LetterCase::Unchanged, rest),
-        };
-        let invalid = |reason| format!("invalid pattern \"{pattern}\": {reason}");
-        let translated = java_pattern::translate(pattern).map_err(invalid)?;
-        let compile = |text: &str| Regex::new(text).map_err(|error| invalid(error.to_string()));
-        let pattern = compile(&translated)?;
+        let (case, rest) = LetterCase::parse(rest);
+        let (pattern, whole) = (compile(pattern, false)?, compile(pattern, true)?);
         let parts = parse_replacement(replacement, &pattern);
         let rule = MappingRule::Replace {
             replacement: parts
                 .map_err(|reason| format!("the replacement \"{replacement}\" {reason}"))?,
-            whole: Box::new(compile(&format!("\\A(?:{translated})\\z"))?),
-            pattern: Box::new(pattern),
+            whole,
+            pattern,
             case,
         };
         Ok((rule, rest))
@@ -126,12 +104,7 @@ impl MappingRule {
         if !whole.is_match(name)? {
             return Ok(None);
         }
-        let user = replace_all(pattern, name, replacement)?;
-        Ok(Some(match case {
-            LetterCase::Unchanged => user,
-            LetterCase::Lower => user.to_lowercase(),
-            LetterCase::Upper => user.to_uppercase(),
-        }))
+        Ok(Some(case.apply(replace(pattern, name, replacement, true)?)))
     }
 }
 
@@ -144,84 +117,6 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
         is_end
     })?;
     Some((&text[..slash], &text[slash + 1..]))
-}
-
-/// Replaces all matches as Java does: an empty match may follow directly after a match.
-fn replace_all(pattern: &Regex, text: &str, replacement: &[Part]) -> fancy_regex::Result<String> {
-    let mut replaced = String::new();
-    let (mut copied, mut from) = (0, 0);
-    while let Some(captures) = pattern.captures_from_pos(text, from)? {
-        let Some(found) = captures.get(0) else { break };
-        replaced.push_str(&text[copied..found.start()]);
-        expand(replacement, &captures, &mut replaced);
-        copied = found.end();
-        from = found.end();
-        if found.range().is_empty() {
-            match text[from..].chars().next() {
-                Some(next) => from += next.len_utf8(),
-                None => break,
-            }
-        }
-    }
-    replaced.push_str(&text[copied..]);
-    Ok(replaced)
-}
-
-fn expand(replacement: &[Part], groups: &Captures<'_, str>, into: &mut String) {
-    for part in replacement {
-        match part {
-            Part::Literal(c) => into.push(*c),
-            Part::Group(number) => into.extend(groups.get(*number).map(|group| group.as_str())),
-        }
-    }
-}
-
-/// `$1` and `${name}` stand for groups, and a backslash makes the next character a literal.
-///
-/// # Errors
-/// Fails for references on which Kafka fails when it applies the rule. Treating them as text would
-/// map all certificates to one user.
-fn parse_replacement(replacement: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
-    let mut parts = Vec::new();
-    let mut chars = replacement.chars();
-    while let Some(next) = chars.next() {
-        parts.push(match next {
-            '\\' => Part::Literal(chars.next().unwrap_or(next)),
-            '$' => {
-                let (part, rest) = parse_reference(chars.as_str(), pattern)?;
-                chars = rest.chars();
-                part
-            }
-            other => Part::Literal(other),
-        });
-    }
-    Ok(parts)
-}
-
-/// Parses the text after a `$`, and returns what follows the reference.
-fn parse_reference<'a>(text: &'a str, pattern: &Regex) -> Result<(Part, &'a str), String> {
-    if let Some((name, rest)) = text.strip_prefix('{').and_then(|t| t.split_once('}')) {
-        let number = pattern.capture_names().position(|own| own == Some(name));
-        let number = number.ok_or(format!("refers to {name}, but no group has that name"))?;
-        return Ok((Part::Group(number), rest));
-    }
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    if digits == 0 {
-        return Err("has a $ without a group: write $1, ${name}, or \\$ for the sign".to_owned());
-    }
-    // A reference takes as many digits as still name a group.
-    let group = (1..=digits).rev().find_map(|digits| {
-        let number: usize = text[..digits].parse().ok()?;
-        (number < pattern.captures_len()).then_some((Part::Group(number), &text[digits..]))
-    });
-    match group {
-        Some(group) => Ok(group),
-        None if pattern.captures_len() == 1 => {
-            Err("refers to a group, but the pattern has none".to_owned())
-        }
-        // Kafka treats a number beyond the pattern's groups as text.
-        None => Ok((Part::Literal('$'), text)),
-    }
 }
 
 #[cfg(test)]

@@ -46,6 +46,9 @@ impl BrokerConfig {
                  sasl.oauthbearer.jwks.endpoint.url";
             return Err(self.invalid_setting(&setting, reason.to_owned()));
         }
+        if mechanisms.contains(&Mechanism::Gssapi) {
+            self.kerberos_settings(listener)?;
+        }
         Ok(SaslSettings {
             mechanisms,
             receive_bytes_max: usize::try_from(number(RECEIVE_SIZE)).unwrap_or(usize::MAX),
@@ -122,11 +125,6 @@ fn all_names() -> String {
 }
 
 fn unknown(name: &str) -> String {
-    if name == "GSSAPI" {
-        return "Kerberos (GSSAPI) is not supported: use SCRAM-SHA-512 with users stored in the \
-             cluster, or OAUTHBEARER with tokens from your identity provider"
-            .to_owned();
-    }
     format!(
         "unsupported mechanism {name}, expected any of {}",
         all_names()
@@ -273,7 +271,7 @@ mod tests {
         for (set, parts) in [
             (
                 "sasl.enabled.mechanisms=GSSAPI",
-                ["Kerberos (GSSAPI) is not supported", "use SCRAM-SHA-512"],
+                ["GSSAPI needs", "sasl.kerberos.keytab"],
             ),
             (
                 "listener.name.other.sasl.enabled.mechanisms=SCRAM",

@@ -4,9 +4,10 @@
 //! else the error names the cause and the remedy. Trailing whitespace is left to each format,
 //! because it is part of a password but not of a PEM line.
 //!
-//! [`encoding`] detects and decodes a stream, and [`properties`] parses Java's format.
+//! [`encoding`] detects and decodes a stream, and [`properties`] and [`jaas`] parse Java's formats.
 
 pub mod encoding;
+pub mod jaas;
 pub mod properties;
 
 use bytes::BytesMut;

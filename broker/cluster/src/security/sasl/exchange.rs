@@ -2,6 +2,7 @@
 
 use super::scram::{Challenge, ClientFirst};
 use super::{Passwords, oauth, plain};
+use crate::security::kerberos;
 use crate::security::oauth::{TokenIdentity, TokenValidator};
 use crate::security::tokens;
 use async_recursion::async_recursion as boxed;
@@ -21,6 +22,8 @@ pub struct AuthContext<'a> {
     pub token_secret: &'a str,
     /// The OAuth token validator. If `None`, all bearer tokens are rejected.
     pub oauth_validator: Option<&'a TokenValidator>,
+    /// If `None`, all Kerberos tickets are rejected.
+    pub kerberos: Option<&'a Arc<kerberos::Acceptor>>,
 }
 
 /// One authentication attempt, starting after the mechanism has been chosen.
@@ -38,6 +41,8 @@ enum Stage {
     /// Waiting for the client's proof. Holds the requested user name and, if the user exists, the
     /// credential's owner.
     Scram(Challenge, String, Option<CredentialOwner>),
+    /// The client's ticket is valid, and the negotiation of the security layer has begun.
+    Kerberos(Box<kerberos::Login>),
     /// The broker has reported an invalid token and waits for the client's final message.
     Failing(AuthFailure),
     Finished,
@@ -120,10 +125,26 @@ impl Exchange {
         let access = &context.image.access;
         self.access.get_or_insert_with(|| access.clone());
         match std::mem::replace(&mut self.stage, Stage::Finished) {
-            Stage::First => match (self.mechanism, self.mechanism.hash()) {
-                (_, Some(hash)) => self.scram(context, message, hash).await,
-                (Mechanism::Plain, _) => authenticate_plain(context, message).await,
-                _ => self.authenticate_bearer(context, message).await,
+            Stage::First => match self.mechanism {
+                Mechanism::Plain => authenticate_plain(context, message).await,
+                Mechanism::ScramSha256 => self.scram(context, message, ScramHash::Sha256).await,
+                Mechanism::ScramSha512 => self.scram(context, message, ScramHash::Sha512).await,
+                Mechanism::OAuthBearer => self.authenticate_bearer(context, message).await,
+                Mechanism::Gssapi => self.accept_ticket(context, message).await,
+            },
+            Stage::Kerberos(mut login) => match login.respond(message) {
+                Ok(Some(challenge)) => {
+                    self.stage = Stage::Kerberos(login);
+                    Step::Challenge(challenge)
+                }
+                // As in Kafka, the connection outlives the ticket.
+                Ok(None) => Step::Authenticated(AuthSuccess {
+                    user: login.user().to_owned(),
+                    expires_at_ms: None,
+                    by_token: false,
+                    response: Vec::new(),
+                }),
+                Err(reason) => failed(login.user(), reason),
             },
             Stage::Scram(challenge, user, owner) => match (challenge.verify(message), owner) {
                 (Ok(server_final), Some(owner)) => Step::Authenticated(AuthSuccess {
@@ -170,6 +191,19 @@ impl Exchange {
         let (challenge, server_first) = first.challenge(credential, hash, &nonce);
         self.stage = Stage::Scram(challenge, user, owner);
         Step::Challenge(server_first.into_bytes())
+    }
+
+    async fn accept_ticket(&mut self, context: &AuthContext<'_>, message: &[u8]) -> Step {
+        let Some(acceptor) = context.kerberos else {
+            return failed("", "Kerberos is not configured");
+        };
+        match acceptor.clone().accept(message).await {
+            Ok((login, challenge)) => {
+                self.stage = Stage::Kerberos(Box::new(login));
+                Step::Challenge(challenge)
+            }
+            Err(reason) => failed("", reason),
+        }
     }
 
     async fn authenticate_bearer(&mut self, context: &AuthContext<'_>, message: &[u8]) -> Step {

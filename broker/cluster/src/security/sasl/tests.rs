@@ -41,6 +41,7 @@ async fn next(exchange: &mut Exchange, passwords: &Passwords, message: &[u8]) ->
         passwords,
         token_secret: "",
         oauth_validator: None,
+        kerberos: None,
     };
     exchange.next(&context, message).await
 }

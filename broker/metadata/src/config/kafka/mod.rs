@@ -143,6 +143,9 @@ fn translate_setting(name: &str, values: &Values, members: &Members<'_>) -> Tran
     if let Some(translation) = members.translate(name) {
         return translation;
     }
+    if let Some(prefix) = name.strip_suffix(names::KERBEROS_JAAS) {
+        return translate_kerberos_login(prefix, value);
+    }
     // In Kafka, this setting holds users and passwords, or the broker's own inter-broker
     // credentials.
     if name.ends_with(names::JAAS) && value.contains(" user_") {
@@ -164,6 +167,25 @@ fn translate_setting(name: &str, values: &Values, members: &Members<'_>) -> Tran
         None if name == super::CORDONED => Translation::Ignored,
         None if find_setting(name).is_some() => Translation::single(name, value),
         None => names::intended_name(name).map_or(Translation::Ignored, Translation::Misspelled),
+    }
+}
+
+/// Takes the keytab and the principal from the JAAS configuration of the listener with this prefix.
+fn translate_kerberos_login(prefix: &str, value: &str) -> Translation {
+    const KEYTAB: &str = "sasl.kerberos.keytab";
+    if let Some(reason) = non_literal_reason(value, KEYTAB) {
+        return Translation::rejected(reason, Some(KEYTAB));
+    }
+    let mut options = tidelog_values::text::jaas::options(value);
+    let settings = [("keyTab", KEYTAB), ("principal", "sasl.kerberos.principal")]
+        .into_iter()
+        .filter_map(|(option, setting)| {
+            let (name, _) = find_setting(&format!("{prefix}{setting}"))?;
+            Some((name, options.remove(option).filter(|value| value != "*")?))
+        });
+    match Vec::from_iter(settings) {
+        settings if settings.is_empty() => Translation::Ignored,
+        settings => Translation::Settings(settings),
     }
 }
 

@@ -21,14 +21,14 @@ use Counterpart::{Always, Named, Unsupported};
 
 const NO_PEER_SASL: &str =
     "brokers do not use SASL with each other; they connect through peer.listener";
-const NO_KERBEROS: &str =
-    "Kerberos is not supported: remove this setting, and see sasl.enabled.mechanisms";
+
 /// The remedy for a JAAS configuration that contains users, whatever its prefix.
 pub const USERS: &str = "users are stored in the cluster's metadata, not in settings: create the first with \
      first.user=NAME:PASSWORD and the others with `tidelog user` or kafka-configs.sh, and \
      remove this setting";
 /// The suffix of the names of JAAS settings.
 pub const JAAS: &str = "sasl.jaas.config";
+pub const KERBEROS_JAAS: &str = "gssapi.sasl.jaas.config";
 const NO_POLICIES: &str = "policy classes are not supported, so the policy would not be enforced: remove this \
      setting if that is acceptable";
 const NO_CALLBACK: &str = "quota callback classes are not supported: remove this setting, and set quotas for users \
@@ -123,8 +123,9 @@ pub fn remedy_for(name: &str) -> Option<String> {
         Some(Always(reason)) => format!("remove it: {reason}"),
         Some(Unsupported(_, reason)) => reason.to_owned(),
         None if broker_setting(name).is_some() => return None,
+        None if name.ends_with(KERBEROS_JAAS) => "use sasl.kerberos.keytab instead".to_owned(),
         None if name.ends_with(JAAS) => USERS.to_owned(),
-        None if starts_with_any(&["sasl.kerberos."]) => NO_KERBEROS.to_owned(),
+
         None if starts_with_any(&["controller.", "sasl.", "zookeeper."]) => {
             "this Kafka setting is not needed: remove it".to_owned()
         }

@@ -160,7 +160,7 @@ fn settings_that_are_dangerous_to_ignore_are_rejected() {
         ),
         (
             "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI",
-            "Kerberos (GSSAPI) is not supported",
+            "set sasl.kerberos.keytab",
         ),
         (
             "listener.name.in.plain.sasl.jaas.config=x required user_ann=\"secret\";",
@@ -301,4 +301,16 @@ fn controller_tls_becomes_peer_tls() {
     assert!(config.tls_of_peers().is_ok());
     let config = load(file, &["peer.tls=accept"]).expect("valid");
     assert_eq!(config.peer_tls(), PeerTls::Accept);
+}
+
+#[test]
+fn the_keytab_is_taken_from_a_listeners_jaas_configuration() {
+    let text = "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI\n\
+                sasl.kerberos.kinit.cmd=/usr/bin/kinit\n\
+                listener.name.sasl_plaintext.gssapi.sasl.jaas.config=a.Krb5LoginModule required \
+                useKeyTab=true keyTab=\"/etc/a b.keytab\" principal=\"broker/host@R\";";
+    let config = load(text, &[]).expect("accepted");
+    let settings = config.kerberos_settings("SASL_PLAINTEXT").expect("valid");
+    assert_eq!(settings.keytab.to_str(), Some("/etc/a b.keytab"));
+    assert_eq!(settings.service, "broker/host@R");
 }

@@ -704,6 +704,22 @@ settings! {
     sasl_enabled_mechanisms: String = "SCRAM-SHA-256,SCRAM-SHA-512", Kind::List,
         "sasl.enabled.mechanisms";
 
+    /// file with the broker's [Kerberos](../guides/kerberos.md) keys; a replaced file takes effect
+    /// at the next login
+    sasl_kerberos_keytab: String = "", Kind::Text, "sasl.kerberos.keytab";
+
+    /// the only principal of the keytab for which tickets are accepted; empty: all of
+    /// `sasl.kerberos.service.name`
+    sasl_kerberos_principal: String = "", Kind::Text, "sasl.kerberos.principal";
+
+    /// [rules](../guides/kerberos.md#map-principals-to-users) that turn a client's Kerberos
+    /// principal into a user name
+    sasl_kerberos_principal_to_local_rules: String = "DEFAULT", Kind::List,
+        "sasl.kerberos.principal.to.local.rules";
+
+    /// the service in the broker's Kerberos principal, `SERVICE/HOST@REALM`
+    sasl_kerberos_service_name: String = "kafka", Kind::Text, "sasl.kerberos.service.name";
+
     /// allowed clock skew between the token issuer and this broker
     sasl_oauthbearer_clock_skew_seconds: i64 = 30, Kind::Int(0, i32::MAX as i64),
         "sasl.oauthbearer.clock.skew.seconds";

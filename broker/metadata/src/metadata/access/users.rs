@@ -27,7 +27,7 @@ impl Mechanism {
         match self {
             Mechanism::ScramSha256 => Some(ScramHash::Sha256),
             Mechanism::ScramSha512 => Some(ScramHash::Sha512),
-            Mechanism::Plain | Mechanism::OAuthBearer => None,
+            Mechanism::Plain | Mechanism::OAuthBearer | Mechanism::Gssapi => None,
         }
     }
 }
