@@ -39,6 +39,25 @@ fn text(path: &Path) -> Result<&str> {
     path.to_str().context("a path in UTF-8")
 }
 
+#[test]
+fn the_check_warns_of_two_replicas() -> Result<()> {
+    let dir = TempDir::with_prefix("tidelog-from-kafka-")?;
+    let file = dir.path().join("server.properties");
+    for replicas in 1..=3 {
+        let broker = server_properties(&Broker::new(1, dir.path(), [9092, 9093, 9094]));
+        fs::write(
+            &file,
+            format!("{broker}default.replication.factor={replicas}\n"),
+        )?;
+        let (is_valid, _, stderr) = run(&["config", "check", text(&file)?])?;
+        ensure!(
+            is_valid && stderr.contains("a majority") == (replicas == 2),
+            "{stderr}"
+        );
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_config_file_starts_a_working_broker() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-from-kafka-")?;

@@ -333,6 +333,36 @@ mod tests {
     }
 
     #[test]
+    fn the_key_of_a_librdkafka_file_is_decrypted() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let arguments = "req -x509 -newkey ed25519 -subj /CN=ann -passout pass:right -keyout key -out certificate";
+        let mut openssl = std::process::Command::new("openssl");
+        assert!(
+            openssl
+                .args(arguments.split(' '))
+                .current_dir(&dir)
+                .output()?
+                .status
+                .success()
+        );
+        let read = |password| {
+            read_text(&format!(
+                "bootstrap.servers=a:1\nsecurity.protocol=ssl\nssl.key.password={password}\n\
+             ssl.key.location={0}/key\nssl.certificate.location={0}/certificate\n",
+                dir.path().display()
+            ))
+        };
+        let key = read("right")?
+            .tls
+            .and_then(|tls| tls.key)
+            .context("no key")?;
+        assert!(key.load()?.starts_with(b"-----BEGIN PRIVATE KEY"));
+        let error = read("wrong").err().context("accepted")?;
+        assert!(format!("{error:#}").contains("ssl.key.password"));
+        Ok(())
+    }
+
+    #[test]
     fn a_java_properties_file_is_imported() {
         let profile = read_text(
             "# ours\nbootstrap.servers=a:9093,\\\n   b:9093\nsecurity.protocol = SASL_SSL\n\

@@ -63,6 +63,38 @@ fn every_wrong_password_is_reported_as_wrong() {
     }
 }
 
+#[test]
+fn a_key_in_the_traditional_encryption_is_read() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let text = |name| fs::read_to_string(dir.path().join(name)).expect("read");
+    openssl(
+        dir.path(),
+        "ecparam -name prime256v1 -genkey -noout -out plain.pem",
+    );
+    for cipher in ["des3", "aes128", "aes192", "aes256"] {
+        openssl(
+            dir.path(),
+            &format!("ec -in plain.pem -{cipher} -passout pass:right -out key.pem"),
+        );
+        let read = |store| {
+            Store::read(
+                StoreKind::Pem,
+                text("key.pem").as_bytes(),
+                Passwords { store, key: None },
+            )
+        };
+        assert_eq!(
+            read("right").expect(cipher).keys,
+            pem(&text("plain.pem")).keys
+        );
+        assert!(
+            read("wrong")
+                .expect_err(cipher)
+                .contains("password is wrong")
+        );
+    }
+}
+
 /// Covers every scheme that OpenSSL writes, including the legacy ones.
 #[test]
 fn keystores_are_read_with_their_passwords_only() {

@@ -247,3 +247,15 @@ impl UserBody {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_of_a_hash_implies_an_unnamed_algorithm() {
+        let body: UserBody = serde_json::from_str("{}").expect("a user");
+        assert!(matches!(body.algorithm(20), Ok(HashAlgorithm::Md5)));
+        assert!(matches!(body.algorithm(36), Ok(HashAlgorithm::Sha256)));
+    }
+}
