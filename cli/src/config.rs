@@ -90,13 +90,13 @@ fn warnings(config: &BrokerConfig) -> Vec<String> {
     let pairs = config
         .all()
         .filter(|(name, value, _)| name.ends_with("replication.factor") && *value == "2");
-    let describe = |(name, ..)| {
+    let describe = |name| {
         format!(
             "with {name}=2, a partition stops when either of its brokers fails, because a write \
              needs a majority of the replicas; use 3"
         )
     };
-    pairs.map(describe).collect()
+    pairs.map(|(name, ..)| describe(name)).collect()
 }
 
 /// Prints how the lines of a Kafka properties file were translated.
