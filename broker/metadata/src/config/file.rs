@@ -66,7 +66,8 @@ fn detect_and_parse(bytes: &[u8], has_properties_extension: bool) -> Result<Cont
     let text = tidelog_values::text::decode_or_latin1(bytes).map_err(|error| error.to_string())?;
     // TOML does not allow Latin-1.
     let as_toml = tidelog_values::text::decode(bytes).map_err(|error| error.to_string());
-    let as_toml = as_toml.and_then(|text| parse(&text));
+    let as_toml =
+        as_toml.and_then(|text| parse(&text).or_else(|_| parse(&quote_longer_names(&text))));
     let as_properties: Result<Vec<FileEntry>, String> =
         properties::parse(&text).map(|all| all.into_iter().map(FileEntry::from).collect());
     let is_bare = as_properties
@@ -94,6 +95,21 @@ fn is_quoted(entries: &FileEntry) -> bool {
     let begins = |text: &str, signs: &[char]| text.trim_start().starts_with(signs);
     begins(&entries.name, &['[', '"', '\''])
         || begins(entries.value.trim_start_matches('['), &['"', '\''])
+}
+
+/// Quotes each name that continues another setting's, such as `max.connections.per.ip`. TOML would
+/// otherwise take `max.connections` for a table, and refuse a file that sets both.
+fn quote_longer_names(text: &str) -> String {
+    let is_setting = |name: &str| find_setting(name).is_some();
+    let quote = |line: &str| {
+        let name = line.split('=').next().unwrap_or_default().trim();
+        let mut dots = name.match_indices('.');
+        match is_setting(name) && dots.any(|(at, _)| is_setting(&name[..at])) {
+            true => line.replacen(name, &format!("\"{name}\""), 1),
+            false => line.to_owned(),
+        }
+    };
+    text.split_inclusive('\n').map(quote).collect()
 }
 
 fn parse(text: &str) -> Result<Vec<FileEntry>, String> {
@@ -221,6 +237,21 @@ mod tests {
             let read = read_bytes("broker.toml", text.as_bytes());
             assert_eq!(read.as_deref(), Ok(&expected[..]), "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_name_may_continue_that_of_another_setting() {
+        let text = "max.connections.per.ip = 1\nmax.connections = 2\n\
+                    remote.storage.credentials = 'file'\n remote.storage.credentials.file='/a=b'\n";
+        let mut read = read_bytes("broker.toml", text.as_bytes()).expect("valid");
+        read.sort_by_key(|entry| entry.line);
+        let expected = [
+            entry("max.connections.per.ip", "1", 1),
+            entry("max.connections", "2", 2),
+            entry("remote.storage.credentials", "file", 3),
+            entry("remote.storage.credentials.file", "/a=b", 4),
+        ];
+        assert_eq!(read, expected);
     }
 
     #[test]
