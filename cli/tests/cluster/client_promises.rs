@@ -303,7 +303,8 @@ async fn tokens_are_refreshed_and_failures_have_their_kinds() -> Result<()> {
             ClientConfig::new(&http.to_string()),
             ErrorKind::OtherProtocol,
         ),
-        (plain(), ErrorKind::TlsRequired),
+        // The broker sends no TLS alert to a client without TLS.
+        (plain(), ErrorKind::Disconnected),
         (plain().with_tls(stranger), ErrorKind::UnknownIssuer),
         (tls.clone(), ErrorKind::SaslRequired),
         (

@@ -1,6 +1,6 @@
 //! Settings that operators bring along from Kafka.
 
-use crate::amqp::client::{Client as Amqp, refused};
+use crate::amqp::client::Client as Amqp;
 use crate::redis::client as redis;
 use anyhow::{Result, ensure};
 use tidelog_amqp091::codec::method::QueueDelete;
@@ -29,7 +29,12 @@ async fn deletions_fetches_and_streams_groups_follow_their_settings() -> Result<
     let client = client(&cluster.bootstrap());
     topics::create(&cluster, "kept", 1, 1).await?;
     let reason = "delete.topic.enable";
-    refused(cluster.command(&["topic", "delete", "kept"]), reason)?;
+    let names_setting = |error: anyhow::Error| error.to_string().contains(reason);
+    ensure!(
+        cluster
+            .command(&["topic", "delete", "kept"])
+            .is_err_and(names_setting)
+    );
     let mut redis = redis::connect(&cluster, 1).await?;
     redis.fails("XADD stream * a b\nDEL stream", reason).await?;
     let mut amqp = Amqp::connect(cluster.broker(1).listener("amqp.listeners")?).await?;
@@ -41,7 +46,7 @@ async fn deletions_fetches_and_streams_groups_follow_their_settings() -> Result<
     amqp.declare("kept", &[]).await?;
     amqp.call(delete("kept")).await?;
     amqp.declare("own", &[]).await?;
-    refused(amqp.call(delete("own")).await, reason)?;
+    ensure!(amqp.call(delete("own")).await.is_err_and(names_setting));
 
     for _ in 0..3 {
         redis
