@@ -65,7 +65,7 @@ impl Certificates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frontends::optional::{Optional, settings};
+    use crate::frontends::{Optional, settings};
 
     #[test]
     fn only_a_key_store_of_the_user_replaces_the_certificate() {
