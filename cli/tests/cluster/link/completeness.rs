@@ -40,7 +40,9 @@ async fn check_stream(cluster: &Cluster) -> Result<()> {
 async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Result<()> {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     run(&east, "topic create t -p 1")?;
-    run(&east, "produce t 1 2 3")?;
+    for _ in 0..3 {
+        run(&east, "produce t value")?;
+    }
     run(&west, "link create l --source c0 --everything")?;
     wait_until_complete(&west).await?;
     run(&west, "link pause l")?;
@@ -99,7 +101,9 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
 async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
     let [a, mut b] = Cluster::start_linked([1, 1].map(brokers)).await?;
     run(&a, "topic create t -p 1")?;
-    run(&a, "produce t 1 2 3")?;
+    for _ in 0..3 {
+        run(&a, "produce t value")?;
+    }
     run(&b, "link create l --source c0 --topics t --groups g")?;
     for offset in [3, 1] {
         b.broker_mut(1).kill()?;
