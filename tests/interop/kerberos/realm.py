@@ -29,7 +29,7 @@ def execute(*command: str | Path, text: str = "") -> str:
 
 
 def eventually(action: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + 100
     while True:
         try:
             action()

@@ -10,9 +10,11 @@ import subprocess
 import sys
 import traceback
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
+from urllib.request import urlopen
 
 import gssapi
 from realm import (
@@ -124,13 +126,21 @@ def with_new_key(encryption: str, listener: str) -> None:
     assert f"{encryption}, {encryption}" in execute("klist", "-e")
 
 
+def has_reauthenticated() -> None:
+    urls = (f"http://127.0.0.1:{port('HTTP', broker)}/metrics" for broker in BROKERS)
+    metrics = b"".join(urlopen(url).read() for url in urls)
+    assert re.search(rb"tidelog_reauthentications_total\S* [1-9]", metrics)
+
+
 def reauthentication() -> None:
-    metrics = java(
-        "ProducerPerformance --topic renewed --num-records 800 --throughput 100 --record-size 10 --print-metrics",
-        TLS,
-    )
-    assert re.search(r"successful-reauthentication-total.*: [1-9]", metrics), metrics
-    assert len(kcat("-C -e -t renewed").split()) == 800
+    """This must be the first check, because it reads the brokers' counters."""
+    words = "consumer.ConsoleConsumer --topic renewed --from-beginning --max-messages 2"
+    kcat("-P -t renewed -p 0", text="before\n")
+    with ThreadPoolExecutor() as pool:
+        consumer = pool.submit(java, words, TLS)
+        eventually(has_reauthenticated)
+        kcat("-P -t renewed -p 0", text="after\n")
+        assert consumer.result().split() == ["before", "after"]
 
 
 def delegation_token() -> None:
@@ -286,6 +296,9 @@ def main() -> bool:
                 f"--config={number}.properties",
             )
         checks: dict[str, Callable[[], object]] = {
+            "Java authenticates again on an open connection": reauthentication,
+        }
+        checks |= {
             f"kcat and Java with a new key of type {encryption}, over {listener}": partial(
                 with_new_key, encryption, listener
             )
@@ -294,7 +307,6 @@ def main() -> bool:
             )
         }
         checks |= {
-            "Java authenticates again on an open connection": reauthentication,
             "a user gets a delegation token": delegation_token,
             "ACLs apply to the user that the rules give": acls,
             "a ticket outlives a new key and a missing keytab": earlier_keys,
