@@ -12,6 +12,7 @@
 use crate::codec::Reason;
 use crate::envelope::{Envelope, RETAIN};
 use crate::failure::{Failure, Result};
+use crate::layout::history::offset_of;
 use crate::layout::{Layout, Layouts};
 use crate::server::Core;
 use crate::topic::{is_name, literal_path};
@@ -95,6 +96,8 @@ struct Elsewhere {
 #[derive(Default)]
 struct Known {
     bytes: u64,
+    /// Whether this broker has advanced the view for a subscriber of another topic.
+    is_built: bool,
     /// The offsets that the view has reached, by partition and [`Topic::recovery`]. The lock lets
     /// one update serve all connections that wait for it.
     ends: HashMap<(usize, u64), Arc<tokio::sync::Mutex<i64>>>,
@@ -232,6 +235,10 @@ impl Retained {
         latest: BTreeMap<String, Latest>,
     ) -> Result<Vec<FieldChange>> {
         let names = Vec::from_iter(latest.keys().map(String::as_str));
+        let has_ending = latest
+            .values()
+            .any(|it| !it.has_value || it.expires_ms.is_some());
+        let may_uncover = has_ending && self.is_another_behind(layout, topic).await?;
         let elsewhere = self.elsewhere(layout, topic, &names).await?;
         self.remove_replaced(elsewhere.names_by_topic, &latest)
             .await?;
@@ -248,7 +255,7 @@ impl Retained {
                 _ if newest.is_some_and(|newest| *newest > stored.precedence()) => (false, None),
                 // This field is kept without an expiry, because its removal would uncover the value
                 // in the other topic.
-                _ if newest.is_some() => (true, None),
+                _ if newest.is_some() || may_uncover => (true, None),
                 true => (true, expires_ms),
                 false => (
                     layout.is_recorded() && topic.partitions > 1,
@@ -269,6 +276,48 @@ impl Retained {
             });
         }
         Ok(changes)
+    }
+
+    /// Returns whether the view of another topic lacks records from before a cut. After a restore, the
+    /// views are built in any order.
+    async fn is_another_behind(&self, layout: &Layout, topic: &Topic) -> Result<bool> {
+        if !layout.has_former() {
+            return Ok(false);
+        }
+        for other in layout.topics() {
+            let Some(other) = self.core.find_topic(other).filter(|it| it.id != topic.id) else {
+                continue;
+            };
+            let view = self.summary(&other).await?;
+            for partition in 0..other.partitions {
+                let end = view.ends.get(&(partition as u32)).copied().unwrap_or(0);
+                let mut cuts = layout.cuts().iter();
+                if cuts.any(|cut| end < offset_of(&cut.ends, &other.id, partition)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Advances the views of the other topics that the filter reaches, once, because after a restore
+    /// they do not have the newer values yet.
+    pub async fn build_others(self: &Arc<Self>, topic: &Topic, filter: &str) -> Result<()> {
+        let layout = self.layouts.current();
+        if !layout.has_former() {
+            return Ok(());
+        }
+        for other in layout.topics_reached_by(filter) {
+            let Some(other) = self.core.find_topic(other).filter(|it| it.id != topic.id) else {
+                continue;
+            };
+            let is_built = self.known.lock().entry(other.id).or_default().is_built;
+            if !is_built {
+                self.refresh(&other).await?;
+                self.known.lock().entry(other.id).or_default().is_built = true;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the values of other topics that `latest` replaces. The store keeps those that are newer.

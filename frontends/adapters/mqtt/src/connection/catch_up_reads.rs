@@ -145,6 +145,7 @@ async fn retained(view: Arc<Retained>, topic: Arc<Topic>, replay: Replay) -> Res
     for (partition, end) in replay.ends.offsets.iter().enumerate() {
         view.advance(&topic, partition, *end).await?;
     }
+    view.build_others(&topic, &replay.filter).await?;
     let (messages, has_more) = view.page(&topic, &replay.filter, &replay.after).await?;
     Ok(CatchUpResult::Retained {
         topic,
