@@ -2,6 +2,7 @@
 
 import contextlib
 import queue
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -29,6 +30,14 @@ REFUSALS = (
     ServiceBusError,
     requests.HTTPError,
 )
+MOVED = {
+    "FENCED_LEADER_EPOCH",
+    "UNKNOWN_LEADER_EPOCH",
+    "NOT_LEADER_FOR_PARTITION",
+    "LEADER_NOT_AVAILABLE",
+    "NOT_COORDINATOR",
+    "COORDINATOR_LOAD_IN_PROGRESS",
+}
 
 
 class Refused(str):
@@ -40,14 +49,25 @@ class Refused(str):
         return f"<{self} {self.message:.200}>"
 
 
+def is_transient(error: Exception) -> bool:
+    """librdkafka's administrative calls do not follow a new leader, and the registry may time out under load."""
+    if isinstance(error, requests.HTTPError):
+        return error.response.status_code >= 500 and "/subjects/" in error.response.url
+    return isinstance(error, KafkaException) and error.args[0].name() in MOVED
+
+
 def attempt(call: Callable[..., Any], *arguments: Any) -> Any:
     """Names collide, so a refusal is an ordinary result."""
-    try:
-        return call(*arguments)
-    except REFUSALS as error:
-        refused = Refused(type(error).__name__)
-        refused.message = str(error)
-        return refused
+    deadline = time.monotonic() + TIMEOUT
+    while True:
+        try:
+            return call(*arguments)
+        except REFUSALS as error:
+            if not is_transient(error) or time.monotonic() > deadline:
+                refused = Refused(type(error).__name__)
+                refused.message = str(error)
+                return refused
+        time.sleep(0.2)
 
 
 def result(futures: dict[Any, Any]) -> Any:

@@ -66,7 +66,10 @@ def kafka_produce(app: Application, step: Step) -> None:
             if step.number % 2
             else producer.commit_transaction
         )(TIMEOUT)
-        until("the marker", lambda: end_of(app, step.name) > end + len(step.bodies))
+        until(
+            "the marker",
+            lambda: attempt(end_of, app, step.name) > end + len(step.bodies),
+        )
 
 
 def kafka_commit(app: Application, step: Step) -> None:

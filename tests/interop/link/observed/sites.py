@@ -33,6 +33,7 @@ SETTINGS = {
     "offsets.topic.num.partitions": 2,
     "transaction.state.log.num.partitions": 1,
     "pubsub.default.project": "shop",
+    "auto.leader.rebalance.enable": "false",
     "rest.enable": "true",
     "schema.registry.enable": "true",
     # Each cluster would delete consumed records at another moment.
