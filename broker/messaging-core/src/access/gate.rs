@@ -85,7 +85,9 @@ impl Gate<'_> {
     pub fn authorize(&self, operation: Operation, subject: &Subject) -> Result<()> {
         match self.allows(operation, topic_of(operation, subject), Some(subject)) {
             true => Ok(()),
-            false => Err(forbidden(operation, subject.kind, subject.name)),
+            // The default exchange is authorized under another name than its own, which is empty.
+false if subject.kind == Kind::Exchange => Err(forbidden(operation, subject.kind, subject.permission_name)),
+false => Err(forbidden(operation, subject.kind, subject.name)),
         }
     }
 
