@@ -130,7 +130,7 @@ async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -
     let [mut old, new] = Cluster::start_linked([site(1, "shared"), options]).await?;
     fill_stream(&old).await?;
     let mut sender = mqtt::connect(&old, 1, mqtt::clean("sender")).await?;
-    for name in ["trimmed", "v/kept", "v/replaced"] {
+    for name in ["trimmed", "v/deleted", "v/kept", "v/replaced"] {
         sender.publish(mqtt::retained(name, "first")).await?;
     }
     let path = &old.broker(1).config_path;
@@ -143,6 +143,7 @@ async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -
     sender
         .publish(mqtt::retained("v/replaced", "second"))
         .await?;
+    sender.publish(mqtt::retained("v/deleted", "")).await?;
     admin(&old)
         .await?
         .delete_records(&at("mqtt", Some(1)))
@@ -175,10 +176,10 @@ async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -
         committed(&admin(&new).await?, "billing", "billing").await?,
         Some(1),
     )?;
-    for (name, value) in [("v/kept", "first"), ("v/replaced", "second")] {
-        let mut reader = mqtt::subscriber(&new, 1, mqtt::clean(""), name, 1).await?;
-        same(reader.payloads(1).await?, [value])?;
-    }
+    let mut reader = mqtt::subscriber(&new, 1, mqtt::clean(""), "v/+", 1).await?;
+    let mut values = reader.payloads(2).await?;
+    values.sort();
+    same(values, ["first", "second"])?;
     Ok(())
 }
 

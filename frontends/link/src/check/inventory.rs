@@ -41,6 +41,8 @@ pub struct Inventory {
     pub offsets: BTreeMap<Position, i64>,
     /// The parts that the client may not read, each with the reason.
     pub unread: BTreeSet<String>,
+    /// The cluster has no authorizer, so it lists no ACLs.
+    pub is_unsecured: bool,
 }
 
 struct Reader<'a> {
@@ -210,6 +212,8 @@ impl Reader<'_> {
 
     async fn acls(&mut self) -> Result<()> {
         let acls = self.admin.describe_acls(&AclBindingFilter::default()).await;
+        let code = acls.as_ref().err().and_then(|error| error.code());
+        self.found.is_unsecured = code == Some(ErrorCode::SECURITY_DISABLED);
         for acl in self.accept("the ACLs", acls)? {
             self.add(ACL, acl.to_string(), PRESENT);
         }
