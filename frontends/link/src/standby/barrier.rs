@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::peer::Topology;
 use crate::sync::selection::new_mirror;
 use std::collections::BTreeSet;
-use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus, TopicStatus};
+use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus, Scope, TopicStatus};
 use tokio::time::Instant;
 
 /// A source that keeps deleting records before they are copied must not stop all progress.
@@ -123,9 +123,9 @@ impl Barrier {
             .filter(|it| source.source_of(&it.mirror).is_some())
         {
             let (name, ends) = (&target.mirror.topic, &target.ends);
-            let is_reported = |kind: &str| {
+            let is_reported = |scope: Scope, kind: &str| {
                 let mut lasting = reported.iter().filter(|it| !it.is_pending);
-                lasting.any(|it| it.kind == kind && it.name == *name)
+                lasting.any(|it| it.scope() == scope && it.kind == kind && it.name == *name)
             };
             let is_passed = match (target.copy(local), find(local, name)) {
                 (Some(topic), _) if topic.mirror.failure() != Failure::None => true,
@@ -133,10 +133,11 @@ impl Barrier {
                     topic.mirror.is_copying()
                         && topic.is_settled()
                         && (topic.partitions.len() >= ends.len()
-                            || is_reported(Missing::PARTITIONS))
+                            || is_reported(Scope::Topics, Missing::PARTITIONS))
                         && topic.partitions.iter().zip(ends).all(has)
                 }
-                _ if is_reported(Missing::TOPIC) => true,
+                // The source has lost the old topic without a deletion, so its mirror stays.
+                (None, Some(_)) if is_reported(Scope::State, Missing::TOPIC) => true,
                 (None, Some(old)) => {
                     // Only an operator removes a mirror that has stopped for another reason.
                     if matches!(old.mirror.failure(), Failure::None | Failure::SourceGone) {
@@ -144,7 +145,8 @@ impl Barrier {
                     }
                     true
                 }
-                (None, None) => false,
+                // The other scope also lists a topic whose creation is only slow.
+                (None, None) => is_reported(Scope::Topics, Missing::TOPIC),
             };
             if !is_passed {
                 return Passage::Waiting;
