@@ -115,6 +115,10 @@ compare() {
 }
 
 # differential SUITE OPTION...: runs generated scripts against another broker or a model, and against Tidelog.
+teams() {
+  tests/differential/teams/run.py "$@" --binary "$TIDELOG"
+}
+
 differential() {
   tests/differential/run "$@" --binary "$TIDELOG"
 }

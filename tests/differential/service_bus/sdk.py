@@ -20,7 +20,7 @@ FLOW_HANDLE = 4
 FLOW_DELIVERY_COUNT = 5
 
 
-def connect(address: str) -> Any:
+def connect(address: str, token: str = TOKEN) -> Any:
     """A client without retries, which would hide errors."""
     # The SDK sleeps for 50 ms between the steps of a handshake, which adds up to half a second for each link.
     brisk = types.SimpleNamespace(**vars(time))
@@ -34,7 +34,7 @@ def connect(address: str) -> Any:
     ):
         vars(module)["time"] = brisk
     return ServiceBusClient.from_connection_string(
-        f"Endpoint=sb://{address};SharedAccessSignature={TOKEN};UseDevelopmentEmulator=true",
+        f"Endpoint=sb://{address};SharedAccessSignature={token};UseDevelopmentEmulator=true",
         retry_total=0,
         keep_alive=0,
     )
