@@ -8,6 +8,7 @@ use crate::peer::{EARLIEST, Peer, Topology, partitions};
 use crate::standby::StateSync;
 use crate::status::{self, names};
 use crate::sync::selection::unmirrored;
+use crate::sync::topics::stale_settings;
 use crate::sync::{acls, offsets::OffsetSync};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -232,6 +233,9 @@ impl Promoter {
             wait_for(context, link, promotion, &missing)?;
         }
         if link.is_standby() {
+            let records: Vec<Mirror> = mirrors.iter().copied().cloned().collect();
+            let stale = stale_settings(context, link, (&source, &topology), records).await?;
+            wait_for(context, link, promotion, &stale)?;
             let missing = Box::pin(state.copy_last(context, link)).await?;
             wait_for(context, link, promotion, &missing)?;
             Box::pin(check_starts(context, link, (&source, &topology))).await?;

@@ -89,7 +89,9 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
 
     run(&west, "link resume l")?;
     wait_until_complete(&west).await?;
+    run(&east, "topic alter t --config max.message.bytes=54321")?;
     run(&west, "link promote l")?;
+    ensure!(run(&west, "topic describe t")?.contains("54321"));
     same(
         committed(&admin(&west).await?, "billing", "t").await?,
         Some(2),

@@ -182,6 +182,29 @@ async fn follow_shape(context: &Context, mirror: Mirror, shape: TopicShape) -> R
     Ok(())
 }
 
+/// The mirrors whose settings differ from those that their sources have now.
+pub async fn stale_settings(
+    context: &Context,
+    link: &Link,
+    source: (&Peer, &Topology),
+    mirrors: Vec<Mirror>,
+) -> Result<Vec<Missing>> {
+    let (mut stale, mut warnings) = (Vec::new(), Warnings::new());
+    for (mirror, shape) in shapes(context, link, source, mirrors, &mut warnings).await? {
+        let Some(mut local) = context.host.topic(&mirror.topic) else {
+            continue;
+        };
+        local.settings.retain(|name, _| !is_local_setting(name));
+        if local.settings != shape.settings {
+            let reason = "they are not copied yet";
+            stale.push(
+                Missing::new(Scope::Topics, Missing::SETTINGS, &mirror.topic, reason).pending(),
+            );
+        }
+    }
+    Ok(stale)
+}
+
 /// What is missing after a round. An error of a topic that has all its partitions concerns its settings.
 fn with_reasons(found: &Unmirrored, mut errors: BTreeMap<String, String>) -> Vec<Missing> {
     let mut missing = found.missing();
