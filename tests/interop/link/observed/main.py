@@ -58,6 +58,7 @@ class Batch:
         self.play(STEPS // 6, STEPS // 2)
         for site in (east, reference):
             broker = self.chance.choice(site.ids)
+            site.keep_consumed()
             site.kill(broker)
             site.settings["mqtt.routes"] = LATER_ROUTES
             site.start(broker)
@@ -65,6 +66,8 @@ class Batch:
         controller = max(west.metadata()["controllerid"], 1)
         west.kill(controller)
         self.play(STEPS * 2 // 3, STEPS - 5)
+        for site in (east, reference):
+            site.keep_consumed()
         west.start(controller)
         until("the check", lambda: bool(west.run("link check standby --timeout 60s")))
         # The promotion itself must copy the last steps.

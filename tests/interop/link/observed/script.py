@@ -285,10 +285,14 @@ def sns_subscribe(app: Application, step: Step) -> None:
 def pubsub_subscribe(app: Application, step: Step) -> None:
     topic = f"{PROJECT}/topics/{step.name}"
     attempt(app.site.publisher.create_topic, {"name": topic})
-    app.site.subscriber.create_subscription(
-        name=f"{PROJECT}/subscriptions/{step.name}",
-        topic=topic,
-        ack_deadline_seconds=600,
+    # The client repeats a slow creation, and then reports that the subscription exists.
+    attempt(
+        app.site.subscriber.create_subscription,
+        {
+            "name": f"{PROJECT}/subscriptions/{step.name}",
+            "topic": topic,
+            "ack_deadline_seconds": 600,
+        },
     )
 
 

@@ -10,6 +10,7 @@ import pika
 import redis
 import requests
 from clusters import EXTRA, TIMEOUT, Tidelog, address, bootstrap, port, until
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from google.pubsub_v1 import PublisherClient, SubscriberClient
 from google.pubsub_v1.services.publisher.transports import PublisherGrpcTransport
 from google.pubsub_v1.services.subscriber.transports import SubscriberGrpcTransport
@@ -69,6 +70,26 @@ class Site(Tidelog):
         return requests.get(
             f"http://{address(self.site, broker, EXTRA)}/readyz", timeout=TIMEOUT
         ).ok
+
+    def keep_consumed(self) -> None:
+        """A broker checks the retention soon after its start, whatever the interval is."""
+        entry = ConfigEntry(
+            "retention.consumed.ms",
+            "86400000",
+            incremental_operation=AlterConfigOpType.SET,
+        )
+        names = [
+            name
+            for name in self.admin.list_topics(timeout=TIMEOUT).topics
+            if name.startswith("s")
+        ]
+        resources = [
+            ConfigResource("topic", name, incremental_configs=[entry]) for name in names
+        ]
+        for future in self.admin.incremental_alter_configs(
+            resources, request_timeout=TIMEOUT
+        ).values():
+            future.result()
 
     def port(self, protocol: str) -> int:
         return port(self.site, 1, LISTENERS[protocol])
