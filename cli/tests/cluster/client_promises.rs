@@ -244,7 +244,7 @@ fn issue(key: &EcdsaKeyPair, file: &Path) -> Result<()> {
     let expires_at = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() + 4;
     let parts = [
         json!({"alg": "ES256", "kid": "a"}),
-        json!({"sub": "ann", "exp": expires_at}),
+        json!({"sub": "ann", "iat": expires_at - 4, "exp": expires_at}),
     ];
     let signed = parts.map(|part| BASE64.encode(part.to_string())).join(".");
     let signature = key
