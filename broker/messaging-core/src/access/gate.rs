@@ -1,6 +1,8 @@
 //! Evaluates the ACLs and permissions of one user.
 
 use super::subject::Subject;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use tidelog_broker_cluster::security::{Authorizer, Decision, Reason};
 use tidelog_broker_metadata::acl::{Operation, Permission, Principal, ResourceType};
 use tidelog_broker_metadata::config::feature_topics::FeatureTopics;
@@ -39,6 +41,41 @@ impl Gate<'_> {
     /// Returns whether everything is allowed and nothing is recorded.
     pub(super) fn is_open(&self) -> bool {
         !self.authorizer.is_enabled() && self.audit.is_none()
+    }
+
+    /// Decides for the creator of an entry, whose address is not stored. Any host that one of its
+    /// allow ACLs names may have been that address.
+    pub(super) fn decide_for_creator(
+        &self,
+        name: &str,
+        decide: impl Fn(&Gate) -> Result<()>,
+    ) -> Result<()> {
+        let decide_at = |host: IpAddr| {
+            let user = User {
+                name: name.to_owned(),
+                address: SocketAddr::new(host, 0),
+            };
+            decide(&Gate {
+                authorizer: self.authorizer,
+                feature_topics: self.feature_topics,
+                image: self.image,
+                user: &user,
+                audit: None,
+            })
+        };
+        let Err(refusal) = decide_at(IpAddr::from([0_u8; 4])) else {
+            return Ok(());
+        };
+        let principal = Principal::named(name);
+        let hosts = self.image.access.acls.iter().filter_map(|acl| {
+            let host: IpAddr = acl.host.split('/').next()?.parse().ok()?;
+            (!acl.denies && acl.matches_client(&principal, host)).then_some(host)
+        });
+        let hosts: BTreeSet<IpAddr> = hosts.collect();
+        match hosts.into_iter().any(|host| decide_at(host).is_ok()) {
+            true => Ok(()),
+            false => Err(refusal),
+        }
     }
 
     /// Consults the ACLs, and then the user's permissions if the resource belongs to a subject.
@@ -86,8 +123,10 @@ impl Gate<'_> {
         match self.allows(operation, topic_of(operation, subject), Some(subject)) {
             true => Ok(()),
             // The default exchange is authorized under another name than its own, which is empty.
-false if subject.kind == Kind::Exchange => Err(forbidden(operation, subject.kind, subject.permission_name)),
-false => Err(forbidden(operation, subject.kind, subject.name)),
+            false if subject.kind == Kind::Exchange => {
+                Err(forbidden(operation, subject.kind, subject.permission_name))
+            }
+            false => Err(forbidden(operation, subject.kind, subject.name)),
         }
     }
 

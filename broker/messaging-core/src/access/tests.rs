@@ -39,6 +39,8 @@ enum Rule {
     Allow(Operation, &'static str),
     Deny(Operation, &'static str),
     Group(&'static str),
+    /// A host, and the name that may be written from there.
+    WriteFrom(&'static str, &'static str),
     Permission(Operation, &'static str),
 }
 
@@ -52,6 +54,10 @@ impl Rule {
             Rule::Deny(operation, name) => AclBinding {
                 denies: true,
                 ..on(operation, ResourceType::Topic, name)
+            },
+            Rule::WriteFrom(host, name) => AclBinding {
+                host: host.to_owned(),
+                ..on(Write, ResourceType::Topic, name)
             },
             Rule::Group(name) => on(Read, ResourceType::Group, name),
             Rule::Permission(operation, name) => UserRule::Permission {
@@ -199,6 +205,21 @@ fn route(
     let from = ("/", (exchange, Origin::Publisher));
     crate::route::trace(&gate.image.catalog, from, (keys, &message), usize::MAX)
         .expect("enough steps")
+}
+
+#[test]
+fn the_acls_of_a_creator_may_name_its_host() {
+    let mut source = record(1, "jobs").queue();
+    source.settings.dead_letter_exchange = Some(String::new());
+    for host in ["10.1.2.3", "10.0.0.0/8", "fd00::/8"] {
+        for key in ["vault", KAFKA] {
+            let is_allowed = decide(&[Rule::WriteFrom(host, "vault")], |gate| {
+                gate.permit_republish(&source, route(gate, "", &[key]), &[key])
+                    .is_ok()
+            });
+            assert_eq!(is_allowed, key == "vault", "{key} from {host}");
+        }
+    }
 }
 
 proptest! {

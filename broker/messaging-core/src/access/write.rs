@@ -13,10 +13,10 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_messaging::catalog::{
-    Kind, PARKING_QUEUE, Queue, QueueDefinition, SERVICE_BUS_FORWARDER,
+    Kind, PARKING_QUEUE, Queue, QueueDefinition, QueueKind, SERVICE_BUS_FORWARDER,
 };
 use tidelog_messaging::routing::Route;
-use tidelog_messaging::{Result, Stream, Topic, User};
+use tidelog_messaging::{Error, Result, Stream, Topic, User};
 
 /// A queue or topic to which a message may be appended.
 #[derive(Clone)]
@@ -193,9 +193,54 @@ impl Gate<'_> {
         route: Route<Arc<Queue>>,
         keys: &[&str],
     ) -> Result<Vec<WritePermit>> {
-        if self.is_open() || self.user.name.is_empty() {
+        if self.is_open() {
             return Ok(permits(route.queues));
         }
+        let (catalog, namespace) = (&self.image.catalog, source.dead_letter_namespace());
+        let mut named: Vec<&str> = keys.to_vec();
+        named.retain(|key| route.is_by_name && catalog.queue(namespace, key).is_some());
+        if source.definition.dead_letter_owner.is_some() {
+            self.authorize_owner(source, &named)?;
+        } else if !self.user.name.is_empty() {
+            self.decide_for_creator(&self.user.name, |gate| gate.authorize_owner(source, &named))?;
+        }
+        if !named.is_empty() {
+            self.authorize_detours(source, &named)?;
+        }
+        Ok(permits(route.queues))
+    }
+
+    /// Authorizes the other users who have led the messages of `source` to the default exchange.
+    /// They could otherwise write to the `named` queues with the owner's permissions.
+    fn authorize_detours(&self, source: &Queue, named: &[&str]) -> Result<()> {
+        let start: &str = match &source.definition.kind {
+            QueueKind::Forwarder { exchange } => exchange,
+            _ => source
+                .settings
+                .dead_letter_exchange
+                .as_deref()
+                .unwrap_or_default(),
+        };
+        let (catalog, namespace) = (&self.image.catalog, source.dead_letter_namespace());
+        let mut creators = catalog.creators_of_ways_to_default(namespace, start);
+        creators.remove(self.user.name.as_str());
+        for creator in creators {
+            self.decide_for_creator(&creator, |gate| {
+                gate.authorize_exchange((namespace, ""), named)
+            })
+            .map_err(|error| {
+                Error::Invalid(format!(
+                    "{error} for User:{creator}, whose binding or alternate exchange leads \
+                         from '{start}' to the default exchange"
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Authorizes the owner for the target of `source`, and for the queues that a message's keys
+    /// have `named` in the default exchange.
+    fn authorize_owner(&self, source: &Queue, named: &[&str]) -> Result<()> {
         let (definition, effective) = (&source.definition, &source.settings);
         let own_key = definition.settings.dead_letter_routing_key.as_deref();
         let has_own_key =
@@ -224,10 +269,7 @@ impl Gate<'_> {
         let parking = definition
             .attribute(PARKING_QUEUE)
             .and_then(|name| name.as_str());
-        let named = keys
-            .iter()
-            .filter(|key| route.is_by_name && Some(**key) != settled);
-        for key in named.filter(|key| catalog.queue(namespace, key).is_some()) {
+        for key in named.iter().filter(|key| Some(**key) != settled) {
             let target = Subject::routed_queue(catalog, namespace, key);
             match (is_direct && self.reaches_all_queues(namespace))
                 || (!has_owner && parking == Some(key))
@@ -236,7 +278,7 @@ impl Gate<'_> {
                 false => self.authorize(Operation::Write, &target)?,
             }
         }
-        Ok(permits(route.queues))
+        Ok(())
     }
 
     /// Returns whether an ACL on `amq.default` lets dead letters reach every queue. A permission on

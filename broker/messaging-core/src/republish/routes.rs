@@ -13,7 +13,7 @@ use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_queues::{Obstacle, OutboxMessage, RepublishOutcome};
 use tidelog_messaging::catalog::{NAME_BYTES_MAX, PARKING_QUEUE, Queue, QueueId, QueueKind};
 use tidelog_messaging::routing::{Origin, Route, end_delay};
-use tidelog_messaging::{DiscardReason, Message, record};
+use tidelog_messaging::{DiscardReason, Error, Message, record};
 use tidelog_storage::log::DeadReason;
 use tidelog_values::clock::now_ms;
 
@@ -55,13 +55,11 @@ pub async fn address(
                     .filter(|_| pending.is_some())
                     .cloned()
                     .unwrap_or(Obstacle::Forbidden);
-                reasons.insert(
-                    obstacle.clone(),
-                    explanation(
-                        source,
-                        format_args!("{error} for their owner User:{}", owner.name),
-                    ),
-                );
+                let cause = match error {
+                    Error::Invalid(cause) => cause,
+                    error => format!("{error} for their owner User:{}", owner.name),
+                };
+                reasons.insert(obstacle.clone(), explanation(source, cause));
                 RepublishOutcome::Waiting(obstacle)
             })
     });

@@ -1,7 +1,7 @@
 //! Finds where the dead letters of a queue can be.
 
 use super::Catalog;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_messaging::Message;
 use tidelog_messaging::catalog::{ExchangeKind, Queue};
@@ -54,5 +54,49 @@ impl Catalog {
         }
         let queues = ids.into_iter().filter_map(|id| self.queue_by_id(id));
         (queues.cloned().collect(), is_routed_by_key)
+    }
+
+    /// Returns the users whose bindings and alternate exchanges lead from `exchange` to the default
+    /// exchange. An alternate exchange that a policy sets belongs to no user.
+    pub fn creators_of_ways_to_default(
+        &self,
+        namespace: &str,
+        exchange: &str,
+    ) -> BTreeSet<Arc<str>> {
+        let mut creators = BTreeSet::new();
+        let Some(namespace) = self.namespaces.get(namespace) else {
+            return creators;
+        };
+        let mut entrances: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        let (mut pending, mut visited) = (vec![exchange], BTreeSet::new());
+        while let Some(name) = pending.pop() {
+            let entry = namespace.exchanges.get(name);
+            let Some(entry) = entry.filter(|_| visited.insert(name)) else {
+                continue;
+            };
+            if let Some(next) = entry.alternate.as_deref() {
+                let is_declared = entry.exchange.alternate.is_some();
+                let creator = entry.cost.creator.as_ref().filter(|_| is_declared);
+                entrances.entry(next).or_default().push((name, creator));
+                pending.push(next);
+            }
+            for key in namespace.bindings_from(name) {
+                if let Target::Exchange(next) = &key.target {
+                    let next: &str = next;
+                    let binding = namespace.bindings.get(key);
+                    let creator = binding.and_then(|it| it.cost.creator.as_ref());
+                    entrances.entry(next).or_default().push((name, creator));
+                    pending.push(next);
+                }
+            }
+        }
+        pending.push("");
+        while let Some(name) = pending.pop() {
+            for (source, creator) in entrances.remove(name).unwrap_or_default() {
+                creators.extend(creator.cloned());
+                pending.push(source);
+            }
+        }
+        creators
     }
 }
