@@ -57,6 +57,9 @@ pub fn takes_dead_letters(
                     .is_ok()
         }
         Protocol::ServiceBus => can_repair(core, client, image, current),
+        Protocol::Aws | Protocol::PubSub => {
+            earlier.dead_letter_owner.is_some() && can_repair(core, client, image, current)
+        }
         _ => false,
     }
 }
