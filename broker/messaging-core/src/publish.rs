@@ -2,6 +2,7 @@
 //! and seeks.
 
 use super::access::{DeliveryPermit, WritePermit};
+use super::definitions::bind_virtual_topic;
 use super::route::route;
 use super::{Core, append, consumer, seek, stream};
 use futures_util::future::{BoxFuture, join_all, try_join_all};
@@ -116,6 +117,11 @@ impl Queues for Core {
     ) -> BoxFuture<'a, Result<Box<dyn Consumer>>> {
         Box::pin(async move {
             let (queue, _) = self.consumable_queue(client, queue, Use::Consume).await?;
+            match Box::pin(bind_virtual_topic(self, client, &queue)).await {
+                // A binding that the catalog refuses must not lock the stored messages in.
+                Ok(()) | Err(Error::Invalid(_)) => {}
+                Err(error) => return Err(error),
+            }
             consumer::start(self, client, queue, options, events).await
         })
     }

@@ -10,6 +10,8 @@ mod queues;
 mod reserved;
 mod rules;
 
+pub(super) use queues::bind_virtual_topic;
+
 use super::Core;
 use super::access::Subject;
 use exchanges::Bound;

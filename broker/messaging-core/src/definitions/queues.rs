@@ -12,7 +12,7 @@ use tidelog_broker_cluster::rpc::QueueCall;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
-use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
+use tidelog_broker_metadata::metadata::catalog::records::{BindingRecord, QueueRecord};
 use tidelog_broker_queues::{group_settings, partitions_of};
 use tidelog_messaging::catalog::{
     Binding, Destination, Kind, Parent, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings,
@@ -126,8 +126,8 @@ async fn find_or_create(
     }
 }
 
-/// Binds a new queue of a virtual topic, if its creator may do that.
-async fn bind_virtual_topic(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
+/// Binds the queue of a virtual topic, if it lacks its binding and the client may add that.
+pub async fn bind_virtual_topic(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
     let name = &queue.definition.name;
     let Some(topic) =
         virtual_topic(name).filter(|_| queue.subscribed_exchange() == Some(TOPIC_EXCHANGE))
@@ -141,6 +141,15 @@ async fn bind_virtual_topic(core: &Core, client: &Client, queue: &Queue) -> Resu
         key: topic_key(topic),
         arguments: Table::new(),
     };
+    // A second user would turn the binding into one that outlives the permissions of both.
+    let image = core.image().await?;
+    if image
+        .catalog
+        .binding(&BindingRecord::of(&binding))
+        .is_some()
+    {
+        return Ok(());
+    }
     match set_binding(core, client, binding, Bound::WhileAllowed).await {
         Err(Error::Forbidden { .. }) => Ok(()),
         bound => bound,
