@@ -1,5 +1,6 @@
 """Fixed cases, for the behaviour that a seed reaches only by chance or does not check."""
 
+import json
 from collections.abc import Callable
 from typing import Any
 
@@ -100,6 +101,53 @@ def dead_letters_wait_for_their_owners_permission(world: World) -> None:
     world.cluster.command("queue", "alter", free, "--config=dead.letter.exchange=")
     arrive(world, target, THREE)
     arrive(world, wages, ONE, TWO)
+
+
+@scenario
+def a_detour_does_not_borrow_the_owners_permissions(world: World) -> None:
+    ann, admin, (wages,) = world.users[0], world.admin, names(world, "wages")
+    world.set_rules(world.full_permission(ann))
+    world.kafka_queue(wages)
+    # Ann adds either the alternate exchange or the binding to it.
+    for declarer, binder, body in ((ann, admin, ONE), (admin, ann, TWO)):
+        source, dead, detour = names(world, *(it + binder.name for it in "qdx"))
+        admin.declare(source, message_ttl=0, dead_letter_exchange=dead)
+        for exchange in (source, dead):
+            admin.amqp("exchange_declare", exchange, "fanout")
+        admin.amqp("queue_bind", source, source)
+        declarer.amqp("exchange_declare", detour, arguments={"alternate-exchange": ""})
+        binder.amqp("exchange_bind", detour, dead)
+        ann.publish(source, wages, body)
+        held(world, source, f"User:{ann.name}")
+    assert world.stored(wages) == []
+    world.set_rules(world.rules | {Rule(ann.name, "allow", "WRITE", wages)})
+    arrive(world, wages, ONE, TWO)
+
+
+@scenario
+def an_sqs_update_takes_held_dead_letters_over(world: World) -> None:
+    ann, admin, (jobs, dead) = world.users[0], world.admin, names(world, "jobs", "dead")
+    world.set_rules(world.full_acls(ann))
+    policy = {"deadLetterTargetArn": ARN.format("sqs", dead), "maxReceiveCount": 1}
+    attributes = {"RedrivePolicy": json.dumps(policy)}
+    ann.aws("sqs", "create_queue", QueueName=dead)
+    ann.aws("sqs", "create_queue", QueueName=jobs, Attributes=attributes)
+    world.set_rules(())
+    admin.publish("", jobs, ONE)
+    admin.get(jobs, rejects=True)
+    held(world, jobs, f"User:{ann.name}")
+    admin.sqs("set_queue_attributes", jobs, Attributes=attributes)
+    arrive(world, dead, ONE)
+
+
+@scenario
+def any_consumer_binds_the_queue_of_a_virtual_topic(world: World) -> None:
+    ann, admin, queue = world.users[0], world.admin, world.virtual_queue
+    world.set_rules(it for it in world.full_acls(ann) if it.name != "amq.topic")
+    ann.declare(queue)
+    admin.amqp("basic_cancel", admin.amqp("basic_consume", queue, print))
+    admin.publish("amq.topic", world.virtual_topic, ONE)
+    assert admin.get(queue) == [ONE]
 
 
 @scenario
