@@ -82,3 +82,45 @@ async fn deletions_and_gaps_wait_for_the_dead_letters_but_revocations_do_not() -
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_queue_waits_for_its_recreated_dead_letter_queue() -> Result<()> {
+    let [mut east, mut west] =
+        Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
+    let mut client = amqp(&east).await?;
+    let target = [
+        ("x-dead-letter-exchange", ""),
+        ("x-dead-letter-routing-key", "rejected"),
+    ];
+    client.declare("rejected", &[]).await?;
+    client.declare("jobs", &target).await?;
+    client.publish("jobs", &["copied"]).await?;
+    client.until_count("jobs", 1).await?;
+    run(&west, "link create l --source c0 --everything")?;
+    wait_until_complete(&west).await?;
+
+    run(&west, "link alter l --throttle 100000")?;
+    west.broker_mut(1).kill()?;
+    run(&east, "queue delete rejected")?;
+    client.declare("rejected", &[]).await?;
+    client
+        .publish("rejected", &vec!["x".repeat(100_000); 300])
+        .await?;
+    let message = client.get("jobs").await?.context("no message")?;
+    client.reject(message.tag, false).await?;
+    client.until_count("rejected", 301).await?;
+    run(&east, "queue delete jobs")?;
+    client.declare("jobs", &target).await?;
+    west.start_all().await?;
+    wait_for_link(&west, "the new dead-letter queue", |link| {
+        partition(link, "rejected")["end_offset"].as_i64() > Some(0)
+            && missing_in(link) == ["topic jobs"]
+    })
+    .await?;
+
+    east.broker_mut(1).kill()?;
+    assert_fails(&west, "link failover l", "the change is made")?;
+    let mut client = amqp(&west).await?;
+    client.until_count("jobs", 1).await?;
+    same(client.drain("jobs").await?, ["copied"])
+}

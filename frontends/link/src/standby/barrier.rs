@@ -1,15 +1,16 @@
 //! Tells when the mirrors have all records that the source had at one moment.
 
+use super::progress::first_queues;
 use crate::context::Context;
 use crate::coverage;
 use crate::error::Result;
 use crate::peer::Topology;
 use crate::sync::selection::new_mirror;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus, Scope, TopicStatus};
 use tokio::time::Instant;
 
-/// A source that keeps deleting records before they are copied must not stop all progress.
+/// Short-lived topics, and the retention of topics that are not queues, must not stop all progress.
 const RENEWALS_MAX: u32 = 3;
 
 pub struct Barrier {
@@ -28,7 +29,7 @@ struct Target {
 
 pub enum Passage {
     Waiting,
-    /// Only these topics are left, and the mirrors of their deleted predecessors have their names.
+    /// Only recreated topics are left. The old mirrors of these names must be deleted next.
     Blocked(BTreeSet<String>),
     Reached,
 }
@@ -76,7 +77,10 @@ impl Barrier {
         let topics = Vec::from_iter(topics.map(|(name, topic)| new_mirror(link, name, topic)));
         let ends = source.ends(&topology, &Vec::from_iter(&topics)).await?;
         let target = |(mirror, ends): (Mirror, _)| Target {
-            skipped: skipped(find(local, &mirror.topic)),
+            skipped: skipped(
+                find(local, &mirror.topic)
+                    .filter(|it| it.mirror.source_topic_id == mirror.source_topic_id),
+            ),
             mirror,
             ends,
         };
@@ -96,17 +100,63 @@ impl Barrier {
         (local, source): (&[TopicStatus], &Topology),
     ) -> Result<Passage> {
         let passage = self.assess(&coverage::observed(context, link).missing, local, source);
-        if matches!(passage, Passage::Waiting)
-            || self.renewals == RENEWALS_MAX
-            || !self.topics.iter().any(|it| it.has_missed(local, source))
-        {
+        if matches!(passage, Passage::Waiting) {
             return Ok(passage);
         }
-        *self = Barrier {
-            renewals: self.renewals + 1,
-            ..Barrier::at_ends(context, link, local).await?
+        let (mut has_missed, mut has_gap_in_queue) = (false, false);
+        for target in self.topics.iter().filter(|it| it.has_missed(local, source)) {
+            let name = &target.mirror.topic;
+            has_missed = true;
+            // A message can circle between a queue and its retry queue any number of times.
+            has_gap_in_queue |=
+                source.source_of(&target.mirror).is_some() && context.host.is_queue(name, name);
+        }
+        if has_gap_in_queue || (has_missed && self.renewals < RENEWALS_MAX) {
+            *self = Barrier {
+                renewals: self.renewals + u32::from(!has_gap_in_queue),
+                ..Barrier::at_ends(context, link, local).await?
+            };
+            return Ok(Passage::Waiting);
+        }
+        match passage {
+            Passage::Blocked(names) if names.len() > 1 => {
+                let (peer, topology) = context.source(link).await?;
+                let queues = Box::pin(first_queues(&peer, &topology)).await?;
+                Ok(Passage::Blocked(
+                    self.next_to_replace(names, &queues, local),
+                ))
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// A deleted queue can have dead letters only in the topics that are older than its successor, so its
+    /// mirror stays until those are copied. A topic without one of the `queues` counts as the oldest.
+    fn next_to_replace(
+        &self,
+        mut names: BTreeSet<String>,
+        queues: &BTreeMap<String, u64>,
+        local: &[TopicStatus],
+    ) -> BTreeSet<String> {
+        let rank = |name: &str| queues.get(name).copied().unwrap_or(0);
+        let oldest_with_records = self
+            .topics
+            .iter()
+            .filter(|it| names.contains(&it.mirror.topic) && it.ends.iter().any(|end| *end > 0))
+            .map(|it| rank(&it.mirror.topic))
+            .min()
+            .unwrap_or(u64::MAX);
+        let is_empty = |old: &TopicStatus| {
+            old.is_settled()
+                && old
+                    .partitions
+                    .iter()
+                    .all(|log| log.start_offset == log.end_offset)
         };
-        Ok(Passage::Waiting)
+        names.retain(|name| {
+            rank(name) <= oldest_with_records || find(local, name).is_some_and(is_empty)
+        });
+        names
     }
 
     /// A topic that the source has deleted since, or that is `reported` as missing, is not waited for.

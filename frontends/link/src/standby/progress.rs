@@ -61,6 +61,19 @@ async fn list(peer: &Peer, brokers: Vec<i32>) -> Result<Listed> {
     Ok(listed)
 }
 
+/// By topic, the lowest id of the source's queues on it. A later queue has a higher id.
+pub async fn first_queues(source: &Peer, topology: &Topology) -> Result<BTreeMap<String, u64>> {
+    let listed = list(source, Vec::from_iter(topology.leaders())).await?;
+    let mut first = BTreeMap::<String, u64>::new();
+    for ((group, topic, _), (progress, _)) in listed {
+        if !group.is_empty() {
+            let id = first.entry(topic).or_insert(u64::MAX);
+            *id = progress.original_id.min(*id);
+        }
+    }
+    Ok(first)
+}
+
 /// Only its leader lists the deleted entries of a partition, and an older broker lists none. After a
 /// change of the leader, a periodic copy can leave them to the next round, but the last one cannot.
 fn check_leaders(listed: &Listed, topology: &Topology) -> Result<()> {
