@@ -13,7 +13,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Write as _, stderr, stdout};
 use std::time::Duration;
 use tidelog_client::Admin;
@@ -126,12 +126,41 @@ fn assess(
     (partitions, missing)
 }
 
+/// The names of all topics, unless the response may lack some.
+fn listed_topics(response: &LinkResponse) -> Option<BTreeSet<String>> {
+    let is_partial = response
+        .missing
+        .iter()
+        .any(|it| it.kind == "link" || it.kind == "others");
+    let mirrored = response.topics.iter().map(|it| it.mirror.topic.clone());
+    let missing = response.missing.iter().map(|it| it.name.clone());
+    (!is_partial).then(|| mirrored.chain(missing).collect())
+}
+
+/// A source with short-lived queues always has a topic that the link has yet to create or delete.
+fn forget_later_topics(response: &mut LinkResponse, first: &BTreeSet<String>) {
+    response
+        .topics
+        .retain(|it| first.contains(&it.mirror.topic));
+    response
+        .missing
+        .retain(|it| !it.is_pending || it.kind != Missing::TOPIC || first.contains(&it.name));
+}
+
 impl Check {
     pub async fn run(&self, admin: &Admin, json: bool) -> Result<()> {
         let (began, line, mut ends) = (Instant::now(), ProgressLine::new(), Ends::new());
+        let (mut first_topics, mut listings) = (BTreeSet::<String>::new(), 0);
         let (response, mut partitions, mut missing) = loop {
             let age = began.elapsed();
-            let response = link::call(admin, &link::request(Action::Check, &self.link)).await?;
+            let mut response = link::call(admin, &link::request(Action::Check, &self.link)).await?;
+            // One response can omit a topic whose mirror is just being created.
+            if listings == 2 {
+                forget_later_topics(&mut response, &first_topics);
+            } else if let Some(listed) = listed_topics(&response) {
+                first_topics.extend(listed);
+                listings += 1;
+            }
             let (partitions, missing) = assess(&response, &mut ends, age);
             let is_late = began.elapsed().as_secs() >= self.timeout;
             if is_late || !missing.iter().any(|item| item.is_pending) {
@@ -305,5 +334,25 @@ Vec::from_iter(all.iter().map(|it| json!({"kind": it.kind, "name": it.name, "sou
             )?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_that_is_newer_than_the_check_counts_only_if_it_cannot_be_copied() {
+        let topic = |name: &str| Missing::new(Scope::Topics, Missing::TOPIC, name, "a reason");
+        let mut response = LinkResponse {
+            missing: vec![topic("early").pending()],
+            ..LinkResponse::default()
+        };
+        let first = listed_topics(&response).unwrap();
+        response
+            .missing
+            .extend([topic("late").pending(), topic("stuck")]);
+        forget_later_topics(&mut response, &first);
+        assert_eq!(response.missing, [topic("early").pending(), topic("stuck")]);
     }
 }
