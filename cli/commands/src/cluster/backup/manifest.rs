@@ -44,6 +44,10 @@ pub struct Manifest {
     /// The history of MQTT's routes, in Base64. Absent in a backup of selected topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mqtt_layout: Option<String>,
+    /// False in the backups of older builds, which count the messages that a queue has passed over as
+    /// finished.
+    #[serde(default)]
+    pub keeps_passed_messages: bool,
 }
 
 /// The entries that Redis's `XDEL` has removed from a partition. Their records are in the backup.
@@ -133,6 +137,7 @@ impl Manifest {
             topic_catalog: Vec::new(),
             deleted_entries: Vec::new(),
             mqtt_layout: None,
+            keeps_passed_messages: true,
         }
     }
 

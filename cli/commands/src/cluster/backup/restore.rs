@@ -91,6 +91,7 @@ impl Restore {
         };
         let mut catalog = CatalogPlan::new(&manifest, admin, &options).await?;
         self.select_groups(&mut manifest, &catalog)?;
+        catalog::rewind_priority_queues(&mut manifest)?;
         self.check_namespaces(&manifest, &catalog, admin).await?;
         let groups = groups::plan(&manifest, admin, &self.skip_group, self.is_partial()).await?;
         let mut access = if self.is_partial() {

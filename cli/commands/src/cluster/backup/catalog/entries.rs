@@ -99,6 +99,8 @@ pub struct Settings {
     pub dead_letter_exchange: Option<String>,
     #[prost(string, optional, tag = "11")]
     pub dead_letter_routing_key: Option<String>,
+    #[prost(uint32, optional, tag = "13")]
+    pub max_priority: Option<u32>,
     #[prost(message, optional, tag = "19")]
     pub forwarding: Option<Forwarding>,
     #[prost(message, optional, tag = "30")]

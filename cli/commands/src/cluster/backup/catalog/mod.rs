@@ -52,6 +52,41 @@ pub fn save(manifest: &mut Manifest, exported: &ExportedCatalog, topics: &[Strin
     Ok(())
 }
 
+/// Makes the priority queues of an older build's backup start at their first record, because their
+/// saved progress skips the messages that others have overtaken.
+pub fn rewind_priority_queues(manifest: &mut Manifest) -> Result<()> {
+    if manifest.keeps_passed_messages {
+        return Ok(());
+    }
+    let mut parts = from_base64(&manifest.catalog)?;
+    parts.extend(from_base64(&manifest.topic_catalog)?);
+    let backup = Entries::decode(&parts).context(CORRUPT)?;
+    let names: HashSet<&String> = backup
+        .queues
+        .iter()
+        .filter(|queue| {
+            queue
+                .settings
+                .as_ref()
+                .is_some_and(|it| it.max_priority > Some(0))
+        })
+        .map(|queue| &queue.resource)
+        .collect();
+    for group in &mut manifest.groups {
+        if names.contains(&group.group) && group.queue.iter().any(|entry| entry.next > 0) {
+            eprintln!(
+                "tidelog: warning: priority queue {:?} may repeat finished messages, because an older build took the backup",
+                group.group
+            );
+            for entry in &mut group.queue {
+                entry.next = 0;
+                entry.unfinished.clear();
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The options of a restore that concern the catalog.
 pub struct Options<'a> {
     pub is_partial: bool,

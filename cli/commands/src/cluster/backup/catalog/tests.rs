@@ -24,6 +24,7 @@ fn catalog(lines: &[&str]) -> Entries {
                 ..Forwarding::default()
             }),
             dead_letter_topic: None,
+            max_priority: None,
         });
         match words[0] {
             "namespace" => part.namespaces.push(name),
@@ -276,4 +277,33 @@ fn a_queue_follows_the_route_of_its_dead_letters_across_parts() {
     let first = Entries::decode(&parts[..1]).unwrap();
     assert_eq!((first.exchanges.len(), first.bindings.len()), (1, 1));
     assert!(first.queues.iter().all(|queue| queue.name != "jobs"));
+}
+
+#[test]
+fn only_the_priority_queues_of_an_older_backup_are_rewound() {
+    for (is_new, max_priority, next) in [(false, Some(3), 0), (false, None, 5), (true, Some(3), 5)]
+    {
+        let queue = super::entries::Queue {
+            resource: "jobs".to_owned(),
+            settings: Some(super::entries::Settings {
+                max_priority,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let part = super::entries::Part {
+            queues: vec![prost::Message::encode_to_vec(&queue).into()],
+            ..Default::default()
+        };
+        let mut manifest = super::Manifest::new(0, String::new());
+        manifest.keeps_passed_messages = is_new;
+        manifest.catalog = super::to_base64(&[prost::Message::encode_to_vec(&part).into()]);
+        let group = serde_json::json!({
+            "group": "jobs", "configs": {}, "offsets": [],
+            "queue": [{"topic": "jobs", "partition": 0, "next": 5, "unfinished": []}],
+        });
+        manifest.groups.push(serde_json::from_value(group).unwrap());
+        super::rewind_priority_queues(&mut manifest).unwrap();
+        assert_eq!(manifest.groups[0].queue[0].next, next);
+    }
 }
