@@ -20,6 +20,10 @@ pub enum KeytabError {
     Corrupt,
     #[error("the keytab has no AES key for {0}; `klist -ke FILE` lists its keys")]
     NoKey(String),
+    #[error(
+        "the keytab has keys for {0} in several realms: choose one with sasl.kerberos.principal"
+    )]
+    SeveralRealms(String),
 }
 
 #[derive(Debug)]
@@ -29,7 +33,7 @@ struct Entry {
     key: KerberosKey,
 }
 
-/// The AES keys of one service. There is at least one.
+/// The AES keys of one service. There is at least one, and all have the same realm.
 #[derive(Debug)]
 pub struct Keytab(Vec<Entry>);
 
@@ -63,7 +67,7 @@ impl Keytab {
     /// Keeps the keys of `service`, which is `SERVICE`, `SERVICE/HOST` or `SERVICE/HOST@REALM`.
     ///
     /// # Errors
-    /// Fails if the file is malformed, or has no such key.
+    /// Fails if the file is malformed, has no such key, or has such keys in several realms.
     pub fn parse(file: &[u8], service: &str) -> Result<Keytab, KeytabError> {
         let mut rest = file.strip_prefix(&[5, 2]).ok_or(KeytabError::Format)?;
         let mut entries = Vec::new();
@@ -83,13 +87,20 @@ impl Keytab {
             name.strip_prefix(service)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '@']))
         });
+        // The order of the entries must not decide whose users the rule `DEFAULT` accepts.
+        if entries
+            .windows(2)
+            .any(|pair| pair[0].principal.realm != pair[1].principal.realm)
+        {
+            return Err(KeytabError::SeveralRealms(service.to_owned()));
+        }
         match entries.is_empty() {
             true => Err(KeytabError::NoKey(service.to_owned())),
             false => Ok(Keytab(entries)),
         }
     }
 
-    /// The realm of the service's first key.
+    /// The realm of the service.
     pub fn realm(&self) -> &str {
         &self.0[0].principal.realm
     }

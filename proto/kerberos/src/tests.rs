@@ -3,7 +3,7 @@
 #[path = "../../../tests/fuzz/checks/kerberos.rs"]
 mod checks;
 
-use crate::{Keytab, Negotiation, Principal, Refusal, ReplayCache};
+use crate::{Keytab, KeytabError, Negotiation, Principal, Refusal, ReplayCache};
 use checks::{Login, NOW, Part, VALID};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -66,6 +66,22 @@ fn each_refusal_has_its_reason() {
         outcome(&VALID, Part::Choice, |bytes| bytes[0] = 4),
         Err(Refusal::SecurityLayer)
     );
+}
+
+#[test]
+fn a_keytab_with_two_realms_needs_a_principal() {
+    let mut file = vec![5_u8, 2];
+    for realm in *b"PR" {
+        file.extend_from_slice(&[0, 0, 0, 47, 0, 2, 0, 1, realm]);
+        file.extend_from_slice(b"\0\x05kafka\0\x04host");
+        file.extend_from_slice(&[0; 8]);
+        file.extend_from_slice(&[1, 0, 17, 0, 16]);
+        file.extend_from_slice(&[7; 16]);
+    }
+    let error = Keytab::parse(&file, "kafka").expect_err("two realms");
+    assert_eq!(error, KeytabError::SeveralRealms("kafka".to_owned()));
+    let keytab = Keytab::parse(&file, "kafka/host@R").expect("one realm");
+    assert_eq!(keytab.realm(), "R");
 }
 
 #[test]
