@@ -58,6 +58,7 @@ mod idempotence;
 mod in_sync;
 mod joining;
 mod journal_dir;
+#[cfg(all(feature = "amqp", feature = "redis"))]
 mod kafka_settings;
 mod leaders;
 mod link;

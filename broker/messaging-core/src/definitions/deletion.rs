@@ -61,11 +61,15 @@ impl Core {
     pub(crate) fn check_topic_deletion(&self, queue: &Queue) -> Result<()> {
         let definition = &queue.definition;
         let is_lasting = !definition.auto_delete && definition.owner.is_none();
-        if queue.storage == Storage::Own
-            && is_lasting
-            && !self.broker.cluster.config.fixed.delete_topic_enable
-        {
-            let name = &definition.name;
+        if queue.storage == Storage::Own && is_lasting {
+            self.require_topic_deletion(&definition.name)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if `delete.topic.enable` protects the topic of the queue or exchange `name`.
+    pub(super) fn require_topic_deletion(&self, name: &str) -> Result<()> {
+        if !self.broker.cluster.config.fixed.delete_topic_enable {
             return Err(Error::Invalid(format!(
                 "'{name}' has a topic of its own, and delete.topic.enable is false"
             )));

@@ -104,12 +104,17 @@ pub async fn delete(core: &Core, client: &Client, name: &str, if_unused: bool) -
     let image = core.image().await?;
     let subject = Subject::exchange(&image.catalog, &client.namespace, name);
     core.authorize(client, API, Operation::Delete, &subject)?;
-    if image.catalog.exchange(&client.namespace, name).is_none() {
+    let Some(exchange) = image.catalog.exchange(&client.namespace, name) else {
         core.confirm_unchanged(&image).await;
         return Ok(());
-    }
+    };
     if let Some(topic) = rules::topic_of(&image.catalog, &client.namespace, name) {
         core.check_use(client, topic, Use::Delete)?;
+        // A Service Bus topic that cannot be deleted still needs its exchange.
+        core.check_topic_deletion(topic)?;
+    }
+    if exchange.is_logged && !exchange.auto_delete {
+        core.require_topic_deletion(name)?;
     }
     let delete = CatalogChange::DeleteExchange(DeleteExchange {
         namespace: client.namespace.clone(),

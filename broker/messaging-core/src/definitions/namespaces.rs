@@ -61,7 +61,12 @@ pub async fn delete(core: &Core, client: &Client) -> Result<()> {
         core.confirm_unchanged(&image).await;
         return Ok(());
     }
-    for queue in image.catalog.queues_in(name) {
+    // Unlike `queues_in`, this includes the forwarders of delayed exchanges.
+    for queue in image
+        .catalog
+        .queues()
+        .filter(|queue| queue.definition.namespace == name)
+    {
         core.check_topic_deletion(queue)?;
     }
     if name != DEFAULT_NAMESPACE {
