@@ -10,7 +10,7 @@
 //! | 6 | share group state in partition logs |
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
 //! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; RabbitMQ's password hashes, permissions, operator policies, policies for streams, settings of virtual hosts and hashed headers; atomic transactions of adapters; topics that are restored into a namespace; the deleted entries of streams; links of whole clusters, and the coverage and stored lag of links |
-//! | 9 | a journal outside the data directory (`journal.dir`); the recovery from copies, and the terms of recovered partitions; the release of a restored cluster; the checks of links, and the copies of recoveries and deleted entries; replicas that were lost with a journal; admissions that do not count the brokers that were declared lost; unregistering that depends on a decommission; the roles of queues, and the owners of their dead letters; the idle times and clocks of queues, and the correction of producers' idle times; `leader.racks` and `cordoned.log.dirs`; the downtimes of brokers |
+//! | 9 | a journal outside the data directory (`journal.dir`); the recovery from copies, and the terms of recovered partitions; the release of a restored cluster; the checks of links, and the copies of recoveries and deleted entries; replicas that were lost with a journal; admissions that do not count the brokers that were declared lost; unregistering that depends on a decommission; the roles of queues, and the owners of their dead letters; the idle times and clocks of queues, and the correction of producers' idle times; `leader.racks` and `cordoned.log.dirs`; the task settings of streams groups; the downtimes of brokers |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -114,6 +114,8 @@ pub const FIRST_WITH_DOWNTIMES: u32 = 9;
 pub const FIRST_WITH_PLACEMENT_SETTINGS: u32 = 9;
 /// The first version with `remote.replication.enable`.
 pub const FIRST_WITH_RELAY: u32 = 9;
+/// The first version with the settings of streams groups for warming up and placing tasks.
+pub const FIRST_WITH_TASK_SETTINGS: u32 = 9;
 /// The first version in which queues replicate their idle time and their clock, and in which the
 /// idle times of producers are corrected after a wrong clock.
 pub const FIRST_WITH_CORRECTED_TIMERS: u32 = 9;

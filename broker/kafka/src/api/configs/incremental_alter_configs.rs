@@ -33,6 +33,7 @@ use tidelog_broker_metadata::config::validate::{
 use tidelog_broker_metadata::config::{CORDONED, DECOMMISSION, MAINTENANCE};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::links::settings_objection;
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_TASK_SETTINGS};
 use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_replication::BrokerId;
 
@@ -40,6 +41,14 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
+
+/// An older broker refuses to change the other settings of a group that has one of these.
+const TASK_SETTINGS: [&str; 4] = [
+    "streams.acceptable.recovery.lag",
+    "streams.num.warmup.replicas",
+    "streams.rack.aware.assignment.tags",
+    "streams.task.offset.interval.ms",
+];
 
 /// New values by name. `None` restores the default.
 pub type Changes = BTreeMap<String, Option<String>>;
@@ -267,6 +276,13 @@ fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     }
     let image = context.broker.cluster.metadata.load();
     for (setting, value) in changes {
+        if value.is_some()
+            && TASK_SETTINGS.contains(&setting.as_str())
+            && let Err(reason) = version::require(&image, FIRST_WITH_TASK_SETTINGS)
+        {
+            let message = format!("{setting}: {reason}");
+            return Err(ApiError::new(ResponseError::InvalidConfig, message));
+        }
         if let Some(queue) = group_settings::queue_of(&image, name)
             && let Some((superseded, value)) = Superseded::find(setting).zip(value.as_ref())
             && *value != superseded.effective(&image, queue)
