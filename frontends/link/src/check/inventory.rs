@@ -14,7 +14,8 @@ use tidelog_client::{
 use tidelog_ops::{Offsets, SHARE, deleted_entries};
 use tidelog_proto_link::{digest, is_local_setting};
 
-const CONCURRENT_REQUESTS: usize = 64;
+/// The requests share a connection, so the timeout of the last one includes the time of all others.
+const CONCURRENT_REQUESTS: usize = 16;
 const PRESENT: &str = "present";
 pub const ACL: &str = "acl";
 
