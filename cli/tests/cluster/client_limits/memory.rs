@@ -260,6 +260,7 @@ async fn run(scale: Scale) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it needs the whole machine for minutes; .ci/full runs it"]
 async fn one_user_takes_only_its_share_on_every_listener() -> Result<()> {
     run(Scale {
         budget_bytes: 64 << 20,
