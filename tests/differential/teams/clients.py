@@ -286,6 +286,9 @@ class User:
             return getattr(self._aws[service], action)(**parameters)
         except botocore.exceptions.ClientError as error:
             raise Refused(str(error)) from None
+        finally:
+            # The client does not retry, so it must not reuse a connection that the broker may be closing as idle.
+            self._aws[service].close()
 
     def sqs(self, action: str, name: str, **parameters: Any) -> Any:
         return self.aws(
