@@ -114,11 +114,12 @@ compare() {
   TIDELOG_BIN=$TIDELOG tests/compare/run.py "$@"
 }
 
-# differential SUITE OPTION...: runs generated scripts against another broker or a model, and against Tidelog.
+# teams OPTION...: runs generated scripts of users who share names through all protocols.
 teams() {
   tests/differential/teams/run.py "$@" --binary "$TIDELOG"
 }
 
+# differential SUITE OPTION...: runs generated scripts against another broker or a model, and against Tidelog.
 differential() {
   tests/differential/run "$@" --binary "$TIDELOG"
 }

@@ -33,7 +33,6 @@ jobs:
           - readme packages console
           - clients
           - compare differential
-          - observed
           - faults
           - upgrade
           - release

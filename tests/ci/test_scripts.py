@@ -208,6 +208,7 @@ class Scripts(unittest.TestCase):
     def test_the_checks_of_the_differential_tests_are_counted(self):
         suite = "#!/bin/sh\necho 'FAIL rabbitmq: seed 2'; echo '5 passed, 1 failed'; exit 1\n"
         self.write("tests/differential/run", suite).chmod(0o755)
+        self.write("tests/differential/teams/run.py", suite).chmod(0o755)
         self.write("tests/differential/__init__.py", "")
         self.write("tests/differential/framework/__init__.py", "")
         test = (
@@ -221,7 +222,7 @@ class Scripts(unittest.TestCase):
         self.assertIn(
             "== FAILED: the same scripts against RabbitMQ\nFAIL rabbitmq", output
         )
-        self.assertRegex(output, r"\n\d+ passed, 2 failed\n$")
+        self.assertRegex(output, r"\n\d+ passed, 4 failed\n$")
 
     def test_the_environment_hides_no_failure(self):
         variables = {
