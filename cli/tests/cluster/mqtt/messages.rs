@@ -42,7 +42,8 @@ async fn overlapping_filters_yield_one_delivery(cluster: &Cluster) -> Result<()>
         let delivery = reader.delivery().await?;
         assert_eq!((&*delivery.topic, delivery.qos), (topic, delivered_qos));
     }
-    publisher.publish(message("o/c", "repeated", 2)).await?;
+    // The repetition of an unreleased message is not delivered.
+    publisher.publish(message("o/c", "x", 2)).await?;
     publisher.release(1).await?;
     reader
         .send(&[Packet::Unsubscribe(2, vec!["o/#".into()])])
