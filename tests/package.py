@@ -120,6 +120,11 @@ def run(*command: str | Path, folder: Path, given: str = "") -> str:
     return done.stdout
 
 
+def without_code(page: Path) -> str:
+    """Inline code can look like a link, as Kerberos's rules for principals do."""
+    return re.sub(r"`[^`\n]+`", "", page.read_text())
+
+
 def check_manual(folder: Path) -> None:
     """The pages for users link only to files that the package has."""
     pages = ("README.md", "docs/*.md", "docs/guides/*.md", "docs/reference/*.md")
@@ -127,7 +132,7 @@ def check_manual(folder: Path) -> None:
         f"{page.name}: {target}"
         for pattern in pages
         for page in folder.glob(pattern)
-        for target in re.findall(r"\]\(([^):#\s]+)[#)]", page.read_text())
+        for target in re.findall(r"\]\(([^):#\s]+)[#)]", without_code(page))
         if not (page.parent / target).exists()
     ]
     assert not missing, f"links to files outside the package: {missing}"

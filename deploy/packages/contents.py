@@ -29,6 +29,7 @@ DOCS = (
     "deploy/hosts/*.toml",
     "deploy/prometheus/alerts.yml",
     "deploy/prometheus/prometheus.yml",
+    "deploy/strimzi/*.yaml",
     "client/README.md",
     "client/examples/*.rs",
     "tests/compare/differences.md",
