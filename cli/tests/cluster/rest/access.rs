@@ -156,7 +156,7 @@ async fn revocation_stops_readers(secured: &Secured, receiver: &Receiver) -> Res
     secured.run(&format!("acl remove {read}"))?;
     stream.after("event: failure").await?;
     user.produce("t", json!([{"value": 2}])).await?;
-    let reason = json!("read access to queue 'webhook.mine' is refused");
+    let reason = json!("read access to queue 'webhook.mine' is refused for its owner User:user");
     admin
         .until("/webhooks/mine", "/last_failure/reason", reason)
         .await?;
