@@ -70,6 +70,7 @@ fn finding(check: &str, problem: String, remedy: &str) -> BrokerFinding {
 /// The unprotected ports that other machines can reach.
 fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
     let mut findings = Vec::new();
+    let mut has_users = false;
     let of_services = Service::ALL.map(|service| (service.setting(), config.listeners_of(service)));
     let all = std::iter::once(("listeners", config.client_listeners())).chain(of_services);
     for (setting, listeners) in all {
@@ -90,10 +91,21 @@ fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
                     "Give it the protocol SASL_SSL, or require client certificates; see \
                      docs/guides/authentication.md.",
                 ));
+            } else {
+                has_users = true;
             }
         }
     }
     let fixed = &config.fixed;
+    if has_users && fixed.authorizer_class_name.is_empty() {
+        findings.push(finding(
+            "authorization",
+            "Clients authenticate, but ACLs are not enforced, so every user can read and delete \
+             every topic."
+                .to_owned(),
+            "Set authorizer.class.name and super.users; see docs/guides/acls.md.",
+        ));
+    }
     let is_exposed = |address: &str| address.parse().is_ok_and(|a: Address| !a.is_loopback());
     if is_exposed(&fixed.http_listener) && !fixed.http_tls {
         findings.push(finding(
@@ -274,13 +286,18 @@ mod tests {
         for (setting, expected) in [
             ("listeners=0.0.0.0:9092", &["tls", "authentication"][..]),
             ("listeners=SSL://10.0.0.1:9092", &["authentication"]),
-            ("amqp.listeners=SASL_PLAINTEXT://:5672", &["tls"]),
-            ("amqp.listeners=SASL_SSL://:5671", &[]),
+            (
+                "amqp.listeners=SASL_PLAINTEXT://:5672",
+                &["tls", "authorization"],
+            ),
+            ("amqp.listeners=SASL_SSL://:5671", &["authorization"]),
             ("http.listener=0.0.0.0:9292", &["tls"]),
             ("peer.listener=0.0.0.0:9192", &["peer-port"]),
         ] {
             assert_eq!(checks_of(&[setting]), expected, "{setting}");
         }
+        let authorizer = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer";
+        assert!(checks_of(&["amqp.listeners=SASL_SSL://:5671", authorizer]).is_empty());
         let peer = "peer.listener=0.0.0.0:9192";
         assert_eq!(checks_of(&[peer, "peer.tls=connect"]), ["peer-port"]);
         assert!(checks_of(&[peer, "peer.tls=require"]).is_empty());

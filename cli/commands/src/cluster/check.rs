@@ -8,12 +8,16 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 19] = [
+const CHECKS: [&str; 25] = [
     "replicas",
     "racks",
+    "quorum",
+    "disk-full",
+    "disk-hangs",
     "tls",
     "certificates",
     "authentication",
+    "authorization",
     "peer-port",
     "syncs",
     "clocks",
@@ -22,11 +26,13 @@ const CHECKS: [&str; 19] = [
     "features",
     "rebuild",
     "lost",
+    "conflict",
     "recovery",
     "absent",
     "held",
     "seeds",
     "queue-settings",
+    "reserved-names",
     "unchecked",
 ];
 /// The text output names at most this many topics of a finding.
@@ -90,4 +96,19 @@ pub(super) fn print_text(finding: &ClusterFinding, out: &mut impl Write) -> Resu
         )?,
     }
     Ok(writeln!(out, "  remedy   {}\n", finding.remedy)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_documented_check_can_be_ignored() {
+        let page = include_str!("../../../../docs/guides/production.md");
+        let (_, table) = page.split_once("| Check |").expect("the table of checks");
+        let first_cells = table.lines().filter_map(|row| row.split('|').nth(1));
+        let documented = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        assert_eq!(BTreeSet::from_iter(documented), BTreeSet::from(CHECKS));
+    }
 }
