@@ -467,7 +467,7 @@ paths:
       operationId: getPushTokenKeys
       tags: [Push tokens]
       summary: Get the public keys that verify the tokens of push subscriptions
-      description: This operation needs `metadata.version` 8. A replaced key stays in the set for another hour.
+      description: A replaced key stays in the set for another hour.
       security: []
       responses:
         "200":

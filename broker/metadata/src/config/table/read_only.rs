@@ -699,8 +699,8 @@ settings! {
     /// all brokers
     rest_enable: bool = false, Kind::Bool, "rest.enable";
 
-    /// the mechanisms enabled on SASL listeners: any of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and
-    /// OAUTHBEARER
+    /// the mechanisms enabled on SASL listeners: any of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512,
+    /// OAUTHBEARER and GSSAPI
     sasl_enabled_mechanisms: String = "SCRAM-SHA-256,SCRAM-SHA-512", Kind::List,
         "sasl.enabled.mechanisms";
 
