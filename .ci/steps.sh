@@ -76,7 +76,7 @@ finish() {
 
 # readme OPTION...: the commands of the README and of the getting-started guide, from an empty directory.
 readme() {
-  system_packages kcat && tests/readme.py "$@"
+  system_packages kcat mosquitto-clients redis-tools && tests/readme.py "$@"
 }
 
 interop() {

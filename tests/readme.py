@@ -9,7 +9,7 @@ they print. `…` stands for anything but nothing, and the amount of blanks is n
 compared. Only standard output counts: git, cargo and kcat tell their progress on the
 other. The first command that fails ends the run, as the next ones rest on it.
 
-Needs bash, kcat (`apt-get install kcat`) and the free ports of `tidelog dev`. The
+Needs bash, kcat, mosquitto_pub, redis-cli and the free ports of `tidelog dev`. The
 environment is passed on, so CARGO_TARGET_DIR works. Nothing is installed outside the
 temporary folder.
 """
@@ -55,7 +55,7 @@ class Step:
 
     @property
     def keeps_running(self) -> bool:
-        return self.command.endswith(" dev")
+        return "dev" in self.command.split()
 
     @property
     def limit(self) -> float:
