@@ -15,6 +15,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::Instant;
 
 /// The purpose of a connection. A broker responds to a connection's requests in order, so long
@@ -191,7 +192,7 @@ impl Cluster {
         self.fetch_metadata(TopicSelection::All, false).await?;
         let metadata = self.metadata();
         let mut topics: Vec<_> = metadata.topics.values().map(|t| t.info.clone()).collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.cold_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
@@ -291,7 +292,7 @@ impl Cluster {
         }
         let connections = self.inner.connections.lock();
         // The broker that has served the metadata is known to work.
-        addresses.sort_by_key(|address| {
+        addresses.cold_sort_by_key(|address| {
             [lane, Lane::Metadata].map(|lane| {
                 let opened = connections.get(&(address.clone(), lane));
                 !opened.is_some_and(|o| matches!(o.peek(), Some(Ok(c)) if !c.is_closed()))

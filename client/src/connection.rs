@@ -189,8 +189,8 @@ impl Connection {
         let waiting = Arc::<Waiting>::default();
         let (outgoing, frames) = mpsc::unbounded_channel();
         let tasks = [
-            tokio::spawn(write_frames(writer, frames, waiting.clone())),
-            tokio::spawn(read_frames(
+            crate::tasks::spawn(write_frames(writer, frames, waiting.clone())),
+            crate::tasks::spawn(read_frames(
                 reader,
                 waiting.clone(),
                 config.response_bytes_max,

@@ -54,6 +54,7 @@ mod retry;
 pub mod schemas;
 mod security;
 mod share;
+mod tasks;
 mod throttle;
 mod trace;
 mod versions;

@@ -85,7 +85,7 @@ pub(crate) async fn begin(
     let lifetime = authenticate(connection, sasl, token, [limit; 2]).await?;
     if let Some(delay) = connection.session().begin(lifetime) {
         let renewing = renew(connection.downgrade(), sasl.clone(), limit, delay);
-        *connection.session().renewal.lock() = Some(tokio::spawn(renewing));
+        *connection.session().renewal.lock() = Some(crate::tasks::spawn(renewing));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::{Request, VersionRange};
 use std::collections::HashMap;
+use tidelog_values::cold::ColdSort as _;
 
 /// The API versions and finalized features that one broker reported.
 #[derive(Debug, Clone, Default)]
@@ -39,7 +40,7 @@ impl ApiVersions {
             .iter()
             .map(|(key, range)| (*key, *range))
             .collect();
-        ranges.sort_by_key(|(key, _)| *key);
+        ranges.cold_sort_by_key(|(key, _)| *key);
         ranges
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use tidelog_client::Admin;
+use tidelog_values::cold::CollectMap as _;
 
 /// The reasons by queue name. It is empty if the cluster is too old to pause any.
 pub async fn list(admin: &Admin) -> BTreeMap<String, String> {
@@ -9,7 +10,7 @@ pub async fn list(admin: &Admin) -> BTreeMap<String, String> {
     let with_reason = |mut queue: tidelog_client::DeclaredQueue| {
         Some((queue.name, queue.settings.remove("pause")?))
     };
-    queues.into_iter().filter_map(with_reason).collect()
+    queues.into_iter().filter_map(with_reason).collect_map()
 }
 
 /// Those that were not paused `before`, or were for another reason.

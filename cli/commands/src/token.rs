@@ -11,6 +11,7 @@ use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
 use tidelog_client::{Admin, DelegationToken, NewDelegationToken};
+use tidelog_values::cold::ColdSort as _;
 use tidelog_values::date_time::rfc3339;
 
 #[derive(Debug, Args)]
@@ -131,7 +132,7 @@ async fn create(admin: &Admin, new: NewDelegationToken, json: bool) -> Result<()
 async fn list(admin: &Admin, owners: &[String], json: bool) -> Result<()> {
     let owners = Some(owners).filter(|owners| !owners.is_empty());
     let mut tokens = admin.describe_delegation_tokens(owners).await?;
-    tokens.sort_by_key(|token| token.issued_ms);
+    tokens.cold_sort_by_key(|token| token.issued_ms);
     let mut out = std::io::stdout().lock();
     if json {
         return Ok((tokens.iter()).try_for_each(|token| writeln!(out, "{}", as_json(token)))?);

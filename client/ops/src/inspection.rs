@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidelog_client::{Admin, ClientConfig, Destination, Error, ErrorCode, Result};
 pub use tidelog_proto_inspection::{ClientConnection, InspectResponse, MqttSession, Subject};
 use tidelog_proto_inspection::{InspectRequest, TAG};
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::{sleep, timeout};
 
 const OPERATION: &str = "inspect the broker";
@@ -52,7 +53,8 @@ pub async fn connections(admin: &Admin, text: &str) -> Result<Connections> {
             Err(error) => all.gaps.push(format!("broker {id}: {error}")),
         }
     }
-    all.found.sort_by_key(|one| (one.broker, one.connected_ms));
+    all.found
+        .cold_sort_by_key(|one| (one.broker, one.connected_ms));
     Ok(all)
 }
 
@@ -131,7 +133,7 @@ pub async fn mqtt_sessions(admin: &Admin) -> Result<MqttSessions> {
         shard += u32::from(next.is_none());
         from = next.unwrap_or_default();
     }
-    all.found.sort_by(|a, b| a.client_id.cmp(&b.client_id));
+    all.found.cold_sort_by(|a, b| a.client_id.cmp(&b.client_id));
     Ok(all)
 }
 

@@ -11,6 +11,7 @@ use tidelog_client::{
     Admin, ConfigResource, DeclaredQueue, Error, ErrorCode, GroupDescription, QueueCounts,
     QueueStatus, Result, ShareGroupProgress, TopicPartition,
 };
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::timeout;
 
 /// The share group config that names the dead-letter topic.
@@ -39,7 +40,7 @@ pub async fn declarations(admin: &Admin) -> Option<Vec<DeclaredQueue>> {
         listed => listed.ok()?,
     };
     queues.retain(|queue| !queue.is_temporary);
-    queues.sort_by(|a, b| a.name.cmp(&b.name));
+    queues.cold_sort_by(|a, b| a.name.cmp(&b.name));
     Some(queues)
 }
 

@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use crate::metadata::BrokerInfo;
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest};
 use kafka_protocol::protocol::VersionRange;
+use tidelog_values::cold::ColdSort as _;
 
 /// The first DescribeCluster version that can include the brokers that are down (KIP-1073).
 const FIRST_WITH_FENCED: i16 = 2;
@@ -54,7 +55,9 @@ impl Admin {
                 Err(error) => retry.pause(error).await?,
             }
         };
-        response.brokers.sort_by_key(|broker| broker.broker_id.0);
+        response
+            .brokers
+            .cold_sort_by_key(|broker| broker.broker_id.0);
         let (mut live, mut down) = (Vec::new(), Vec::new());
         for broker in response.brokers {
             let list = if broker.is_fenced {

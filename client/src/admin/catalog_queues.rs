@@ -14,6 +14,7 @@ use tidelog_proto_kafka::catalog_queues::{
     ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
     LIST_PAUSED, PURGE, QueueRequest, QueueResponse, QueueSetting, SEEK, TAG,
 };
+use tidelog_values::cold::CollectMap as _;
 
 /// Settings to give a new queue, or to change on an existing one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -167,8 +168,8 @@ fn declared(queue: &DescribedQueue) -> DeclaredQueue {
         parent: Some(queue.parent.to_string()).filter(|name| !name.is_empty()),
         obstacles: queue.obstacles.iter().map(ToString::to_string).collect(),
         policy: queue.policy.as_ref().map(ToString::to_string),
-        settings: queue.settings.iter().filter_map(pair).collect(),
-        ignored_settings: queue.ignored_settings.iter().filter_map(pair).collect(),
+        settings: queue.settings.iter().filter_map(pair).collect_map(),
+        ignored_settings: queue.ignored_settings.iter().filter_map(pair).collect_map(),
         dead_letter_topics: Vec::from_iter(queue.dead_letter_topics.iter().map(|t| t.to_string())),
         counts: queue.has_counts.then(|| QueueCounts {
             ready: count(queue.ready),
@@ -180,7 +181,7 @@ fn declared(queue: &DescribedQueue) -> DeclaredQueue {
         }),
         discarded: (queue.discards.iter())
             .map(|each| (each.reason.to_string(), count(each.messages)))
-            .collect(),
+            .collect_map(),
     }
 }
 

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use std::fmt;
+use tidelog_values::cold::ColdSort as _;
 
 /// Earlier versions of ListConfigResources list only client metrics subscriptions.
 const FIRST_LIST_OF_ALL_KINDS: i16 = 1;
@@ -268,7 +269,7 @@ impl Admin {
             };
             let error = match attempt.await {
                 Ok(mut configs) => {
-                    configs.sort_by(|a, b| a.name.cmp(&b.name));
+                    configs.cold_sort_by(|a, b| a.name.cmp(&b.name));
                     return Ok(configs);
                 }
                 Err(error) => error,

@@ -8,6 +8,7 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
+use tidelog_values::cold::CollectMap as _;
 
 /// Earlier versions support only preferred leader elections.
 const FIRST_ELECTION_TYPES: i16 = 1;
@@ -104,5 +105,5 @@ fn outcomes(response: ElectLeadersResponse) -> BTreeMap<TopicPartition, Result<(
             (topic_partition, outcome)
         })
     });
-    outcomes.collect()
+    outcomes.collect_map()
 }

@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 use std::collections::{BTreeMap, HashMap};
 use tidelog_proto_kafka::StreamsGroupDescribeRequest;
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::Instant;
 
 /// The maximum number of groups per request, which keeps responses small.
@@ -168,5 +169,5 @@ fn committed(group: OffsetFetchResponseGroup) -> BTreeMap<TopicPartition, Commit
         };
         (topic_partition, committed)
     });
-    offsets.collect()
+    offsets.collect_map()
 }

@@ -26,6 +26,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::messages::{consumer_group_describe_response, describe_groups_response};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 
 /// The state of a group that does not exist.
 const DEAD: &str = "Dead";
@@ -103,11 +104,10 @@ impl Admin {
         let groups = self
             .ask_all_brokers(|broker| self.groups_at(broker))
             .await?;
-        let listings = BTreeMap::from_iter(
-            groups
-                .into_iter()
-                .map(|group| (group.group_id.clone(), group)),
-        );
+        let listings = groups
+            .into_iter()
+            .map(|group| (group.group_id.clone(), group))
+            .collect_map();
         Ok(listings.into_values().collect())
     }
 
@@ -194,7 +194,7 @@ impl Admin {
         let committed = group.fetch_offsets(None, false).await?.into_iter();
         Ok(committed
             .map(|(partition, (offset, _))| (partition, offset))
-            .collect())
+            .collect_map())
     }
 
     /// Returns a group's committed offsets for all partitions. It waits until the open transactions
@@ -233,7 +233,7 @@ impl Admin {
             .iter()
             .map(|(partition, &offset)| (partition.clone(), Commit::at(offset)));
         group
-            .commit(&commits.collect())
+            .commit(&commits.collect_map())
             .await
             .map_err(|error| match error {
                 Error::Rebalanced { .. } => {
@@ -544,6 +544,6 @@ impl From<describe_groups_response::DescribedGroup> for GroupDescription {
 }
 
 pub(super) fn sorted_by_id(mut members: Vec<GroupMember>) -> Vec<GroupMember> {
-    members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+    members.cold_sort_by(|a, b| a.member_id.cmp(&b.member_id));
     members
 }

@@ -78,6 +78,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::Instant;
 
 /// The first DeleteTopics version that lists topics as `DeleteTopicState` instead of by name.
@@ -333,8 +334,12 @@ impl Admin {
         let partitions = partitions
             .into_iter()
             .map(|(topic, p, position)| ((topic, p), position));
-        let found =
-            offsets::find(&self.cluster, partitions.collect(), Isolation::default()).await?;
+        let found = offsets::find(
+            &self.cluster,
+            partitions.collect_map(),
+            Isolation::default(),
+        )
+        .await?;
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
@@ -354,7 +359,7 @@ impl Admin {
             .into_iter()
             .map(|(topic, p, position)| ((topic, p), position));
         let isolation = Isolation::ReadCommitted;
-        let found = offsets::find(&self.cluster, partitions.collect(), isolation).await?;
+        let found = offsets::find(&self.cluster, partitions.collect_map(), isolation).await?;
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 

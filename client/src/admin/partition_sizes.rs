@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_kafka::DescribeLogDirsRequest;
 use tidelog_proto_kafka::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsPartition};
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::{Instant, timeout_at};
 
 /// A partition's offset range and size on its leader.
@@ -97,7 +98,7 @@ impl Admin {
         let pending = by_leader(topics)
             .into_iter()
             .map(|(leader, partition_keys)| self.contents_at(leader, partition_keys, deadline));
-        join_all(pending).await.into_iter().flatten().collect()
+        join_all(pending).await.into_iter().flatten().collect_map()
     }
 
     /// Returns the local and remote size of each tiered partition of these topics. Like
@@ -114,7 +115,7 @@ impl Admin {
     ) -> BTreeMap<TopicPartition, TieredSize> {
         let sizes = self.partition_sizes(topics, limit).await.into_iter();
         let tiered = sizes.filter_map(|(partition, size)| Some((partition, size.tiered?)));
-        tiered.collect()
+        tiered.collect_map()
     }
 
     /// Returns the size of each partition of these topics. Like [`Admin::contents`], it omits
@@ -143,7 +144,7 @@ impl Admin {
                 PartitionSize { bytes, tiered },
             )
         });
-        sizes.collect()
+        sizes.collect_map()
     }
 
     /// Queries one leader for the given partitions.
@@ -160,7 +161,7 @@ impl Admin {
             let pending = offsets::find_at_leader(
                 &self.cluster,
                 leader,
-                partition_keys.collect(),
+                partition_keys.collect_map(),
                 Isolation::default(),
             );
             timeout_at(deadline, pending).await.unwrap_or_default()
@@ -227,7 +228,7 @@ impl Admin {
             let partitions = topic.partitions.into_iter();
             partitions.map(move |p| ((name.clone(), p.partition_index), p))
         });
-        Ok(replicas.collect())
+        Ok(replicas.collect_map())
     }
 }
 

@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest, DescribeLogDirsRequest, DescribeProducersRequest, TopicName,
 };
 use std::collections::{BTreeMap, HashMap};
+use tidelog_values::cold::ColdSort as _;
 
 /// A producer's state in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,7 +188,7 @@ impl Admin {
                 transaction_start: Some(p.current_txn_start_offset).filter(|&n| n >= 0),
             })
             .collect();
-        producers.sort_by_key(|producer| producer.producer_id);
+        producers.cold_sort_by_key(|producer| producer.producer_id);
         Ok(producers)
     }
 
@@ -232,7 +233,7 @@ impl Admin {
                 }));
             }
         }
-        replicas.sort_by(|a, b| a.partition.cmp(&b.partition));
+        replicas.cold_sort_by(|a, b| a.partition.cmp(&b.partition));
         Ok(replicas)
     }
 }

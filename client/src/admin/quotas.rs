@@ -8,6 +8,7 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use std::collections::BTreeMap;
 use std::fmt;
+use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -146,11 +147,11 @@ impl Admin {
                 let limits = entry.values.iter();
                 Quota {
                     entity,
-                    limits: limits.map(|v| (v.key.to_string(), v.value)).collect(),
+                    limits: limits.map(|v| (v.key.to_string(), v.value)).collect_map(),
                 }
             });
             let mut quotas: Vec<_> = quotas.collect();
-            quotas.sort_by(|a, b| a.entity.cmp(&b.entity));
+            quotas.cold_sort_by(|a, b| a.entity.cmp(&b.entity));
             Ok(quotas)
         });
         described.await

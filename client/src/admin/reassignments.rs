@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest, TopicName,
 };
 use std::collections::BTreeMap;
+use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 
 /// A reassignment in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,7 +160,7 @@ impl Admin {
                 })
         });
         let mut reassignments: Vec<_> = reassignments.collect();
-        reassignments.sort_by(|a, b| a.partition.cmp(&b.partition));
+        reassignments.cold_sort_by(|a, b| a.partition.cmp(&b.partition));
         Ok(reassignments)
     }
 }
@@ -175,5 +176,5 @@ fn outcomes(response: AlterPartitionReassignmentsResponse) -> BTreeMap<TopicPart
             (topic_partition, outcome)
         })
     });
-    outcomes.collect()
+    outcomes.collect_map()
 }

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_records::Compression;
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::{Instant, timeout_at};
 
 /// The size limit of a fetch response. Only a single larger batch can exceed it.
@@ -75,7 +76,7 @@ struct Reads {
 impl Reads {
     fn new(from: &[(i32, i64)]) -> Reads {
         Reads {
-            pending: from.iter().copied().collect(),
+            pending: from.iter().copied().collect_map(),
             ..Reads::default()
         }
     }

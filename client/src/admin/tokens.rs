@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
 };
 use std::fmt;
 use std::time::Duration;
+use tidelog_values::cold::ColdSort as _;
 
 /// The only principal type.
 const USER: &str = "User";
@@ -163,7 +164,7 @@ impl Admin {
                 }
             });
             let mut tokens: Vec<_> = tokens.collect();
-            tokens.sort_by(|a, b| a.id.cmp(&b.id));
+            tokens.cold_sort_by(|a, b| a.id.cmp(&b.id));
             Ok(tokens)
         });
         described.await

@@ -17,6 +17,7 @@ use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 use tidelog_proto_kafka::DescribeShareGroupOffsetsRequest;
 use tidelog_proto_kafka::describe_share_group_offsets::{RequestGroup, RequestTopic};
+use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 use tokio::time::Instant;
 
 /// OffsetFetch accepts multiple groups from version 8, and identifies topics by ID from version 10.
@@ -54,7 +55,7 @@ impl Admin {
         let mut readers = self
             .ask_all_brokers(|broker| self.readers_at(broker, topic))
             .await?;
-        readers.sort_by(|a, b| a.group.group_id.cmp(&b.group.group_id));
+        readers.cold_sort_by(|a, b| a.group.group_id.cmp(&b.group.group_id));
         // A group whose coordinator changed during the listing is reported by two brokers.
         readers.dedup_by(|a, b| a.group.group_id == b.group.group_id);
         Ok(readers)
@@ -120,7 +121,7 @@ impl Admin {
             readers.extend(reader(
                 groups,
                 &group_response.group_id.0,
-                next.collect(),
+                next.collect_map(),
                 None,
             ));
         }
@@ -165,7 +166,7 @@ impl Admin {
             readers.extend(reader(
                 groups,
                 &group_response.group_id,
-                next.collect(),
+                next.collect_map(),
                 lag,
             ));
         }

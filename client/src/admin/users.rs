@@ -11,6 +11,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
+use tidelog_values::cold::ColdSort as _;
 
 /// The parameters of a stored SCRAM credential, which determine the mechanism that its user can
 /// authenticate with.
@@ -110,7 +111,7 @@ impl Admin {
                     credentials: credentials.collect(),
                 });
             }
-            users.sort_by(|a, b| a.name.cmp(&b.name));
+            users.cold_sort_by(|a, b| a.name.cmp(&b.name));
             Ok(users)
         });
         described.await

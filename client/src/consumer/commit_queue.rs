@@ -61,7 +61,7 @@ impl CommitQueue {
         CommitQueue {
             committer,
             timer,
-            _timer_task: running.map(|(timer, every)| Task(tokio::spawn(timer.run(every)))),
+            _timer_task: running.map(|(timer, every)| Task(crate::tasks::spawn(timer.run(every)))),
             in_flight: None,
         }
     }
@@ -96,7 +96,7 @@ impl CommitQueue {
         let commits = fetcher.history.new_commits(&fetcher.processed());
         self.in_flight = (!commits.is_empty()).then(|| {
             let committer = self.committer.clone();
-            Task(tokio::spawn(async move {
+            Task(crate::tasks::spawn(async move {
                 let result = committer.commit_all(commits).await;
                 if let (Err(error), Some(operation)) = (&result, operation) {
                     tracing::warn!("{operation} failed: {error}");

@@ -82,7 +82,7 @@ impl Membership {
                 let assignors = assignors.clone();
                 let member =
                     ClassicMember::new(group.clone(), config.clone(), assignors, topics, notifier);
-                tokio::spawn(member.run())
+                crate::tasks::spawn(member.run())
             }
             GroupProtocol::Consumer { assignor } => {
                 let assignor = assignor.clone();
@@ -93,7 +93,7 @@ impl Membership {
                     topics,
                     notifier,
                 );
-                tokio::spawn(member.run())
+                crate::tasks::spawn(member.run())
             }
         };
         Membership {

@@ -150,7 +150,7 @@ impl Producer {
                 create_topics,
                 trace,
                 transactional,
-                task: tokio::spawn(sender.run()),
+                task: crate::tasks::spawn(sender.run()),
             }),
         })
     }

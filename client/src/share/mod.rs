@@ -105,7 +105,7 @@ impl ShareConsumer {
         let engine = Engine::new(cluster, config, ready.clone(), topics);
         Ok(ShareConsumer {
             ready,
-            engine: Mutex::new(Some(tokio::spawn(engine.run()))),
+            engine: Mutex::new(Some(crate::tasks::spawn(engine.run()))),
             hook,
         })
     }

@@ -2,7 +2,7 @@
 //! times, positions in a partition and quotas. Brokers, the client, commands and the console share
 //! these parsers, so a value means the same everywhere. [`text`] reads the files that people write,
 //! however their editors have saved them. [`clock`] and [`backoff`] are the times that all of them
-//! use.
+//! use, and [`cold`] sorts what they list.
 //!
 //! This crate depends on no other crate of the workspace. The feature `date-time` adds the modules
 //! that need a calendar.
@@ -12,6 +12,7 @@
 pub mod address;
 pub mod backoff;
 pub mod clock;
+pub mod cold;
 #[cfg(feature = "date-time")]
 pub mod date_time;
 pub mod hosts;

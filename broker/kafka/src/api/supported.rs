@@ -3,6 +3,7 @@
 use super::table::Api;
 use super::{cluster, configs, groups, records, security, topics, transactions};
 use std::sync::OnceLock;
+use tidelog_values::cold::ColdSort as _;
 
 /// All APIs, sorted by key.
 pub fn all() -> &'static [&'static Api] {
@@ -18,7 +19,7 @@ pub fn all() -> &'static [&'static Api] {
             security::APIS,
         ];
         let mut all: Vec<_> = modules.into_iter().flatten().collect();
-        all.sort_by_key(|api| api.key);
+        all.cold_sort_by_key(|api| api.key);
         all
     })
 }

@@ -16,6 +16,7 @@ use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
 use tidelog_client::{Admin, ConfigResource, ErrorCode};
+use tidelog_values::cold::ColdSort as _;
 
 #[derive(Debug, Args)]
 #[command(
@@ -198,7 +199,7 @@ async fn list(admin: &Admin, all: bool, json: bool) -> Result<()> {
             false => brokers.push((broker, "down", None)),
         }
     }
-    brokers.sort_by_key(|(broker, ..)| broker.id);
+    brokers.cold_sort_by_key(|(broker, ..)| broker.id);
     let mut out = std::io::stdout().lock();
     let mut table = Table::new([
         "BROKER",

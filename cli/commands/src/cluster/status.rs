@@ -16,6 +16,7 @@ use std::time::Duration;
 use tidelog_client::{
     Admin, ClientConfig, ClusterInfo, Error, PartitionInfo, Reassignment, RetryPolicy, TopicInfo,
 };
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Elections and the last steps of reassignments take less than this, so only longer-lasting
@@ -380,7 +381,7 @@ fn list(partitions: &[String]) -> String {
         return "0".to_owned();
     }
     let mut shown: Vec<&str> = partitions.iter().map(String::as_str).collect();
-    shown.sort_by_key(|name| name.starts_with('_'));
+    shown.cold_sort_by_key(|name| name.starts_with('_'));
     shown.truncate(SHOWN);
     let more = if partitions.len() > SHOWN {
         ", ..."

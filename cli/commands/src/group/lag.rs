@@ -10,6 +10,7 @@ use std::io::Write;
 use tidelog_client::Admin;
 use tidelog_ops::lag::{Bounds, Progress, load_groups, reads_topics, total};
 use tidelog_ops::listing;
+use tidelog_values::cold::ColdSort as _;
 
 /// A group and its lag.
 struct Row {
@@ -49,7 +50,7 @@ pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
     });
     let mut rows: Vec<Row> = rows.collect();
     // The sort is stable, so groups with equal lag stay ordered by name.
-    rows.sort_by_key(|row| Reverse(row.lag));
+    rows.cold_sort_by_key(|row| Reverse(row.lag));
     print(rows, json)?;
     failed.extend(gap.iter().map(ToString::to_string));
     fail_if_incomplete(failed.into_iter().chain(bounds.gap()))

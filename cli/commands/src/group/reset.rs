@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use tidelog_client::{Admin, StartPosition, TopicPartition};
 use tidelog_ops::reset::{Plan, ResetTarget, execute, plan, progress};
 use tidelog_ops::{DEAD, Offsets};
+use tidelog_values::cold::CollectMap as _;
 
 #[derive(Debug, Args)]
 pub struct ResetOffsets {
@@ -107,7 +108,7 @@ impl ResetOffsets {
             let to = plan
                 .iter()
                 .map(|(topic_partition, step)| (topic_partition.clone(), step.to));
-            let done = execute(admin, &self.group, &description.kind, &to.collect()).await;
+            let done = execute(admin, &self.group, &description.kind, &to.collect_map()).await;
             done.map_err(|error| explain(error, &self.group))?;
         }
         self.print(&plan, is_new, json)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_client::{Admin, ErrorCode};
 use tidelog_ops::link::{self, Action, Difference, Missing};
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -65,7 +66,7 @@ pub async fn compare(admin: &Admin, name: &str, patience: Duration) -> Result<Co
                     .differences
                     .iter()
                     .map(|it| (key(it), it.clone()))
-                    .collect()
+                    .collect_map()
             });
             compared.differences.retain(|now| {
                 earlier
@@ -77,7 +78,7 @@ pub async fn compare(admin: &Admin, name: &str, patience: Duration) -> Result<Co
                     .differences
                     .iter()
                     .filter_map(|it| earlier.remove_entry(&key(it)))
-                    .collect(),
+                    .collect_map(),
             );
         }
         if is_last || (compared.failures.is_empty() && compared.differences.is_empty()) {

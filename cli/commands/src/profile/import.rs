@@ -12,6 +12,7 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tidelog_tls::keystore::{Passwords, Store, StoreKind};
+use tidelog_values::cold::CollectMap as _;
 
 /// Settings that only librdkafka has.
 const LIBRDKAFKA_ONLY: &[&str] = &[
@@ -66,14 +67,14 @@ fn plain_lines(text: &str) -> Settings {
         let (name, value) = line.split_once('=')?;
         Some((name.trim().to_owned(), value.trim().to_owned()))
     });
-    settings.collect()
+    settings.collect_map()
 }
 
 /// Parses Java's properties format and trims the values, as Kafka's clients do.
 fn properties(text: &str) -> Result<Settings> {
     let all = tidelog_values::text::properties::parse(text).map_err(Error::msg)?;
     let settings = all.into_iter().map(|p| (p.name, p.value.trim().to_owned()));
-    Ok(settings.collect())
+    Ok(settings.collect_map())
 }
 
 /// The differences between Java and librdkafka settings.
@@ -136,7 +137,7 @@ fn registry(of: &impl Dialect) -> Result<Option<RegistryProfile>> {
     let own = of.settings().iter();
     let own =
         own.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())));
-    let own = Java(own.collect());
+    let own = Java(own.collect_map());
     registry.authorities = match own.get(&["ssl.truststore.certificates", "ssl.ca.location"]) {
         Some(pem) => Some(Pem::new(pem).into_absolute()?),
         None => own.store("truststore").context("schema.registry")?,

@@ -8,6 +8,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write;
 use tidelog_client::{Admin, StartPosition, TopicPartition};
+use tidelog_values::cold::CollectMap as _;
 
 #[derive(Debug, Args)]
 pub struct DeleteRecords {
@@ -66,10 +67,10 @@ impl DeleteRecords {
         let partitions = partitions.map(|index| TopicPartition::new(self.name.as_str(), index));
         let partitions: Vec<TopicPartition> = partitions.collect();
         if self.before == Position::At(StartPosition::Latest) {
-            return Ok(partitions.into_iter().map(|key| (key, None)).collect());
+            return Ok(partitions.into_iter().map(|key| (key, None)).collect_map());
         }
         let found = find_uncommitted(admin, &partitions, self.before).await?;
         let found = found.into_iter().map(|(key, offset)| (key, Some(offset)));
-        Ok(found.collect())
+        Ok(found.collect_map())
     }
 }

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{AccessKey, Admin};
+use tidelog_values::cold::ColdSort as _;
 use tidelog_values::date_time::rfc3339;
 
 #[derive(Debug, Subcommand)]
@@ -65,7 +66,7 @@ async fn list(admin: &Admin, users: &[String], json: bool) -> Result<()> {
         super::find(admin, users).await?;
         keys.retain(|key| users.contains(&key.user));
     }
-    keys.sort_by(|a, b| (&a.user, a.created_ms).cmp(&(&b.user, b.created_ms)));
+    keys.cold_sort_by(|a, b| (&a.user, a.created_ms).cmp(&(&b.user, b.created_ms)));
     let mut out = std::io::stdout().lock();
     if json {
         return Ok((keys.iter()).try_for_each(|key| writeln!(out, "{}", as_json(key)))?);

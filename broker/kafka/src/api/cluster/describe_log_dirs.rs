@@ -13,6 +13,7 @@ use tidelog_proto_kafka::describe_log_dirs::{
 };
 use tidelog_proto_kafka::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use tidelog_replication::Partition;
+use tidelog_values::cold::ColdSort as _;
 
 impl Layout for DescribeLogDirsRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
@@ -56,7 +57,7 @@ pub async fn handle(
         }
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
-        partitions.sort_by_key(|p| p.partition_index);
+        partitions.cold_sort_by_key(|p| p.partition_index);
         DescribeLogDirsTopic {
             name: text(name),
             partitions,

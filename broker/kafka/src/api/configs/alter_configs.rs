@@ -16,6 +16,7 @@ use kafka_protocol::messages::alter_configs_response::{
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_replication::BrokerId;
+use tidelog_values::cold::CollectMap as _;
 
 impl Layout for AlterConfigsRequest {
     const LAYOUT: Shape = shape(
@@ -93,7 +94,7 @@ fn whole_replacement(
         .unwrap_or_default()
         .into_keys()
         .map(|name| (name, None))
-        .collect();
+        .collect_map();
     for config in &resource.configs {
         let value = config.value.as_ref();
         let value = value.ok_or_else(|| null_value(&config.name))?;

@@ -36,6 +36,7 @@ use tidelog_broker_metadata::metadata::links::settings_objection;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_TASK_SETTINGS};
 use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_replication::BrokerId;
+use tidelog_values::cold::CollectMap as _;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -329,7 +330,7 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     })?;
     let set = changes.iter();
     let set = set.filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
-    let set = set.collect();
+    let set = set.collect_map();
     let mut checked = check_topic_settings(&set);
     let (cluster, own) = (
         &context.broker.cluster,

@@ -27,6 +27,7 @@ use tidelog_broker_metadata::metadata::Topic;
 use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
 use tidelog_broker_metadata::topic_name::is_reserved;
 use tidelog_replication::BrokerId;
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -287,7 +288,7 @@ fn assignments(requested: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>,
                 a.broker_ids.iter().map(|b| BrokerId(b.0)).collect(),
             )
         })
-        .collect();
+        .collect_map();
     let contiguous =
         sets.len() == requested.assignments.len() && sets.keys().copied().eq(0..sets.len() as i32);
     if !contiguous {

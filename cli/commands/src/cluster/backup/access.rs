@@ -10,6 +10,7 @@ use tidelog_client::{
     NamePattern, Operation, Quota, QuotaEntity, QuotaName, ResourceType, ScramCredential,
     ScramHash,
 };
+use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 
 const SCRAM_SHA_256: &str = "SCRAM-SHA-256";
 const SCRAM_SHA_512: &str = "SCRAM-SHA-512";
@@ -153,7 +154,7 @@ impl Access {
                 plan.acls = self.acls.iter().map(AclEntry::binding).collect();
                 // An ACL for the cluster may take away the permission to create more.
                 plan.acls
-                    .sort_by_key(|acl| acl.kind == ResourceType::Cluster);
+                    .cold_sort_by_key(|acl| acl.kind == ResourceType::Cluster);
             }
         }
         Ok(plan)
@@ -378,7 +379,7 @@ impl From<Quota> for QuotaEntry {
         let parts = quota.entity.parts();
         let parts = parts.map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned)));
         QuotaEntry {
-            entity: parts.collect(),
+            entity: parts.collect_map(),
             limits: quota.limits,
         }
     }

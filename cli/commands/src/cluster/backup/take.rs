@@ -21,6 +21,7 @@ use tidelog_client::{
     Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Error, Isolation,
     OffsetReset, StartPosition, TopicInfo,
 };
+use tidelog_values::cold::CollectMap as _;
 
 /// Backs up topics, settings, offsets, queue progress, users, ACLs and quotas to a directory.
 #[derive(Debug, Args)]
@@ -268,7 +269,7 @@ async fn configs_from(
     let set = entries.filter(|entry| entry.source == source && !entry.sensitive);
     Ok(set
         .filter_map(|entry| Some((entry.name, entry.value?)))
-        .collect())
+        .collect_map())
 }
 
 async fn broker_configs(admin: &Admin, brokers: &[i32]) -> Result<BTreeMap<String, Configs>> {
@@ -294,7 +295,7 @@ async fn groups(
 ) -> Result<Vec<GroupEntry>> {
     let listed = admin.list_groups().await?.into_iter();
     let listed = listed.map(|group| (group.group_id, group.kind.eq_ignore_ascii_case("share")));
-    let mut is_share: BTreeMap<String, bool> = listed.collect();
+    let mut is_share: BTreeMap<String, bool> = listed.collect_map();
     // The description of a queue's group has the effective settings instead of these stored ones.
     let mut ignored = BTreeMap::new();
     if !declared.is_empty() {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use tidelog_client::{Admin, Error, ErrorCode, RetryPolicy};
 pub use tidelog_proto_recovery::RecoveryResponse;
 use tidelog_proto_recovery::{LOST_MAX, RecoveryRequest, Stage, TAG};
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::Instant;
 
 const OPERATION: &str = "force a recovery";
@@ -117,7 +118,7 @@ impl ForceRecover {
     }
 
     fn run_offline(&self, target: &Target, lost: &[i32], data_dir: &mut dyn DataDir) -> Result<()> {
-        let survivors = BTreeMap::from_iter(self.survivors.iter().cloned());
+        let survivors = self.survivors.iter().cloned().collect_map();
         let plan = data_dir.plan(lost, &survivors, self.restored)?;
         ensure!(
             plan.is_plan || self.dry_run || !self.restored,

@@ -9,12 +9,13 @@ use tidelog_proto_recovery::{
     MetadataOutcome, PartitionOutcome, PartitionRecovery, RecoveryResponse, Stage,
     TransactionRecovery,
 };
+use tidelog_values::cold::ColdSort as _;
 use tidelog_values::date_time::rfc3339;
 
 pub fn print(response: &RecoveryResponse, json: bool) -> Result<()> {
     let mut response = response.clone();
     let partitions = &mut response.recovery.partitions;
-    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    partitions.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let mut out = std::io::stdout().lock();
     match json {
         true => Ok(writeln!(out, "{}", to_json(&response))?),

@@ -17,6 +17,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_client::{Admin, Error, Reassignment, TopicInfo, TopicPartition};
+use tidelog_values::cold::CollectMap as _;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -77,7 +78,7 @@ impl Move {
                 );
             }
             let revert = |one: &Reassignment| (one.partition.clone(), (one.to(), one.from()));
-            in_progress.iter().map(revert).collect()
+            in_progress.iter().map(revert).collect_map()
         } else {
             let topics = admin.list_topics().await?;
             let before = replicas(&topics, &partitions, &in_progress);
@@ -90,7 +91,7 @@ impl Move {
                     let changes = before.into_iter().zip(resized);
                     changes
                         .map(|((partition, from), to)| (partition, (from, to)))
-                        .collect()
+                        .collect_map()
                 }
                 factor => plan(before, &self.to, factor)?,
             }
@@ -100,7 +101,7 @@ impl Move {
             let to = (!self.cancel).then(|| to.clone());
             (topic_partition.clone(), to)
         });
-        let targets: BTreeMap<_, _> = targets.collect();
+        let targets: BTreeMap<_, _> = targets.collect_map();
         let outcomes = match targets.is_empty() {
             true => BTreeMap::new(),
             false => admin.alter_reassignments(&targets).await?,
@@ -176,7 +177,7 @@ fn replicas(
     in_progress: &[Reassignment],
 ) -> BTreeMap<TopicPartition, Vec<i32>> {
     let (topics, ongoing) = (by_name(topics), in_progress.iter());
-    let ongoing: BTreeMap<_, _> = ongoing.map(|one| (&one.partition, one)).collect();
+    let ongoing: BTreeMap<_, _> = ongoing.map(|one| (&one.partition, one)).collect_map();
     let of = |topic_partition: &TopicPartition| {
         if let Some(ongoing) = ongoing.get(topic_partition) {
             return ongoing.from();
@@ -185,11 +186,11 @@ fn replicas(
         let partition = topic.and_then(|topic| topic.partition(topic_partition.partition));
         partition.map(|p| p.replicas.clone()).unwrap_or_default()
     };
-    partitions.iter().map(|p| (p.clone(), of(p))).collect()
+    partitions.iter().map(|p| (p.clone(), of(p))).collect_map()
 }
 
 fn by_name(topics: &[Arc<TopicInfo>]) -> BTreeMap<&str, &TopicInfo> {
-    topics.iter().map(|t| (&*t.name, &**t)).collect()
+    topics.iter().map(|t| (&*t.name, &**t)).collect_map()
 }
 
 /// The replicas that each partition has once its running reassignment, if any, is complete.
@@ -222,7 +223,7 @@ async fn resize(
         };
         (broker.id, candidate)
     });
-    let mut placement = Placement(join_all(candidates).await.into_iter().collect());
+    let mut placement = Placement(join_all(candidates).await.into_iter().collect_map());
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for id in partitions.flat_map(|partition| &partition.replicas) {
         placement.0.entry(*id).and_modify(|b| b.replicas += 1);

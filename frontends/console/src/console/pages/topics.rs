@@ -18,6 +18,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{ConfigResource, Operation, ResourceType};
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::timeout;
 
 /// The page waits at most this long for statistics.
@@ -84,7 +85,7 @@ impl ListQuery {
         topics.retain(|topic| self.has_internal() || !topic.is_internal);
         let hidden = found - topics.len();
         if self.sort == BY_PARTITIONS {
-            topics.sort_by_key(|topic| Reverse(topic.partitions));
+            topics.cold_sort_by_key(|topic| Reverse(topic.partitions));
         }
         (topics, hidden)
     }
@@ -141,7 +142,7 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     let (mut rows, unsorted): (Vec<Row>, _) = match query.sort_key() {
         Some(sort_key) => {
             let mut all = with_stats(&request, topics, SORT_TIMEOUT).await;
-            all.sort_by_key(|row| Reverse(sort_key(&row.totals)));
+            all.cold_sort_by_key(|row| Reverse(sort_key(&row.totals)));
             let unsorted = all
                 .iter()
                 .filter(|row| sort_key(&row.totals).is_none())

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use tidelog_client::{Admin, Error, RecordPage, Result};
+use tidelog_values::cold::CollectMap as _;
 
 /// The result of a read for each partition.
 pub type Read = Vec<(i32, Result<RecordPage>)>;
@@ -87,7 +88,7 @@ pub async fn page<T>(
         };
         (partition, stream)
     });
-    let mut streams: BTreeMap<i32, PartitionStream<T>> = streams.collect();
+    let mut streams: BTreeMap<i32, PartitionStream<T>> = streams.collect_map();
     let mut rows = Vec::with_capacity(count);
     let mut failed = Vec::new();
     let mut budget = PAGE_BYTES;
@@ -133,7 +134,7 @@ pub async fn page<T>(
         .map(|(p, stream)| (p, stream.into_covered(direction)));
     Ok(Page {
         rows,
-        covered: covered.collect(),
+        covered: covered.collect_map(),
         failed,
     })
 }

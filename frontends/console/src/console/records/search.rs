@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_client::{ConsumerRecord, Error, Result};
+use tidelog_values::cold::CollectMap as _;
 
 /// How much of one partition is read per step.
 const STEP: Step = Step {
@@ -105,7 +106,7 @@ impl Search {
             is_interrupted: false,
             direction,
             budget,
-            scans: scans.collect(),
+            scans: scans.collect_map(),
             offsets: 0,
             started: Instant::now(),
             progress: Progress::default(),
@@ -167,7 +168,7 @@ impl Search {
             };
             (partition, scan.resume_at.unwrap_or(position))
         });
-        marks.collect()
+        marks.collect_map()
     }
 
     /// The partition whose search position lags furthest in time.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPartition};
 use tidelog_values::clock::now_ms;
+use tidelog_values::cold::CollectMap as _;
 use tidelog_values::position::{Position, parse_position};
 
 /// Half-open ranges of offsets, by partition.
@@ -53,7 +54,7 @@ pub async fn all(
         (position.partition, span)
     });
     let selected = spans.filter(|(index, _)| partition.is_none_or(|selected| selected == *index));
-    Ok(selected.collect())
+    Ok(selected.collect_map())
 }
 
 /// Resolves a position typed by the user to an offset in each partition.
@@ -81,7 +82,7 @@ pub async fn find(
     Ok(Ok(found
         .into_iter()
         .map(|(_, p, offset)| (p, offset))
-        .collect()))
+        .collect_map()))
 }
 
 fn by_offset(spans: &Spans, position: Position) -> BTreeMap<i32, i64> {
@@ -95,7 +96,7 @@ fn by_offset(spans: &Spans, position: Position) -> BTreeMap<i32, i64> {
         let offset = offset(span).clamp(span.start, span.end.max(span.start));
         (partition, offset)
     });
-    offsets.collect()
+    offsets.collect_map()
 }
 
 /// Encodes one offset per partition for use in a URL: `0-17_1-4`.
@@ -116,7 +117,7 @@ pub fn read_marks(text: &str) -> BTreeMap<i32, i64> {
         let (partition, offset) = mark.split_once('-')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
     });
-    marks.collect()
+    marks.collect_map()
 }
 
 /// The part of `spans` before or after `marks`. A partition without a mark counts as entirely
@@ -134,7 +135,7 @@ pub fn beyond(spans: &Spans, marks: &BTreeMap<i32, i64>, direction: Direction) -
         };
         (partition, remaining)
     });
-    beyond.collect()
+    beyond.collect_map()
 }
 
 #[cfg(test)]

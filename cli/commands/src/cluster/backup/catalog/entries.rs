@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 use std::collections::HashMap;
 use std::ops::Deref;
+use tidelog_values::cold::ColdSort as _;
 
 pub const DEFAULT_NAMESPACE: &str = "/";
 /// Half of the size that brokers accept, which leaves room for the largest entry.
@@ -279,7 +280,7 @@ impl Entries {
             }
         }
         let mut queues = Vec::from_iter(&self.queues);
-        queues.sort_by_key(|queue| {
+        queues.cold_sort_by_key(|queue| {
             let settings = queue.settings.as_ref();
             queue.forwarded_exchange.is_some()
                 || settings

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{AclBindingFilter, NameFilter};
 use tidelog_ops::acl::format::{RESOURCE_TYPES, user};
+use tidelog_values::cold::ColdSort as _;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access/rules", get(list))
@@ -68,7 +69,7 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     let found = find_acls(&*request.admin().await?, &filter).await?;
     let authorization_enabled = found.is_some();
     let mut acls = found.unwrap_or_default();
-    acls.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
+    acls.cold_sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
     let [user, kind, name] = [&query.user, &query.kind, &query.name].map(|text| encoded(text));
     let base = format!("/ui/access/rules?user={user}&kind={kind}&name={name}&");
     let pagination = Pagination::new(acls.len(), query.page, base);

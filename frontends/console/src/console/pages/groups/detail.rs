@@ -20,6 +20,7 @@ use std::time::Duration;
 use tidelog_client::{Admin, GroupDescription, GroupMember, TopicPartition};
 use tidelog_ops::lag::{Bounds, GroupStatus, Progress};
 use tidelog_ops::{SHARE, STREAMS};
+use tidelog_values::cold::CollectMap as _;
 use tokio::time::timeout;
 
 /// The page waits at most this long for each kind of statistics.
@@ -177,5 +178,7 @@ async fn unassigned(
         let left = partitions.filter(|index| !read.contains(&(&topic.name, *index)));
         (topic.name.clone(), spans(left))
     });
-    unassigned.filter(|(_, left)| !left.is_empty()).collect()
+    unassigned
+        .filter(|(_, left)| !left.is_empty())
+        .collect_map()
 }

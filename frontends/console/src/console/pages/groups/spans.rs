@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use tidelog_client::TopicPartition;
+use tidelog_values::cold::CollectMap as _;
 
 /// `0–3, 7`.
 pub fn spans(numbers: impl IntoIterator<Item = i32>) -> String {
@@ -34,7 +35,7 @@ pub fn by_topic<'a>(
     let topics = topics.into_iter();
     topics
         .map(|(topic, numbers)| (topic, spans(numbers)))
-        .collect()
+        .collect_map()
 }
 
 #[cfg(test)]

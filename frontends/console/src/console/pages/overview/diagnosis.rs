@@ -5,6 +5,7 @@ use crate::console::format::{self, counted};
 use crate::stats::Cluster;
 use std::collections::BTreeMap;
 use tidelog_client::TopicPartition;
+use tidelog_values::cold::ColdSort as _;
 
 /// Severity, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +36,7 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
         found.extend(under_replicated(cluster));
     }
     found.extend(stuck(cluster));
-    found.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+    found.cold_sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     found
 }
 
@@ -144,7 +145,7 @@ fn under_replicated(cluster: &Cluster) -> Option<Problem> {
     }
     const NAMED_MAX: usize = 5;
     // List user topics before internal ones.
-    first.sort_by_key(|name| (name.starts_with('_'), name.clone()));
+    first.cold_sort_by_key(|name| (name.starts_with('_'), name.clone()));
     let more = if count > NAMED_MAX { ", …" } else { "" };
     first.truncate(NAMED_MAX);
     let first = first.join(", ");

@@ -18,6 +18,7 @@ use diagnosis::Problem;
 use queues::Backlogs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidelog_values::cold::ColdSort as _;
 
 /// The number of topics and groups listed.
 const TOP_COUNT: usize = 5;
@@ -142,7 +143,7 @@ fn busiest(reported: &[&BrokerReport]) -> Vec<BusyTopic> {
         all.bytes_per_second += busy.bytes_per_second;
     }
     let mut busiest: Vec<_> = topics.into_values().collect();
-    busiest.sort_by(|a, b| b.bytes_per_second.total_cmp(&a.bytes_per_second));
+    busiest.cold_sort_by(|a, b| b.bytes_per_second.total_cmp(&a.bytes_per_second));
     busiest.truncate(TOP_COUNT);
     busiest
 }
@@ -152,7 +153,7 @@ fn most_lagging(reported: &[&BrokerReport]) -> Vec<LaggingGroup> {
         .iter()
         .flat_map(|reported| reported.most_lagging.clone())
         .collect();
-    most_lagging.sort_by_key(|late| std::cmp::Reverse(late.lag_records));
+    most_lagging.cold_sort_by_key(|late| std::cmp::Reverse(late.lag_records));
     most_lagging.truncate(TOP_COUNT);
     most_lagging
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidelog_ops::queue::{QueueDescription, load_queues};
 use tidelog_ops::{SHARE, listing};
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::{Instant, timeout};
 
 /// The overview must load during an outage, too.
@@ -52,7 +53,7 @@ impl Backlogs {
                 .is_ok_and(|queue| queue.partition_errors.is_empty());
             queues.extend(queue.ok().filter(|queue| queue.depth() > Some(0)));
         }
-        queues.sort_by_key(|queue| Reverse(queue.depth()));
+        queues.cold_sort_by_key(|queue| Reverse(queue.depth()));
         let (mut consumers, deadline) = (BTreeMap::new(), Instant::now() + CONSUMERS_TIME_LIMIT);
         for queue in queues.iter().take(TOP_COUNT) {
             let name = &queue.description.group_id;

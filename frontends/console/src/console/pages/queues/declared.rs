@@ -10,6 +10,7 @@ use tidelog_messaging::catalog::{Protocol, Queue, QueueKind};
 use tidelog_messaging::{Client, Messaging, QueueCounts};
 use tidelog_ops::SHARE;
 use tidelog_ops::queue::{QueueDescription, declaration};
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::{Instant, timeout_at};
 
 /// The number of queues that a page describes concurrently.
@@ -67,7 +68,7 @@ impl DeclaredQueues {
     pub fn names_of_topic(&self, topic: &str) -> Vec<String> {
         let queues = self.of_topic(topic).into_iter();
         let mut names: Vec<String> = queues.map(|queue| queue.resource.clone()).collect();
-        names.sort_by_key(|name| name != topic);
+        names.cold_sort_by_key(|name| name != topic);
         names
     }
 
@@ -84,7 +85,7 @@ impl DeclaredQueues {
             listing
         }));
         // A consumer group can have the name of a queue.
-        groups.sort_by(|a, b| (&a.group_id, &a.kind).cmp(&(&b.group_id, &b.kind)));
+        groups.cold_sort_by(|a, b| (&a.group_id, &a.kind).cmp(&(&b.group_id, &b.kind)));
         groups.dedup_by(|a, b| a.group_id == b.group_id && a.kind == b.kind);
     }
 

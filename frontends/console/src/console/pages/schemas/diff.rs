@@ -11,7 +11,8 @@ use axum::response::Response;
 use axum::routing::get;
 use futures_util::future::try_join;
 use serde::Deserialize;
-use similar::{Algorithm, DiffTag};
+use similar::algorithms::{Capture, Compact, Replace, myers};
+use similar::{DiffOp, DiffTag};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,15 +88,21 @@ fn text(definition: &Definition) -> String {
     text
 }
 
+/// `similar::capture_diff_slices_deadline` would compile all algorithms of the library.
+fn operations(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
+    let deadline = Some(Instant::now() + TIME_LIMIT);
+    let mut hook = Compact::new(Replace::new(Capture::new()), old, new);
+    let Ok(()) = myers::diff_deadline(&mut hook, old, 0..old.len(), new, 0..new.len(), deadline);
+    hook.into_inner().into_inner().into_ops()
+}
+
 fn compare(old: &str, new: &str) -> Option<Diff> {
     let [old, new] = [old, new].map(|text| text.lines().take(LINES_MAX + 1).collect::<Vec<_>>());
     if old.len().max(new.len()) > LINES_MAX {
         return None;
     }
-    let deadline = Some(Instant::now() + TIME_LIMIT);
-    let operations = similar::capture_diff_slices_deadline(Algorithm::Myers, &old, &new, deadline);
     let mut lines = Vec::new();
-    for group in similar::group_diff_ops(operations, CONTEXT) {
+    for group in similar::group_diff_ops(operations(&old, &new), CONTEXT) {
         if !lines.is_empty() {
             lines.push((Change::Gap, ""));
         }

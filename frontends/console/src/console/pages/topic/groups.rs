@@ -18,6 +18,7 @@ use tidelog_client::{Admin, PartitionContents, TopicReader};
 use tidelog_ops::lag;
 use tidelog_ops::listing::{self, Gap};
 use tidelog_ops::queue::QueueDescription;
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::Instant;
 
 /// The page waits at most this long for the counts of queues.
@@ -93,7 +94,7 @@ async fn show(
     let queues = queues.into_iter().zip(states);
     rows.extend(queues.map(|(queue, state)| Row::of_queue(queue, state.as_ref(), &name)));
     // Highest lag first.
-    rows.sort_by_key(|row| Reverse(row.lag));
+    rows.cold_sort_by_key(|row| Reverse(row.lag));
     let pagination = Pagination::new(rows.len(), query.page, format!("{}/groups?", topic.url()));
     let page = Page {
         frame: request.frame(Section::Topics, &name),

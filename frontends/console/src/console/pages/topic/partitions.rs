@@ -18,6 +18,7 @@ use std::sync::Arc;
 use tidelog_client::{
     Operation, PartitionInfo, Reassignment, ResourceType, TopicInfo, TopicPartition,
 };
+use tidelog_values::cold::CollectMap as _;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics/{topic}/partitions", get(show))
@@ -150,7 +151,9 @@ async fn reassignments(
     };
     let found = admin.list_reassignments(Some(&topic_partitions)).await;
     let found = found.unwrap_or_default().into_iter();
-    found.map(|one| (one.partition.partition, one)).collect()
+    found
+        .map(|one| (one.partition.partition, one))
+        .collect_map()
 }
 
 fn row<'a>(

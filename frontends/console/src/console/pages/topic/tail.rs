@@ -25,6 +25,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Consumer, ConsumerConfig, ConsumerRecord, Isolation, StartPosition};
+use tidelog_values::cold::CollectMap as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -206,7 +207,7 @@ async fn events(
         let first = span.start.max(span.end - MISSED_MAX);
         (partition, missed.clamp(first.min(span.end), span.end))
     });
-    let next: BTreeMap<i32, i64> = next.collect();
+    let next: BTreeMap<i32, i64> = next.collect_map();
     let config = ConsumerConfig::default()
         .with_isolation(Isolation::ReadCommitted)
         .with_bytes_max(FETCH_BYTES)

@@ -1,8 +1,9 @@
 //! The selection of dead letters in URLs and forms.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use tidelog_client::{TopicInfo, TopicPartition};
 use tidelog_ops::dead_letters::{DeadLetter, DeadLetterFilter, OffsetRanges};
+use tidelog_values::cold::CollectMap as _;
 
 /// Maximum number of dead letters per redrive; the rest need another one.
 pub const REDRIVE_MAX: u64 = 10_000;
@@ -90,7 +91,7 @@ pub fn ranges_from(topic: &TopicInfo, (first, offset): DeadLetterPosition) -> Of
         let start = if index == first { offset } else { 0 };
         (TopicPartition::new(&*topic.name, index), start..i64::MAX)
     });
-    ranges.collect::<BTreeMap<_, _>>()
+    ranges.collect_map()
 }
 
 #[cfg(test)]
