@@ -163,7 +163,7 @@ async fn the_highest_consumer_priority_is_served_first(cluster: &Cluster) -> Res
     refused(low.call(exclusive).await, "403")
 }
 
-async fn until_deleted(client: &mut Client, queue: &str) -> Result<()> {
+pub(super) async fn until_deleted(client: &mut Client, queue: &str) -> Result<()> {
     let deleted = async || refused(client.count(queue).await, "404").map(Some);
     wait::until("the queue's deletion", RECOVERY_TIMEOUT, deleted).await
 }

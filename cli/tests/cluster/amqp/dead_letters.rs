@@ -1,11 +1,13 @@
 //! Dead letters reach their targets whatever happens to their queue, and discards are counted.
 
-use super::client::Client;
+use super::client::{Client, refused};
+use super::consumers::until_deleted;
 use super::management::Api;
 use super::{cluster, connect, same, scenarios};
 use crate::RECOVERY_TIMEOUT;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use std::time::{Duration, Instant};
 use tidelog_amqp091::codec::Properties;
 use tidelog_amqp091::codec::method::*;
 use tidelog_tests::broker::http_get;
@@ -14,6 +16,9 @@ use tidelog_tests::{Cluster, wait};
 
 /// More than one batch of dead letters.
 const MANY: u32 = 2500;
+/// If no dead letter arrives for this long, the broker confirms the last consumer's cancellation,
+/// and deletes the queue once the dead letters have left.
+const LINGERS_AFTER: Duration = Duration::from_secs(2);
 
 fn to_queue(target: &str) -> [(&str, &str); 2] {
     [
@@ -46,7 +51,6 @@ async fn no_dead_letter_is_lost_or_holds_up_another() -> Result<()> {
         dead_letters_wait_for_a_route_if_the_strategy_says_so,
         a_full_target_holds_up_only_its_own_dead_letters,
         waiting_dead_letters_follow_their_target,
-        discards_are_counted_by_reason,
     )
 }
 
@@ -66,7 +70,7 @@ async fn an_ending_queue_forwards_its_dead_letters_first(cluster: &Cluster) -> R
         client.declare_as(declare).await?;
         client.publish(&source, &vec![""; MANY as usize]).await?;
         reject_all(&mut client, &source, MANY as usize).await?;
-        let queue = source.clone();
+        let (queue, began) = (source.clone(), Instant::now());
         match end {
             "cancel" => client.cancel(&source).await?,
             "delete" => drop(
@@ -79,7 +83,10 @@ async fn an_ending_queue_forwards_its_dead_letters_first(cluster: &Cluster) -> R
             ),
             _ => client.close().await?,
         }
-        super::client::refused(observer.count(&source).await, "404")?;
+        if end == "cancel" && began.elapsed() >= LINGERS_AFTER {
+            until_deleted(&mut observer, &source).await?;
+        }
+        refused(observer.count(&source).await, "404")?;
         observer.until_count(&target, MANY).await?;
     }
     Ok(())
@@ -181,7 +188,10 @@ async fn waiting_dead_letters_follow_their_target(cluster: &Cluster) -> Result<(
     same(connect(cluster, 2).await?.drain("narrow").await?, ["4"])
 }
 
-async fn discards_are_counted_by_reason(cluster: &Cluster) -> Result<()> {
+/// This test has its own cluster, because it reads the brokers' totals.
+#[tokio::test(flavor = "multi_thread")]
+async fn discards_are_counted_by_reason() -> Result<()> {
+    let cluster = &cluster(3).await?;
     let mut client = connect(cluster, 1).await?;
     client.declare("lossy", &[("x-max-length", "3")]).await?;
     let expiration = Some(b"0".to_vec());

@@ -52,9 +52,11 @@ async fn with_queue(cluster: &Cluster, queue: &str, arguments: &[(&str, &str)]) 
 
 /// Runs scenarios at the same time on one cluster, and reports all that fail.
 macro_rules! scenarios {
-    ($cluster:expr; $($scenario:ident),+ $(,)?) => {
-        crate::amqp::run_all(vec![$((stringify!($scenario), Box::pin($scenario($cluster)))),+]).await
-    };
+    ($cluster:expr; $($scenario:ident),+ $(,)?) => {{
+        // The expression may start the cluster, so it must be evaluated only once.
+        let cluster = $cluster;
+        crate::amqp::run_all(vec![$((stringify!($scenario), Box::pin($scenario(cluster)))),+]).await
+    }};
 }
 pub(crate) use scenarios;
 
