@@ -124,12 +124,15 @@ def output(*command: object) -> str:
     )
 
 
-def java(main_class: str) -> list[str]:
-    """The command that starts a class of the application's Maven project."""
+def java(main_class: str, *, optimizes: bool = False) -> list[str]:
+    """The command that starts a class of the application's Maven project.
+
+    The JVM's optimizing compiler pays off only for a program that computes a lot.
+    """
     classes = f"{INSTALLED}/target/classes:{INSTALLED}/target/dependency/*"
     return [
         "java",
-        "-XX:TieredStopAtLevel=1",
+        f"-XX:TieredStopAtLevel={4 if optimizes else 1}",
         "-Xshare:auto",
         "-cp",
         classes,

@@ -29,7 +29,8 @@ for system, start in (("Tidelog", tidelog_cluster), ("Apache Kafka", apache_kafk
         settings = write_properties(
             cluster.directory / "admin.properties", cluster.java_settings("strimzi")
         )
-        with Process(*java("Operators"), settings) as operators:
+        # The admin client hashes 1,000 passwords within the timeout of one request.
+        with Process(*java("Operators", optimizes=True), settings) as operators:
             for step, claim in STEPS.items():
                 if (system, step) == ("Tidelog", "deletions"):
                     cluster.brokers[0].child.kill()
