@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 # The first of these need no compiler.
-CHEAP_PARTS=(format python mutants examples deny clippy unit documents layers)
+CHEAP_PARTS=(format python mutants examples selection deny clippy unit documents layers)
 
 part_format() {
   step "cargo fmt --all --check" cargo fmt --all --check
@@ -30,6 +30,10 @@ no_examples() {
 
 part_examples() {
   step "no untested doc examples" no_examples
+}
+
+part_selection() {
+  step "a script runs every test" tests/ci/test_selection.py
 }
 
 deny() {

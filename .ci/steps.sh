@@ -83,7 +83,7 @@ interop() {
   TIDELOG_BIN=$TIDELOG tests/interop/run "$@"
 }
 
-# upgrades "VERSION..." FILTER...: the upgrade tests, which `cargo test` ignores because they need older releases. The
+# upgrades "VERSION..." PATTERN ARGUMENT...: builds these older releases, and runs the tests that match. The
 # current build comes first, because tests/previous reuses its dependencies.
 upgrades() {
   local version versions=$1
@@ -92,7 +92,7 @@ upgrades() {
   for version in $versions; do
     tests/previous "$version" || return 1
   done
-  cargo test --workspace --test cluster -- --ignored "$@"
+  select_tests "$@"
 }
 
 # has_release VERSION: false only in a checkout that lacks the commit of that release and cannot fetch it.

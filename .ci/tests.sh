@@ -4,7 +4,7 @@
 # The settings of .ci/test-runner. Its records decide which tests are skipped, so no other run may share them.
 TEST_RECORDS=$(mktemp -d "$LOGS/tests.XXXXXX")
 export TEST_RECORDS
-unset TEST_PACKAGES
+unset TEST_PACKAGES TEST_PATTERN
 # The state of the test build: empty before it was tried, and then `passed` or `failed`.
 TEST_BUILD='' TEST_BUILD_SECONDS=''
 
@@ -17,6 +17,11 @@ linted() {
 # cargo_test ARGUMENT...: `cargo test --workspace`, which starts the test binaries through .ci/test-runner.
 cargo_test() {
   linted cargo test --workspace --no-fail-fast --config "target.'cfg(all())'.runner = ['$PWD/.ci/test-runner']" "$@"
+}
+
+# select_tests PATTERN ARGUMENT...: the tests of the test build that match, as .ci/select-tests describes.
+select_tests() {
+  linted .ci/select-tests "$1" --workspace "${@:2}"
 }
 
 # built_step NAME COMMAND...: a step that needs the test build. The first one builds what `cargo test --workspace`

@@ -28,8 +28,9 @@ jobs:
       matrix:
         # tests/ci/test_workflow.py checks that these are all the parts of .ci/run.
         parts:
-          - format python mutants examples deny scripts
+          - format python mutants examples selection deny scripts
           - clippy unit documents layers tests
+          - slow
           - readme packages console
           - clients
           - compare differential

@@ -275,6 +275,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "run by .ci/full slow"]
 fn enormous_counts_are_rejected() {
     // This is the longest test of its binary, so it uses every processor.
     let threads = std::thread::available_parallelism().map_or(1, usize::from);

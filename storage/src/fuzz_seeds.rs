@@ -143,7 +143,7 @@ fn remote_seeds() -> Seeds {
 }
 
 #[test]
-#[ignore = "writes tests/fuzz/corpus"]
+#[ignore = "writes tests/fuzz/corpus; run by hand"]
 fn write_seeds() {
     for (target, seeds) in [
         ("journal_reader", journal_seeds()),

@@ -33,6 +33,10 @@ fn {name}() {{
 """
 
 
+def slow_test(name, script):
+    return f'#[ignore = "run by {script} slow"]\n{rust_test(name)}'
+
+
 def manifest(name):
     return f'[package]\nname = "{name}"\nversion = "0.1.0"\nedition = "2024"\n'
 
@@ -47,7 +51,9 @@ FILES = {
     "outer/src/exposition/tests.rs": rust_test(METRICS) + rust_test(DASHBOARD),
     "outer/src/wire.rs": "#[cfg(test)]\nmod tests;\n",
     "outer/src/wire/tests.rs": rust_test(WIRE),
-    "outer/tests/cluster.rs": rust_test("cluster"),
+    "outer/tests/cluster.rs": "mod mqtt;\n" + rust_test("cluster"),
+    "outer/tests/mqtt/mod.rs": slow_test("slower", ".ci/full"),
+    "outer/tests/simulation.rs": slow_test("slow", ".ci/run"),
     "outer/tests/documents.rs": rust_test("documents"),
     "outer/tests/generated.rs": rust_test("generated"),
     "outer/tests/layers.rs": rust_test("layers"),
@@ -57,6 +63,7 @@ FILES = {
 # The checks that would need the real checkout or a download.
 SUCCEEDING_PROGRAMS = [
     ".ci/python",
+    "tests/ci/test_selection.py",
     "tests/mutants/run.py",
     "target/ci-tools/bin/pip",
     "target/ci-tools/bin/cargo-deny",
@@ -141,6 +148,23 @@ class Scripts(unittest.TestCase):
         self.assertEqual(ran, sorted([*CHEAP_TESTS, "outer_unit"]))
         self.assertIn("== FAILED: unit tests", output)
 
+    def test_quick_runs_the_slow_cluster_tests_of_a_changed_adapter(self):
+        self.write("outer/inner/Cargo.toml", manifest("tidelog-mqtt"))
+        _, ran = self.check(".ci/quick", status=1, failing="slower")
+        self.assertEqual(ran, sorted([*CHEAP_TESTS, "inner_unit", "slower"]))
+
+    def test_a_part_runs_the_ignored_tests_that_name_it(self):
+        _, ran = self.check(".ci/run", "tests", "slow", status=1, failing="slow")
+        self.assertEqual(
+            [ran.count(it) for it in ("cluster", "slow", "slower")], [1, 1, 0]
+        )
+
+    def test_a_selection_without_a_test_fails(self):
+        self.write("outer/tests/simulation.rs", slow_test("slow", ".ci/other"))
+        output, ran = self.check(".ci/run", "slow", status=1)
+        self.assertIn("error: no test matches", output)
+        self.assertEqual(ran, [])
+
     def test_the_root_manifest_changes_every_crate(self):
         self.write("Cargo.toml", FILES["Cargo.toml"] + "\n")
         output, _ = self.check(".ci/changed-packages", "HEAD")
@@ -209,12 +233,6 @@ class Scripts(unittest.TestCase):
         suite = "#!/bin/sh\necho 'FAIL rabbitmq: seed 2'; echo '5 passed, 1 failed'; exit 1\n"
         self.write("tests/differential/run", suite).chmod(0o755)
         self.write("tests/differential/teams/run.py", suite).chmod(0o755)
-        self.write("tests/differential/__init__.py", "")
-        self.write("tests/differential/framework/__init__.py", "")
-        test = (
-            "import unittest\nclass Test(unittest.TestCase):\n  def test(self): pass\n"
-        )
-        self.write("tests/differential/framework/test_it.py", test)
         installer = self.write("target/bin/micromamba", "#!/bin/sh\n")
         installer.chmod(0o755)
         path = f"{installer.parent}:{os.environ['PATH']}"
@@ -228,6 +246,7 @@ class Scripts(unittest.TestCase):
         variables = {
             "CI_LOGS": "target/logs",
             "TEST_PACKAGES": "none",
+            "TEST_PATTERN": "none",
             "CARGO_TARGET_DIR": "target/other",
         }
         _, ran = self.check(

@@ -141,7 +141,7 @@ fn ours(fields: &[Field], prefix: &str, rows: &mut Vec<String>) {
 }
 
 #[test]
-#[ignore = "needs Kafka's definitions: tests/interop/run messages"]
+#[ignore = "needs Kafka's definitions; run by tests/interop/run messages"]
 fn tables_match_kafkas_definitions() {
     let definitions = definitions();
     for table in TABLES {
@@ -169,7 +169,7 @@ fn tables_match_kafkas_definitions() {
 
 /// A supported version beyond a codec's maximum must not add or remove fields.
 #[test]
-#[ignore = "needs Kafka's definitions: tests/interop/run messages"]
+#[ignore = "needs Kafka's definitions; run by tests/interop/run messages"]
 fn versions_beyond_a_codec_change_nothing() {
     let definitions = definitions();
     for api in supported::all() {
@@ -196,7 +196,7 @@ fn versions_beyond_a_codec_change_nothing() {
 }
 
 #[test]
-#[ignore = "needs Kafka's definitions: tests/interop/run messages"]
+#[ignore = "needs Kafka's definitions; run by tests/interop/run messages"]
 fn the_protocol_document_has_kafkas_versions() {
     let definitions = definitions();
     let is_broker_api = |message: &&Value| {

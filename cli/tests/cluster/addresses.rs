@@ -27,6 +27,7 @@ fn kill_all(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_cluster_forms_again_without_its_seed_broker_and_at_new_addresses() -> Result<()> {
     let mut cluster = start(1).await?;
     for id in 2..=4 {

@@ -108,6 +108,7 @@ async fn request_metadata(wire: &mut Wire) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn only_valid_credentials_authenticate() -> Result<()> {
     let sasl_broker = SaslBroker::start().await?;
     for sasl in [

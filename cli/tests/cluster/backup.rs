@@ -267,6 +267,7 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_backup_is_restored_completely_or_not_at_all() -> Result<()> {
     let backup_path = tempfile::tempdir()?;
     let backup_path = backup_path.path().join("monday");

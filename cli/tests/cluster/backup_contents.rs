@@ -44,6 +44,7 @@ fn check_private(path: &Path) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
     let dir = TempDir::new()?;
     let path = dir.path().join("backup");
@@ -84,6 +85,7 @@ async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_backup_by_a_regular_user_warns_and_has_no_credentials() -> Result<()> {
     let dir = TempDir::new()?;
     let backup = dir.path().to_str().context("a UTF-8 path")?;
@@ -120,6 +122,7 @@ async fn a_backup_by_a_regular_user_warns_and_has_no_credentials() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_restored_queue_delivers_exactly_the_unfinished_jobs() -> Result<()> {
     let dir = TempDir::new()?;
     let backup = dir.path().to_str().context("a UTF-8 path")?;

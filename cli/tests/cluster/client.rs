@@ -12,6 +12,7 @@ use tidelog_tests::{Cluster, ClusterOptions, client_suite};
 const NEEDS: [&str; 4] = ["core", "groups", "nextgen", "transactions"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_rust_client_passes_its_suite() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
@@ -25,6 +26,7 @@ async fn the_rust_client_passes_its_suite() -> Result<()> {
 
 /// The default batch size is five times the topic's limit.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_topic_with_a_small_batch_limit_gets_every_record_in_order() -> Result<()> {
     const TOO_LARGE: usize = 600;
     let cluster = Cluster::start_with(ClusterOptions {

@@ -60,6 +60,7 @@ async fn fails(bootstrap: &str, args: &str) -> Result<(i32, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -128,6 +129,7 @@ async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn lines_round_trip_as_records() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -181,6 +183,7 @@ async fn lines_round_trip_as_records() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_status_reports_a_dead_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();

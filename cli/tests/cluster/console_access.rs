@@ -13,6 +13,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);
@@ -155,6 +156,7 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_live_stream_ends_with_its_session() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);

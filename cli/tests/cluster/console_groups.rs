@@ -62,6 +62,7 @@ async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();

@@ -36,6 +36,7 @@ impl Commands {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn schemas_and_decoded_records_follow_the_viewers_permissions() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);

@@ -10,6 +10,7 @@ use tidelog_tests::client_suite::ground::{member, write};
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_topic_is_created_altered_and_deleted_in_the_browser() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
@@ -165,6 +166,7 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn topics_are_sorted_by_records_or_size_and_compacted_ones_are_marked() -> Result<()> {
     let cluster = Cluster::start_with(tidelog_tests::ClusterOptions {
         brokers: 1,

@@ -16,6 +16,7 @@ use super::RECOVERY_TIMEOUT;
 use super::operator_commands::{json, run, run_failing};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn consume_reads_ranges_several_topics_and_groups() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -379,6 +380,7 @@ async fn resets(bootstrap: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn without_a_majority_a_missing_topic_may_exist() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("auto.create.topics.enable".into(), "false".into())],

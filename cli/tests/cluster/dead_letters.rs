@@ -140,6 +140,7 @@ async fn dead_letters(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()> {
     let pause = Duration::from_millis(1500);
     let mut cluster = Cluster::start().await?;
@@ -237,6 +238,7 @@ async fn start_one() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_delay_applies_only_to_share_groups() -> Result<()> {
     let cluster = start_one().await?;
     create(&cluster, "later", &[1], &[("message.delay.ms", "1500")]).await?;

@@ -40,6 +40,7 @@ async fn killing_a_leader_loses_and_duplicates_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn killing_a_follower_loses_and_duplicates_nothing() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "follower-killed";
@@ -78,6 +79,7 @@ async fn killing_all_brokers_loses_and_duplicates_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn resuming_a_paused_leader_loses_and_duplicates_nothing() -> Result<()> {
     let cluster = Cluster::start().await?;
     let topic = "paused";
@@ -109,6 +111,7 @@ async fn resuming_a_paused_leader_loses_and_duplicates_nothing() -> Result<()> {
 /// followers may have been replaced. Regression test for broker simulation seed 4172, where an
 /// isolated leader reported an end offset below what its successor had acknowledged.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn an_isolated_leader_does_not_report_the_end_offset() -> Result<()> {
     let cluster = Cluster::start().await?;
     let topic = "ended";
@@ -163,6 +166,7 @@ async fn an_isolated_leader_does_not_report_the_end_offset() -> Result<()> {
 /// After each `kill -9` of a leader, a real client's writes are acknowledged again. The times are only
 /// printed, for the benchmarks.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn writes_resume_after_each_leader_kill() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "failover";

@@ -40,6 +40,7 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 #[test]
+#[ignore = "run by .ci/run slow"]
 fn the_check_warns_of_two_replicas() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-from-kafka-")?;
     let file = dir.path().join("server.properties");
@@ -59,6 +60,7 @@ fn the_check_warns_of_two_replicas() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_kafka_config_file_starts_a_working_broker() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-from-kafka-")?;
     let port = dev::free_base_port()?;

@@ -72,6 +72,7 @@ async fn commit_first(cluster: &Cluster, number: usize) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_offsets_topic_is_created_once_and_protected_from_clients() -> Result<()> {
     let cluster = start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -108,6 +109,7 @@ async fn the_offsets_topic_is_created_once_and_protected_from_clients() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
     let mut cluster = start_without_leader_rebalancing().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -166,6 +168,7 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
 /// The offsets log is compacted while its coordinator runs, and the next coordinator still loads
 /// the latest state.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     const PARTITIONS: i32 = 50;
     const ROUNDS: i64 = 700;
@@ -235,6 +238,7 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
 
 /// A paused coordinator resumes without knowing that it has been replaced.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_resumed_coordinator_returns_no_stale_offset() -> Result<()> {
     let cluster = start_without_leader_rebalancing().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -356,6 +360,7 @@ async fn consume(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result<()> {
     const PARTITIONS: i32 = 6;
     const STEP: usize = 600;

@@ -18,6 +18,7 @@ fn value(metrics: &str, series: &str) -> Result<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn metrics_count_client_activity() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "measured";

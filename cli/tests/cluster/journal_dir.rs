@@ -132,6 +132,7 @@ async fn verify(cluster: &Cluster, load: Load) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_late_or_wrong_volume_is_refused_and_a_crash_is_not() -> Result<()> {
     let mut cluster = start(3).await?;
     let load = start_load(&cluster).await?;
@@ -169,6 +170,7 @@ async fn a_late_or_wrong_volume_is_refused_and_a_crash_is_not() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn an_older_volume_is_rebuilt_only_on_an_order() -> Result<()> {
     let mut cluster = start(3).await?;
     let load = start_load(&cluster).await?;
@@ -224,6 +226,7 @@ async fn an_older_volume_is_rebuilt_only_on_an_order() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_corrupt_journal_is_rebuilt_on_its_volume_and_a_survivor_finds_its_journal() -> Result<()>
 {
     let mut cluster = start(3).await?;
@@ -248,6 +251,7 @@ async fn a_corrupt_journal_is_rebuilt_on_its_volume_and_a_survivor_finds_its_jou
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_single_broker_moves_its_journal_and_cannot_give_it_up() -> Result<()> {
     let mut cluster = start_plain(1, None).await?;
     let (data, own) = (cluster.broker(1).data_dir.clone(), volume(&cluster, 1));
@@ -286,6 +290,7 @@ async fn a_single_broker_moves_its_journal_and_cannot_give_it_up() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
     let Some(disk) = SmallDisk::mount(4)? else {
         eprintln!("SKIPPED: this test needs permission to mount a small disk");
@@ -341,6 +346,7 @@ async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn dev_gives_each_broker_a_journal_dir_of_its_own() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (root, port) = (dir.path().display(), dev::free_base_port()?);
@@ -365,7 +371,7 @@ async fn dev_gives_each_broker_a_journal_dir_of_its_own() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn the_previous_release_refuses_a_journal_volume_until_it_is_moved_back() -> Result<()> {
     let mut cluster = start_plain(3, Some(8)).await?;
     let load = start_load(&cluster).await?;

@@ -46,6 +46,7 @@ async fn exchanges_stay_with_their_topics(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn deletions_fetches_and_streams_groups_follow_their_settings() -> Result<()> {
     let settings = [
         ("delete.topic.enable", "false"),
@@ -131,7 +132,7 @@ async fn deletions_fetches_and_streams_groups_follow_their_settings() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn task_settings_wait_for_the_end_of_an_upgrade() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

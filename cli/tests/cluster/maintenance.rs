@@ -44,6 +44,7 @@ async fn wait_until_leading(cluster: &Cluster, id: BrokerId) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;

@@ -10,6 +10,7 @@ const FILES: u64 = 128;
 const PARTITIONS: i32 = 300;
 
 #[tokio::test]
+#[ignore = "run by .ci/full slow"]
 async fn a_broker_writes_to_more_partitions_than_it_may_open_files() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

@@ -53,6 +53,7 @@ async fn reader(bootstrap: &str, topic: &str) -> Result<Consumer> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn groups_are_listed_described_reset_and_deleted() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -149,6 +150,7 @@ fn offsets_are_copied_from_another_group(bootstrap: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn records_and_offsets_are_deleted_and_disk_usage_is_shown() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -214,6 +216,7 @@ async fn records_and_offsets_are_deleted_and_disk_usage_is_shown() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn brokers_are_listed_and_the_bench_prints_a_summary() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -249,6 +252,7 @@ async fn brokers_are_listed_and_the_bench_prints_a_summary() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -340,6 +344,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by .ci/full slow"]
 fn completions_and_manual_pages_know_the_commands() -> Result<()> {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = dev::run(&["completion", shell])?;

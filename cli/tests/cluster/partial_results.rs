@@ -36,6 +36,7 @@ fn set_group_config(cluster: &Cluster, group: &str, setting: &str) -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn lists_are_marked_incomplete_during_an_outage() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "jobs", 1, 3).await?;
@@ -61,6 +62,7 @@ async fn lists_are_marked_incomplete_during_an_outage() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_lag_without_some_partitions_is_a_lower_bound() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -81,6 +83,7 @@ async fn a_lag_without_some_partitions_is_a_lower_bound() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn group_lag_matches_across_cli_console_and_metrics() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -126,6 +129,7 @@ async fn group_lag_matches_across_cli_console_and_metrics() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_queue_shows_its_current_counts_and_its_backlog() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();

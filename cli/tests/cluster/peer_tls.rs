@@ -63,6 +63,7 @@ pub(super) async fn wait_for_log(broker: &Broker, text: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn brokers_migrate_to_tls_one_by_one_under_load() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;

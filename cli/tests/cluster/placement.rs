@@ -27,6 +27,7 @@ pub(super) async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     kill(&mut cluster, 3).await?;
@@ -50,6 +51,7 @@ async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_dead_broker_can_be_decommissioned() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,

@@ -41,6 +41,7 @@ fn describe_queue(bootstrap: &str, group: &str) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn queues_can_be_inspected_and_consumed() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();
@@ -103,6 +104,7 @@ async fn queues_can_be_inspected_and_consumed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn take_drains_a_queue_despite_a_broker_pause() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();
@@ -142,6 +144,7 @@ async fn wait_for_dead_letters(bootstrap: &str, topic: &str, count: usize) -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();
@@ -218,6 +221,7 @@ async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn consumer_dead_letters_are_redriven_to_their_source_topic() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();

@@ -59,6 +59,7 @@ fn now_ms() -> Result<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn every_broker_reports_metadata_voter_progress() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let before = quorum(&cluster, 1).await?;

@@ -24,6 +24,7 @@ fn moving(bootstrap: &str) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     let mut cluster = start().await?;
     cluster.join(4).await?;
@@ -142,6 +143,7 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
 /// partition was reassigned back to a broker, the broker kept using the removed replica and
 /// returned `NOT_COORDINATOR` forever.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn coordinators_work_after_their_partitions_are_reassigned_back() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();

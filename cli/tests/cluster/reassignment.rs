@@ -189,6 +189,7 @@ pub async fn check_history(
 /// Two brokers join a cluster of three. All partitions are reassigned to them and one original
 /// broker, the vacated brokers delete their partition directories, and producers are unaffected.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn partitions_are_reassigned_to_new_brokers_under_load() -> Result<()> {
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -247,6 +248,7 @@ async fn partitions_are_reassigned_to_new_brokers_under_load() -> Result<()> {
 /// A reassignment completes although the leader and the new replica are killed during it. A
 /// cancelled reassignment restores the original replicas.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -317,6 +319,7 @@ async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
 /// original replica is up, those replicas must still bootstrap the Raft group, although a new
 /// replica is now the preferred leader.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_partition_reassigned_before_bootstrap_still_bootstraps() -> Result<()> {
     let options = ClusterOptions {
         brokers: 5,
@@ -351,6 +354,7 @@ async fn a_partition_reassigned_before_bootstrap_still_bootstraps() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_broker_opens_its_replicas_before_it_removes_the_reassigned_ones() -> Result<()> {
     const MOVED: usize = 40;
     let mut cluster = crate::lost_disk::start(3).await?;

@@ -61,6 +61,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("topic create prices ledger")?;
@@ -106,6 +107,7 @@ async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_record_that_fits_only_when_compressed_is_restored() -> Result<()> {
     let fixture = Fixture::start().await?;
     let bootstrap = fixture.cluster.bootstrap();
@@ -141,6 +143,7 @@ async fn a_record_that_fits_only_when_compressed_is_restored() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("topic create deleted kept --partitions 1")?;

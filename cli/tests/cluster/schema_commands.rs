@@ -107,6 +107,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn all_formats_round_trip_with_references() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.register_orders()?;
@@ -159,6 +160,7 @@ async fn all_formats_round_trip_with_references() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn subjects_are_registered_checked_configured_and_deleted() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.prints(
@@ -236,6 +238,7 @@ async fn subjects_are_registered_checked_configured_and_deleted() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn no_record_is_lost_when_decoding_fails() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("schema register money money.avsc")?;
@@ -286,6 +289,7 @@ async fn no_record_is_lost_when_decoding_fails() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_registry_is_copied_with_its_ids_and_settings() -> Result<()> {
     let (source, target) = tokio::try_join!(Fixture::start(), Fixture::start())?;
     source.register_orders()?;

@@ -82,6 +82,7 @@ impl Writer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn an_unsecured_cluster_is_secured_while_clients_write() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, UNSECURED_TOPIC, 2, 3).await?;

@@ -11,6 +11,7 @@ use crate::operator_commands::{json, run};
 use crate::protocol::streams_groups::{heartbeat_request, join_reading, join_request_for};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn task_assignments_survive_a_coordinator_crash() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

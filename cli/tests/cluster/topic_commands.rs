@@ -21,6 +21,7 @@ fn run_capturing(bootstrap: &str, args: &[&str]) -> Result<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn topic_and_group_commands_accept_typical_input() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

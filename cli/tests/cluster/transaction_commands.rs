@@ -24,6 +24,7 @@ fn listed(bootstrap: &str, filters: &[&str]) -> Result<Vec<Value>> {
 
 /// Each filter excludes a transaction that another filter matches.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -97,6 +98,7 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
 /// With partition verification disabled, a producer can open a transaction that no coordinator
 /// knows. It can be aborted only by its start offset.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_hanging_transaction_is_found_and_aborted() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![(
@@ -146,6 +148,7 @@ async fn a_hanging_transaction_is_found_and_aborted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_benchmark_commits_whole_transactions_and_prints_a_summary() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();

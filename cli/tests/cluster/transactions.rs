@@ -116,6 +116,7 @@ async fn a_broker_killed_between_markers_leaves_no_partial_transaction() -> Resu
 /// transaction. If the coordinator is killed before a decision, the transaction stays open and the
 /// producer continues it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_new_coordinator_completes_a_decided_transaction() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "decided", 3, 3).await?;
@@ -157,6 +158,7 @@ async fn a_new_coordinator_completes_a_decided_transaction() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn zombies_are_fenced_and_transactions_time_out() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "fenced", 1, 3).await?;
@@ -235,6 +237,7 @@ async fn a_delayed_end_txn_does_not_end_the_next_transaction() -> Result<()> {
 
 /// Pipelined requests, the first of which begins the transaction, are processed in order.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "pipelined", 1, 3).await?;
@@ -273,6 +276,7 @@ async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()
 /// A batch that belongs to no transaction known to the coordinator is rejected, and nothing is
 /// written.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn records_outside_of_a_transaction_are_rejected() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "outside", 2, 3).await?;
@@ -310,6 +314,7 @@ async fn records_outside_of_a_transaction_are_rejected() -> Result<()> {
 /// The marker reaches the new topic, where the producer has written nothing. A producer of
 /// transaction version 1 then continues with the sequence that it had in the old topic.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_producer_continues_after_its_topic_was_recreated_during_a_transaction() -> Result<()> {
     const TOPIC: &str = "recreated";
     let mut cluster = Cluster::start().await?;

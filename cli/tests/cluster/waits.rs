@@ -55,6 +55,7 @@ impl RunningCommand {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn waiting_commands_report_the_reason() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     cluster.command(&["topic", "create", "spread", "--partitions", "6"])?;
@@ -114,6 +115,7 @@ async fn waiting_commands_report_the_reason() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn errors_suggest_a_remedy() -> Result<()> {
     let cluster = Cluster::start().await?;
     let broker = cluster.broker(1);

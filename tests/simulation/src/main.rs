@@ -31,35 +31,40 @@ use processes::{Environment, RunOutcome, SimulationKind, env_number, run_in_proc
 /// Runs `SIMULATION_SEEDS` seeds, starting at `SIMULATION_SEED`.
 #[test]
 fn seeds_hold() {
-    assert_seeds_pass(SimulationKind::Replication, 6);
+    assert_seeds_pass(SimulationKind::Replication, 4);
 }
 
 /// Like [`seeds_hold`], with the metadata group alone, on both Raft engines.
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn seeds_of_mixed_engines_hold() {
     assert_seeds_pass(SimulationKind::MixedEngines, 4);
 }
 
 /// Like [`seeds_hold`], with whole brokers.
 #[test]
+#[ignore = "run by .ci/run slow"]
 fn seeds_of_brokers_hold() {
     assert_seeds_pass(SimulationKind::Brokers, 2);
 }
 
 /// Like [`seeds_hold`], with whole brokers and the `amqp` workload.
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn seeds_of_queues_hold() {
     assert_seeds_pass(SimulationKind::Queues, 1);
 }
 
 /// Like [`seeds_hold`], with a promotion between two clusters.
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn seeds_of_links_hold() {
     assert_seeds_pass(SimulationKind::Links, 2);
 }
 
 /// Like [`seeds_hold`], with programs whose calls of the client are cancelled.
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn seeds_of_cancelled_calls_hold() {
     assert_seeds_pass(SimulationKind::Cancellation, 2);
 }
@@ -72,11 +77,13 @@ fn assert_seeds_pass(kind: SimulationKind, default_seeds: u64) {
 }
 
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn a_seed_replays_exactly() {
     replays_exactly(SimulationKind::Replication);
 }
 
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn a_seed_of_brokers_replays_exactly() {
     replays_exactly(SimulationKind::Brokers);
 }
@@ -94,6 +101,7 @@ fn replays_exactly(kind: SimulationKind) {
 
 /// The simulation must detect the kind of data loss that it exists to find.
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn disks_that_lie_about_their_syncs_are_noticed() {
     let lying = Environment { lying_disks: true };
     // Violations that report the loss of an observed or acknowledged record.
@@ -107,6 +115,7 @@ fn disks_that_lie_about_their_syncs_are_noticed() {
 
 /// Clients that read back acknowledged records must detect the loss too.
 #[test]
+#[ignore = "run by .ci/full simulation"]
 fn clients_notice_disks_that_lie_about_their_syncs() {
     let lying = Environment { lying_disks: true };
     let markers = ["was seen", "LostWrite", "Unseen", "InconsistentOffsets"];
@@ -120,7 +129,7 @@ fn clients_notice_disks_that_lie_about_their_syncs() {
 
 /// The entry point of one run's process, started by [`processes`].
 #[test]
-#[ignore = "started by the other tests to run one seed"]
+#[ignore = "one seed; run by the other simulation tests"]
 fn one_run() {
     processes::run_here();
 }

@@ -107,7 +107,8 @@ pub fn run_many(kind: SimulationKind, first: u64, seeds: u64) -> Vec<u64> {
                 RunOutcome::Failed(output) => {
                     println!(
                         "seed {seed} failed:\n{output}\nReplay: SIMULATION_SEED={seed} SIMULATION_SEEDS=1 \
-                         SIMULATION_SHOW=1 cargo test --workspace --test simulation {} -- --exact --nocapture",
+                         SIMULATION_SHOW=1 cargo test --workspace --test simulation {} -- --exact \
+                         --include-ignored --nocapture",
                         kind.test()
                     );
                     failed.lock().expect("the lock is not poisoned").push(seed);

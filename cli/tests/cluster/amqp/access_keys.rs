@@ -89,6 +89,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_key_authenticates_as_its_user_until_either_is_deleted() -> Result<()> {
     let fixture = Fixture::start("a shared secret").await?;
     let cluster = &fixture.cluster;
@@ -129,6 +130,7 @@ async fn a_key_authenticates_as_its_user_until_either_is_deleted() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn restored_keys_work_only_with_the_same_broker_secret() -> Result<()> {
     let (source, same_secret, no_secret) = tokio::try_join!(
         Fixture::start("a shared secret"),

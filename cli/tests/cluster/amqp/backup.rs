@@ -18,6 +18,7 @@ use tidelog_client::{ErrorCode, Operation};
 use tidelog_proto_kafka::catalog_backup::{CatalogResponse, IN_NAMESPACE, TAG};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_restored_cluster_routes_and_delivers_what_was_unfinished() -> Result<()> {
     let (source, target) = tokio::try_join!(cluster(1), cluster(1))?;
     let limit = [("x-max-length", "5")];
@@ -41,6 +42,7 @@ async fn a_restored_cluster_routes_and_delivers_what_was_unfinished() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_deleted_queue_is_restored_beside_the_others_with_its_routes() -> Result<()> {
     let (cluster, directory) = (cluster(1).await?, tempfile::tempdir()?);
     let path = directory.path().to_str().context("a path in UTF-8")?;
@@ -98,6 +100,7 @@ async fn a_deleted_queue_is_restored_beside_the_others_with_its_routes() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_subscription_comes_back_with_its_filter_and_progress() -> Result<()> {
     let (cluster, directory) = (cluster(1).await?, tempfile::tempdir()?);
     let path = directory.path().to_str().context("a path in UTF-8")?;

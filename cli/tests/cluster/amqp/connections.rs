@@ -11,6 +11,7 @@ use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_misbehaving_client_loses_its_connection() -> Result<()> {
     let cluster = cluster(1).await?;
     scenarios!(cluster.broker(1).listener("amqp.listeners")?;

@@ -37,6 +37,7 @@ async fn until_metrics(cluster: &Cluster, lines: &[&str]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn messages_are_counted_and_quotas_slow_their_clients() -> Result<()> {
     let cluster = start(true, &[]).await?;
     let mut client = connect(&cluster, 1).await?;
@@ -86,6 +87,7 @@ async fn messages_are_counted_and_quotas_slow_their_clients() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn traces_continue_and_a_lost_publish_is_reported() -> Result<()> {
     let (url, mut received) = collector().await?;
     let settings = [

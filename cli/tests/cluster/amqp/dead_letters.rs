@@ -45,6 +45,7 @@ fn described(cluster: &Cluster, queue: &str) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn no_dead_letter_is_lost_or_holds_up_another() -> Result<()> {
     scenarios!(&cluster(3).await?;
         an_ending_queue_forwards_its_dead_letters_first,
@@ -190,6 +191,7 @@ async fn waiting_dead_letters_follow_their_target(cluster: &Cluster) -> Result<(
 
 /// This test has its own cluster, because it reads the brokers' totals.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn discards_are_counted_by_reason() -> Result<()> {
     let cluster = &cluster(3).await?;
     let mut client = connect(cluster, 1).await?;
@@ -244,6 +246,7 @@ async fn discards_are_counted_by_reason() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn an_unused_queue_outlives_its_expiry_while_its_target_is_unavailable() -> Result<()> {
     let mut cluster = cluster(3).await?;
     cluster.command(&[

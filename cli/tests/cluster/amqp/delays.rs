@@ -21,6 +21,7 @@ async fn delayed(cluster: &Cluster, name: &str, arguments: &[(&str, &str)]) -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_delayed_exchange_delays_on_every_route_and_loses_nothing() -> Result<()> {
     scenarios!(&cluster(1).await?;
         the_expiry_begins_after_the_delay,

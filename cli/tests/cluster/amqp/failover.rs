@@ -12,6 +12,7 @@ fn numbers(range: std::ops::Range<u32>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_killed_leader_only_delays_publishers_and_consumers() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut publisher = with_queue(&cluster, "jobs", &[]).await?;
@@ -35,6 +36,7 @@ async fn a_killed_leader_only_delays_publishers_and_consumers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn queues_and_bindings_survive_killing_all_brokers() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut client = with_queue(&cluster, "kept", &[]).await?;
@@ -67,6 +69,7 @@ async fn queues_and_bindings_survive_killing_all_brokers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_stopping_broker_closes_connections_and_returns_their_messages() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut client = with_queue(&cluster, "held", &[]).await?;
@@ -87,6 +90,7 @@ async fn a_stopping_broker_closes_connections_and_returns_their_messages() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn without_a_quorum_publishes_are_refused_together() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         listeners: super::LISTENERS,
@@ -116,6 +120,7 @@ async fn without_a_quorum_publishes_are_refused_together() -> Result<()> {
 
 /// Found by `tidelog-jepsen run --workload amqp --faults pause,partition --stretch 5 --seed 3`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_close_does_not_vouch_for_the_acknowledgement_of_a_returned_message() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         listeners: super::LISTENERS,
@@ -140,6 +145,7 @@ async fn a_close_does_not_vouch_for_the_acknowledgement_of_a_returned_message() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_clients_of_a_killed_broker_take_up_their_work_without_its_timeout() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         listeners: super::LISTENERS,
@@ -168,6 +174,7 @@ async fn the_clients_of_a_killed_broker_take_up_their_work_without_its_timeout()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_new_leader_knows_an_idle_consumer_before_it_has_attached() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut idle = with_queue(&cluster, "used", &[]).await?;

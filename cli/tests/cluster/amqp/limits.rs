@@ -11,6 +11,7 @@ use tidelog_messaging::Value;
 use tidelog_tests::{Cluster, wait};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn queue_arguments_take_effect() -> Result<()> {
     scenarios!(&cluster(3).await?;
         an_expired_message_is_dead_lettered,

@@ -14,6 +14,7 @@ async fn transactional(cluster: &Cluster, broker: i32) -> Result<Client> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_refused_transaction_leaves_nothing() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -124,6 +125,7 @@ async fn a_stomp_transaction_with_a_missing_queue_fails(cluster: &Cluster) -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_dies_during_a_commit_leaves_no_part_of_it() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut leaders = Vec::new();

@@ -85,6 +85,7 @@ fn permission(expression: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn users_get_exactly_the_access_that_an_administrator_gives_them() -> Result<()> {
     scenarios!(&Site::start().await?;
         a_permission_in_the_default_vhost_covers_nothing_else,
@@ -318,6 +319,7 @@ async fn invalid_requests_change_nothing(site: &Site) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn imported_access_is_exported_without_hashes_and_survives_a_restore() -> Result<()> {
     let (source, target) = tokio::try_join!(Site::start(), Site::start())?;
     let user = |name| json!({"name": name, "password_hash": HASH, "tags": ["monitoring"]});

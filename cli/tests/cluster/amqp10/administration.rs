@@ -36,6 +36,7 @@ fn queue(properties: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn tokens_and_acls_limit_the_administration_api() -> Result<()> {
     let [secured, open, management] = [free_port()?, free_port()?, free_port()?]
         .map(|port| SocketAddr::from(([127, 0, 0, 1], port)));

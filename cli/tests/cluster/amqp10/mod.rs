@@ -132,6 +132,7 @@ async fn put_token(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn an_access_key_opens_what_its_token_and_its_acls_allow_until_it_is_revoked() -> Result<()> {
     let [amqp, stomp] =
         [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));

@@ -6,6 +6,7 @@ use super::site::{Plan, Site};
 use anyhow::{Context, Result};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn every_listener_logs_why_it_closes_a_connection() -> Result<()> {
     let site = &Site::start(Plan::default()).await?;
     let (login, mut peers) = (&site.user("leaver").await?, Vec::new());

@@ -260,7 +260,7 @@ async fn run(scale: Scale) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it needs the whole machine for minutes; .ci/full runs it"]
+#[ignore = "needs the whole machine for minutes; run by .ci/full client-limits"]
 async fn one_user_takes_only_its_share_on_every_listener() -> Result<()> {
     run(Scale {
         budget_bytes: 64 << 20,
@@ -271,7 +271,7 @@ async fn one_user_takes_only_its_share_on_every_listener() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "the full sizes take long; .ci/full runs them"]
+#[ignore = "the full sizes take long; run by .ci/full client-limits"]
 async fn one_user_takes_only_its_share_at_full_size() -> Result<()> {
     run(Scale {
         budget_bytes: PROCESS_BYTES_MAX / 2,

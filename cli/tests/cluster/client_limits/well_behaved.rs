@@ -15,6 +15,7 @@ use tidelog_tests::wait;
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(9);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn ordinary_clients_work_within_the_smallest_budget() -> Result<()> {
     let timeout_ms = UNREAD_TIMEOUT.as_millis().to_string();
     let settings = &[

@@ -14,6 +14,7 @@ use tidelog_pubsub::wire::{Any, PublishResponse};
 use tidelog_tests::broker::http_status;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn each_request_has_one_budget_of_steps() -> Result<()> {
     let site = Site::start(Plan::default()).await?;
     scenarios!(&site; attributes_are_counted_first, records_share_their_steps, routing_is_bounded,
@@ -104,6 +105,7 @@ async fn routing_is_bounded(site: &Site) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn health_checks_answer_while_all_connections_are_busy() -> Result<()> {
     let site = Site::start(Plan {
         settings: &[("http.max.connections", "16")],

@@ -13,6 +13,7 @@ fn partition<'a>(link: &'a Value, topic: &str) -> &'a Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn deletions_and_gaps_wait_for_the_dead_letters_but_revocations_do_not() -> Result<()> {
     const QUEUES: [&str; 3] = ["deleted", "recreated", "trimmed"];
     let mut options = site(1, "shared");
@@ -84,6 +85,7 @@ async fn deletions_and_gaps_wait_for_the_dead_letters_but_revocations_do_not() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_recreated_queue_waits_for_its_recreated_dead_letter_queue() -> Result<()> {
     let [mut east, mut west] =
         Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;

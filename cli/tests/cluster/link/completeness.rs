@@ -37,6 +37,7 @@ async fn check_stream(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Result<()> {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     run(&east, "topic create t -p 1")?;
@@ -100,6 +101,7 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
     let [a, mut b] = Cluster::start_linked([1, 1].map(brokers)).await?;
     run(&a, "topic create t -p 1")?;
@@ -124,6 +126,7 @@ async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -> Result<()> {
     let mut options = site(1, "shared");
     options
@@ -186,6 +189,7 @@ async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_standby_lists_a_full_disk_and_creates_topics_only_for_its_administrators() -> Result<()>
 {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;

@@ -13,6 +13,7 @@ fn set(name: &str, value: &str) -> [ConfigChange; 1] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_mirror_follows_its_source_through_crashes_and_rejects_changes() -> Result<()> {
     let [a, mut b] = Cluster::start_linked([brokers(1), brokers(3)]).await?;
     let (source, local) = (admin(&a).await?, admin(&b).await?);
@@ -127,6 +128,7 @@ async fn a_mirror_follows_its_source_through_crashes_and_rejects_changes() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn offsets_and_acls_follow_without_replacing_local_ones() -> Result<()> {
     let secured = |count| {
         let mut options = brokers(count);
@@ -222,6 +224,7 @@ async fn offsets_and_acls_follow_without_replacing_local_ones() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_chain_of_three_keeps_following_when_its_middle_is_promoted() -> Result<()> {
     let [a, b, c] = Cluster::start_linked([1, 1, 1].map(brokers)).await?;
     topics::create(&a, "t", 1, 1).await?;

@@ -159,6 +159,7 @@ async fn consume(cluster: &Cluster, bodies: &[&str], unfinished: usize) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn applications_continue_after_a_failover_and_after_the_promotion_back() -> Result<()> {
     let [mut east, mut west] =
         Cluster::start_linked([site(1, "shared"), site(3, "shared")]).await?;
@@ -223,6 +224,7 @@ async fn applications_continue_after_a_failover_and_after_the_promotion_back() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn definitions_and_their_deletions_follow_but_the_standbys_own_users_stay() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "one key"), site(1, "another key")]).await?;
     let listings = [
@@ -302,6 +304,7 @@ async fn definitions_and_their_deletions_follow_but_the_standbys_own_users_stay(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn progress_waits_for_its_records() -> Result<()> {
     let [mut east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     let mut client = amqp(&east).await?;
@@ -333,6 +336,7 @@ async fn progress_waits_for_its_records() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_standby_takes_the_offsets_of_its_source_and_keeps_its_users_through_a_cycle()
 -> Result<()> {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
@@ -389,6 +393,7 @@ async fn a_standby_takes_the_offsets_of_its_source_and_keeps_its_users_through_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_standby_keeps_a_deleted_message_until_its_dead_letter_is_copied() -> Result<()> {
     let mut options = site(1, "shared");
     let interval = "log.retention.check.interval.ms";
@@ -439,6 +444,7 @@ async fn a_standby_keeps_a_deleted_message_until_its_dead_letter_is_copied() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_state_is_missing_until_its_first_copy() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     let mut client = amqp(&east).await?;
@@ -452,6 +458,7 @@ async fn the_state_is_missing_until_its_first_copy() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_deleted_queue_leaves_no_progress_on_the_standby() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     run(&east, "topic create jobs -p 1")?;

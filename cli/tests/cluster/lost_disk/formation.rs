@@ -29,6 +29,7 @@ fn start_seeds(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn seed_brokers_that_have_met_the_survivor_never_form_a_cluster() -> Result<()> {
     // Far above the default, so that a busy machine cannot delay the survivor for longer.
     let mut cluster = with_wiped_seeds("cluster.formation.delay.ms = 60000").await?;
@@ -48,6 +49,7 @@ async fn seed_brokers_that_have_met_the_survivor_never_form_a_cluster() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_setting_keeps_seed_brokers_from_forming_a_cluster() -> Result<()> {
     let mut cluster = with_wiped_seeds("cluster.formation.enable = false").await?;
     cluster.broker_mut(4).kill()?;
@@ -61,6 +63,7 @@ async fn the_setting_keeps_seed_brokers_from_forming_a_cluster() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_survivor_that_was_down_rejects_a_second_cluster_and_keeps_its_identity() -> Result<()> {
     let mut cluster = with_wiped_seeds("").await?;
     cluster.broker_mut(4).kill()?;
@@ -85,6 +88,7 @@ async fn a_survivor_that_was_down_rejects_a_second_cluster_and_keeps_its_identit
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_seed_broker_that_was_stopped_while_it_waited_still_forms_the_cluster() -> Result<()> {
     let mut cluster = start(3).await?;
     for id in SEEDS {
@@ -97,6 +101,7 @@ async fn a_seed_broker_that_was_stopped_while_it_waited_still_forms_the_cluster(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_only_seed_broker_is_rebuilt_from_the_brokers_that_have_joined_it() -> Result<()> {
     let mut cluster = start(1).await?;
     for id in [2, 3] {

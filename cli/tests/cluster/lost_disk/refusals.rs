@@ -12,6 +12,7 @@ use crate::corruption::wait_for_failed_exit;
 const TOPIC: &str = "orders";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn two_of_three_wait_until_one_old_disk_returns() -> Result<()> {
     let mut cluster = start(3).await?;
     topics::create(&cluster, TOPIC, 3, 3).await?;
@@ -46,6 +47,7 @@ async fn two_of_three_wait_until_one_old_disk_returns() -> Result<()> {
 
 /// The metadata group of five voters would tolerate both losses.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_partition_that_would_lose_its_majority_prevents_the_admission() -> Result<()> {
     let mut cluster = start(5).await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -64,6 +66,7 @@ async fn a_partition_that_would_lose_its_majority_prevents_the_admission() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<()> {
     let mut cluster = start(3).await?;
     cluster.join(4).await?;
@@ -78,7 +81,7 @@ async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn an_upgraded_cluster_admits_an_empty_directory_only_at_the_new_version() -> Result<()> {
     let options = ClusterOptions {
         previous: Some(7),

@@ -26,6 +26,7 @@ async fn await_controller(cluster: &Cluster, id: BrokerId) -> Result<Vec<i32>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks() -> Result<()> {
     let mut cluster = start_with_records().await?;
     create_on(&cluster, "pairs", "1,2").await?;
@@ -92,6 +93,7 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_consumer_detects_the_lost_tail_also_after_the_log_has_passed_it() -> Result<()> {
     let mut cluster = start_with_records().await?;
     cluster.broker_mut(1).kill()?;
@@ -131,6 +133,7 @@ async fn a_consumer_detects_the_lost_tail_also_after_the_log_has_passed_it() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn min_insync_replicas_does_not_shrink_with_the_voters() -> Result<()> {
     let mut cluster = start_with_records().await?;
     cluster.command(&["topic", "alter", TOPIC, "--config", "min.insync.replicas=2"])?;
@@ -156,6 +159,7 @@ async fn min_insync_replicas_does_not_shrink_with_the_voters() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn two_survivors_wait_for_each_other_and_continue_with_the_better_log() -> Result<()> {
     let mut cluster = start(5).await?;
     create_on(&cluster, TOPIC, "1,2,3,4,5").await?;
@@ -193,6 +197,7 @@ async fn two_survivors_wait_for_each_other_and_continue_with_the_better_log() ->
 
 /// One broker is wiped and admitted, and another dies before the rebuild has asked it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_survivor_that_is_being_rebuilt_takes_part() -> Result<()> {
     let mut cluster = start_with_records().await?;
     take_disk(&mut cluster, 3)?;
@@ -213,6 +218,7 @@ async fn a_survivor_that_is_being_rebuilt_takes_part() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_survivor_that_is_killed_at_any_step_recovers_at_its_next_start() -> Result<()> {
     let mut cluster = start_with_records().await?;
     commit(&cluster, "billing", TOPIC, 12).await?;
@@ -243,6 +249,7 @@ async fn a_survivor_that_is_killed_at_any_step_recovers_at_its_next_start() -> R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn survivors_that_were_recovered_separately_reject_each_other() -> Result<()> {
     let mut cluster = start_with_records().await?;
     take_disk(&mut cluster, 3)?;
@@ -261,6 +268,7 @@ async fn survivors_that_were_recovered_separately_reject_each_other() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_refused_command_changes_nothing() -> Result<()> {
     let mut cluster = start_with_records().await?;
     ensure!(refusal(&cluster, 1, "2,3")?.contains("Broker 2 is running"));

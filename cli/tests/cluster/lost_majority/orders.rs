@@ -20,6 +20,7 @@ fn kill(cluster: &mut Cluster, brokers: &[i32]) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn an_order_is_cancelled_when_the_lost_brokers_return_or_after_an_hour() -> Result<()> {
     let mut cluster = start_with_records().await?;
     let order = cluster.broker(1).data_dir.join("force-recover.json");
@@ -68,6 +69,7 @@ async fn await_port(cluster: &Cluster, id: i32) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_survivor_waits_for_one_that_has_joined_after_it_stopped() -> Result<()> {
     let mut cluster = start_with_records().await?;
     kill(&mut cluster, &[1])?;
@@ -96,6 +98,7 @@ async fn a_survivor_waits_for_one_that_has_joined_after_it_stopped() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_history_of_brokers_that_were_declared_lost_can_be_chosen_after_all() -> Result<()> {
     let mut cluster = start_with_records().await?;
     kill(&mut cluster, &[1])?;

@@ -44,6 +44,7 @@ async fn force(cluster: &Cluster, lost: &str, flag: &str) -> Result<serde_json::
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     let mut cluster = start_five().await?;
     for (topic, brokers) in [("kept", "4,1,2"), ("behind", "4,5,3"), ("gone", "4,5")] {
@@ -125,6 +126,7 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
 
 /// A survivor that is down is never skipped, because it may have the best log.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_frozen_replica_stays_closed_across_a_restart_until_every_survivor_has_reported()
 -> Result<()> {
     let mut cluster = start_five().await?;
@@ -185,6 +187,7 @@ async fn a_frozen_replica_stays_closed_across_a_restart_until_every_survivor_has
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_sole_replica_that_was_lost_with_a_disk_is_reopened_on_the_running_broker() -> Result<()>
 {
     let mut cluster = start(3).await?;

@@ -13,6 +13,7 @@ use crate::mqtt::client::{
 use crate::registry::{Registry, avro};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn sessions_streams_and_the_registry_go_back_with_their_topics() -> Result<()> {
     let settings = [
         ("balance.enable", "false"),

@@ -12,7 +12,7 @@ use crate::lost_disk::{start, status_with_controller, take_disk};
 use crate::reassignment::metadata_voters;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "rebuilds four brokers in turn; .ci/full runs it"]
+#[ignore = "rebuilds four brokers in turn; run by .ci/full returning"]
 async fn an_absent_broker_blocks_no_rebuild_and_an_unknown_one_returns() -> Result<()> {
     let mut cluster = start_with_records().await?;
     cluster.broker_mut(1).stop().await?;
@@ -39,6 +39,7 @@ async fn an_absent_broker_blocks_no_rebuild_and_an_unknown_one_returns() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_sole_replica_of_a_lost_journal_is_marked_as_lost_and_keeps_its_segments() -> Result<()> {
     let mut cluster = start(3).await?;
     create_on(&cluster, "single", "3").await?;

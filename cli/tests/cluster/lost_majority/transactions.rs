@@ -45,6 +45,7 @@ fn outcomes(report: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn an_intact_coordinator_decides_only_what_it_can_attribute() -> Result<()> {
     let mut cluster = start(5).await?;
     create_on(&cluster, "doubtful", "4,5,3").await?;
@@ -98,6 +99,7 @@ async fn an_intact_coordinator_decides_only_what_it_can_attribute() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_coordinator_that_was_set_back_fences_its_producers_in_every_partition() -> Result<()> {
     let mut cluster = start(5).await?;
     create_on(&cluster, "intact", "1,2").await?;
@@ -139,6 +141,7 @@ async fn a_coordinator_that_was_set_back_fences_its_producers_in_every_partition
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_single_survivor_aborts_open_transactions_and_their_offsets() -> Result<()> {
     let mut cluster = start(3).await?;
     topics::create(&cluster, "orders", 1, 3).await?;

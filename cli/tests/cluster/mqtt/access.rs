@@ -11,6 +11,7 @@ use tidelog_tests::cluster::free_port;
 use tidelog_tests::wait;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn users_reach_only_their_own_sessions_and_topics() -> Result<()> {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let settings = [

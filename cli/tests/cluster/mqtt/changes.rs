@@ -50,6 +50,7 @@ fn round(value: &str) -> impl Iterator<Item = Publish> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn sessions_and_retained_messages_follow_a_change_of_the_routes() -> Result<()> {
     let mut cluster = cluster(3, &[]).await?;
     let mut writer = connect(&cluster, 2, clean("")).await?;
@@ -107,6 +108,7 @@ async fn sessions_and_retained_messages_follow_a_change_of_the_routes() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn added_partitions_keep_the_order_of_each_name_and_its_retained_value() -> Result<()> {
     let source = cluster(1, &[]).await?;
     leave_subscribed(&source, 1, "away", "v/#").await?;
@@ -132,6 +134,7 @@ async fn added_partitions_keep_the_order_of_each_name_and_its_retained_value() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_restored_topic_that_has_grown_has_the_last_retained_values() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup").display().to_string();
@@ -155,6 +158,7 @@ async fn a_restored_topic_that_has_grown_has_the_last_retained_values() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_session_that_loses_its_routes_keeps_its_backlog() -> Result<()> {
     let mut cluster = cluster(1, &[("mqtt.routes", ALARMS)]).await?;
     leave_subscribed(&cluster, 1, "away", "other").await?;

@@ -55,6 +55,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_queue_loses_no_job_from_its_declaration_to_its_deletion() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         listeners: &["sqs.listeners", "amqp.listeners"],

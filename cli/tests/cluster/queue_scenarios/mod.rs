@@ -34,7 +34,7 @@ const SCENARIOS: &[Scenario] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full"]
+#[ignore = "run by .ci/full queues"]
 async fn all_kinds_of_queues_behave_alike() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         listeners: &["sqs.listeners", "amqp.listeners"],

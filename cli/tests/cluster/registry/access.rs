@@ -17,6 +17,7 @@ use tidelog_tests::wait;
 const NONE: &Value = &Value::Null;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_acls_of_a_topic_apply_to_its_subjects() -> Result<()> {
     let dir = TempDir::new()?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);

@@ -47,6 +47,7 @@ async fn rejected(wire: &mut Wire, topic: &str, batch: Bytes) -> Result<Vec<i32>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn records_must_name_a_schema_of_their_topic() -> Result<()> {
     let cluster = cluster(3).await?;
     let (leader, mut wire) =
@@ -131,6 +132,7 @@ async fn records_must_name_a_schema_of_their_topic() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_restore_writes_records_that_are_older_than_the_validation() -> Result<()> {
     const SETTING: &str = "confluent.value.schema.validation";
     let cluster = cluster(1).await?;

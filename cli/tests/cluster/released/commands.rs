@@ -102,24 +102,28 @@ fn check_page_with(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn commands_of_older_manuals_still_work() -> Result<()> {
     let (cluster, dir) = cluster_and_dir().await?;
     check_page("cli.md", 40, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn json_output_keeps_its_released_fields() -> Result<()> {
     let (cluster, dir) = cluster_and_dir().await?;
     check_page("json.md", 36, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_tour_of_version_6_still_works() -> Result<()> {
     let (cluster, dir) = cluster_and_dir().await?;
     check_page("v6/cli.md", 85, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_json_output_of_version_6_keeps_its_fields() -> Result<()> {
     let authorizer = "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
     let settings = [
@@ -138,6 +142,7 @@ async fn the_json_output_of_version_6_keeps_its_fields() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<()> {
     let (fixture, receiver) = (Fixture::unpack(7)?, Receiver::start(|_| status(200)).await?);
     let targets = format!("'{}'", receiver.address);
@@ -180,6 +185,7 @@ async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<()> {
     let fixture = Fixture::unpack(8)?;
     let options = || {

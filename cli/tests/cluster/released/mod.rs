@@ -520,6 +520,7 @@ async fn check_upgrade(version: u32, fixture: Fixture) -> Result<()> {
 
 /// Every metadata version but the newest has a final release, and therefore a fixture.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
     let packed = |version: &u32| fixtures_dir().join(format!("data/{version}.json")).exists();
     let versions: Vec<u32> = (1..=NEWEST).filter(packed).collect();

@@ -60,6 +60,7 @@ async fn drain(cluster: &Cluster, queue: &str, depth: usize) -> Result<BTreeSet<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_queue_example_of_version_6_still_works() -> Result<()> {
     let cluster = Cluster::start().await?;
     timeout(RECOVERY_TIMEOUT, released_queue(&cluster.bootstrap())).await?

@@ -89,6 +89,7 @@ fn null_records(topic: &str, partitions: usize) -> ProduceRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn requests_beyond_the_limits_close_only_their_connection() -> Result<()> {
     let cluster = &with_topic(&[]).await?;
     let long_name = null_records(&"x".repeat(30_000), 100_000);
@@ -112,6 +113,7 @@ async fn requests_beyond_the_limits_close_only_their_connection() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
     let cluster = &with_topic(&[("group.initial.rebalance.delay.ms", "0")]).await?;
     let mut wire = cluster.connect(ADMIN).await?;
@@ -157,6 +159,7 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Result<()> {
     let cluster = with_topic(&[("offsets.topic.num.partitions", "50")]).await?;
     let mut wire = cluster.connect(GUEST).await?;
@@ -170,6 +173,7 @@ async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_small_batch_does_not_keep_its_request_in_memory() -> Result<()> {
     const PADDING_BYTES: usize = 4 << 20;
     let cluster = with_topic(&[]).await?;
@@ -194,6 +198,7 @@ async fn a_small_batch_does_not_keep_its_request_in_memory() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn requests_of_large_installations_are_served() -> Result<()> {
     const PARTITIONS: i32 = 100_000;
     const TOPICS: usize = 10_000;

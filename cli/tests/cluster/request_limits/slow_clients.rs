@@ -32,6 +32,7 @@ async fn keep_sending(wire: &mut Wire, bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn slow_senders_of_large_requests_delay_no_producer() -> Result<()> {
     let cluster = capped_broker(&[]).await?;
     let mut producer = cluster.connect(ADMIN).await?;
@@ -72,6 +73,7 @@ async fn partly_received_requests_do_not_wait_for_each_other_forever() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn unauthenticated_clients_do_not_delay_large_sasl_messages() -> Result<()> {
     let cluster = SaslCluster::start(1, &[]).await?;
     let address = cluster.broker().kafka;
@@ -90,6 +92,7 @@ async fn unauthenticated_clients_do_not_delay_large_sasl_messages() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_client_that_reads_no_responses_is_disconnected() -> Result<()> {
     let cluster = SaslCluster::start(1, &[("connections.max.idle.ms", "5000")]).await?;
     // The responses far exceed the socket buffers.
@@ -114,6 +117,7 @@ async fn a_client_that_reads_no_responses_is_disconnected() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn pipelined_requests_are_charged_for_their_decoded_size() -> Result<()> {
     let cluster = capped_broker(&[]).await?;
     let mut other = cluster.connect(GUEST).await?;

@@ -69,6 +69,7 @@ async fn any_broker_produces_and_consumes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn webhooks_deliver_retry_and_stop() -> Result<()> {
     let cluster = &cluster(1, &[]).await?;
     webhooks::records_become_cloud_events(cluster).await?;

@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_restored_topic_has_its_subscriptions_and_a_paused_webhook() -> Result<()> {
     let (cluster, directory) = (&cluster(1, &[]).await?, tempfile::tempdir()?);
     let (rest, backup) = (Rest::of(cluster, 1), directory.path().display());

@@ -11,6 +11,7 @@ use tidelog_tests::topics::leader_of;
 use tidelog_tests::wait;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn killed_leaders_lose_repeat_and_reorder_nothing() -> Result<()> {
     let (mut cluster, q) = (cluster().await?, "jobs.fifo");
     let client = connect(&cluster, 1)?;

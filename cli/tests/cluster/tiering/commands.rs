@@ -40,6 +40,7 @@ fn check_records(cluster: &Cluster, topic: &str, offsets: Range<i64>) -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn describe_consume_and_log_show_both_tiers() -> Result<()> {
     let tiered = with_objects(20).await?;
     let cluster = &tiered.cluster;
@@ -79,6 +80,7 @@ async fn describe_consume_and_log_show_both_tiers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_recovered_topic_keeps_its_offsets_and_reports_lost_objects() -> Result<()> {
     let old = with_objects(40).await?;
     let id = json_of(&old.cluster, "topic describe events")?["id"].clone();
@@ -131,6 +133,7 @@ async fn a_recovered_topic_keeps_its_offsets_and_reports_lost_objects() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_backup_has_remote_records_and_restores_with_or_without_tiering() -> Result<()> {
     let source = with_objects(20).await?;
     // Its two retentions must stay equal while the restore lifts one of them.
@@ -173,6 +176,7 @@ async fn wait_for_page(browser: &mut Browser, path: &str, parts: &[&str]) -> Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_console_reads_remote_records_and_says_when_it_cannot() -> Result<()> {
     let tiered = with_objects(20).await?;
     let browser = &mut Browser::new(tiered.cluster.broker(1).http);
@@ -217,6 +221,7 @@ async fn the_console_reads_remote_records_and_says_when_it_cannot() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn dev_keeps_remote_records_in_its_data_directory() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let data = dir.path().join("a b%41");

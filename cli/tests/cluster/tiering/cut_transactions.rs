@@ -92,6 +92,7 @@ async fn start_with_standby(options: ClusterOptions) -> Result<[Cluster; 2]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn cut_transactions_are_aborted_for_consumers_mirrors_and_later_recoveries() -> Result<()> {
     let (store, [aborted, committed]) = abandoned_store().await?;
     let options = Tiered::options(&store, 1, &[FEW_PARTITIONS, SHORT_TAKEOVER_WAIT]);
@@ -133,6 +134,7 @@ async fn cut_transactions_are_aborted_for_consumers_mirrors_and_later_recoveries
 
 /// A cluster at version 7 adopts objects exactly as the release of that version does.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_topic_that_was_recovered_at_version_7_gets_its_markers_at_version_8() -> Result<()> {
     let (store, _) = abandoned_store().await?;
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/data");
@@ -173,6 +175,7 @@ async fn a_topic_that_was_recovered_at_version_7_gets_its_markers_at_version_8()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_forced_recovery_without_a_survivor_ends_cut_transactions() -> Result<()> {
     let mut tiered = Tiered::start_with(3, &[FEW_PARTITIONS]).await?;
     tiered.create(TOPIC, 2).await?;

@@ -28,6 +28,7 @@ fn flip_byte(path: &Path, position: u64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn nothing_is_dropped_or_skipped_while_the_store_is_down() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     let broker = tiered.cluster.broker(1);
@@ -57,6 +58,7 @@ async fn nothing_is_dropped_or_skipped_while_the_store_is_down() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn lost_and_corrupt_objects_are_errors() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     let broker = tiered.cluster.broker(1);
@@ -86,6 +88,7 @@ async fn lost_and_corrupt_objects_are_errors() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_lost_object_is_uploaded_again_before_its_segment_is_dropped() -> Result<()> {
     let tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -104,6 +107,7 @@ async fn a_lost_object_is_uploaded_again_before_its_segment_is_dropped() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn leaders_that_are_killed_while_uploading_lose_nothing() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -176,6 +180,7 @@ async fn a_nearly_full_disk_drops_uploaded_segments_and_serves_them() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_second_cluster_does_not_write_to_the_store() -> Result<()> {
     let first = Tiered::start(1).await?;
     first.create(TOPIC, 1).await?;
@@ -194,6 +199,7 @@ async fn a_second_cluster_does_not_write_to_the_store() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_recovered_topic_continues_after_its_leader_is_killed() -> Result<()> {
     let old = Tiered::start(1).await?;
     old.create(TOPIC, 1).await?;
@@ -221,6 +227,7 @@ async fn a_recovered_topic_continues_after_its_leader_is_killed() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn an_empty_mount_point_is_not_claimed() -> Result<()> {
     let tiered = Tiered::start_on(Store::in_directory()?, 1, &[]).await?;
     let broker = tiered.cluster.broker(1);
@@ -240,6 +247,7 @@ async fn an_empty_mount_point_is_not_claimed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_broker_stops_although_the_store_hangs() -> Result<()> {
     let mut tiered = Tiered::start_on(
         Store::in_directory()?,
@@ -257,6 +265,7 @@ async fn a_broker_stops_although_the_store_hangs() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn recovery_reports_a_corrupt_object_and_replaces_a_corrupt_owner() -> Result<()> {
     let old = Tiered::start(1).await?;
     old.create(TOPIC, 1).await?;

@@ -81,6 +81,7 @@ async fn expect_hold(cluster: &Cluster, is_held: bool) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_restored_cluster_only_reads_until_it_is_released() -> Result<()> {
     let receiver = Receiver::start(|_| status(200)).await?;
     let dir = tempfile::tempdir()?;

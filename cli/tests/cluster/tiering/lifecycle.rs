@@ -32,6 +32,7 @@ async fn write_objects(tiered: &Tiered, end: i64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn retention_counts_remote_and_local_bytes_once() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;
@@ -54,6 +55,7 @@ async fn retention_counts_remote_and_local_bytes_once() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_deleted_topic_is_purged_although_its_brokers_restart() -> Result<()> {
     let mut tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;
@@ -70,6 +72,7 @@ async fn a_deleted_topic_is_purged_although_its_brokers_restart() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_sweep_deletes_only_orphans() -> Result<()> {
     let tiered = Tiered::start_with(1, &[("remote.storage.sweep.interval.ms", "1000")]).await?;
     tiered.create(TOPIC, 1).await?;
@@ -92,6 +95,7 @@ async fn the_sweep_deletes_only_orphans() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn turning_tiering_off_keeps_what_every_replica_has() -> Result<()> {
     let tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -118,6 +122,7 @@ async fn turning_tiering_off_keeps_what_every_replica_has() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn an_idle_partition_is_uploaded_after_its_local_retention() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;

@@ -8,6 +8,7 @@ use crate::lost_disk::take_disk;
 use crate::lost_majority::{await_commit_on, commit, entry, recover_alone, wait_until_healed};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create("t", 3).await?;
@@ -54,6 +55,7 @@ async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_partition_without_a_survivor_adopts_its_objects() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create("t", 2).await?;

@@ -58,6 +58,7 @@ async fn redeliver(tiered: &Tiered, group: &str, offset: i64) -> Result<(i16, Ve
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_store_outage_costs_no_job_and_no_delivery() -> Result<()> {
     let mut tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;

@@ -41,7 +41,7 @@ async fn tier_present_records(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the latest release: `.ci/run` runs it"]
+#[ignore = "needs the latest release; run by .ci/run upgrade"]
 async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     upgrade_and_roll_back(LATEST).await
 }

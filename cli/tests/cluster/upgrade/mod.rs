@@ -235,7 +235,7 @@ async fn ensure_upgrade_rejected(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn mixed_builds_run_together_until_all_support_the_next_level() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(OLDEST),
@@ -314,7 +314,7 @@ async fn mixed_builds_run_together_until_all_support_the_next_level() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn the_release_of_version_7_upgrades_and_rolls_back_under_load() -> Result<()> {
     latest::upgrade_and_roll_back(7).await
 }

@@ -155,7 +155,7 @@ async fn share_groups_work(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn share_groups_stay_disabled_while_rollback_is_possible() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(PREVIOUS_VERSION),

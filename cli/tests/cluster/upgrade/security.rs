@@ -79,7 +79,7 @@ async fn ensure_users_and_quotas_disabled(broker: &Broker) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn users_stay_disabled_while_rollback_is_possible() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(OLDEST),

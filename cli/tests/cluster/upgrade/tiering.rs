@@ -27,7 +27,7 @@ fn add_store(cluster: &Cluster, id: BrokerId, store: &Path) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn version_6_upgrades_and_rolls_back_under_load_and_is_then_tiered() -> Result<()> {
     let store = TempDir::new()?;
     let mut loaded = LoadedCluster::start(LAST_WITHOUT, ClusterOptions::default()).await?;

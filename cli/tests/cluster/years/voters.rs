@@ -33,7 +33,7 @@ fn set_timeout(cluster: &Cluster, ms: u64) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "starts seven brokers"]
+#[ignore = "starts seven brokers; run by .ci/full years"]
 async fn voters_spread_over_the_racks_and_dead_ones_are_replaced() -> Result<()> {
     const RACKS: &str = "abcaabc";
     let mut cluster = Cluster::start().await?;
@@ -77,7 +77,7 @@ async fn voters_spread_over_the_racks_and_dead_ones_are_replaced() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts brokers until a timeout has passed"]
+#[ignore = "restarts brokers until a timeout has passed; run by .ci/full years"]
 async fn a_broker_is_declared_dead_although_the_controller_keeps_restarting() -> Result<()> {
     const TIMEOUT_MS: u64 = 10_000;
     let mut cluster = Cluster::start().await?;

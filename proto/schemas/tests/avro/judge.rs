@@ -174,7 +174,7 @@ fn has_null_namespace(text: &str) -> bool {
 }
 
 #[test]
-#[ignore = "needs Java and Avro's jars; run tests/schemas/avro-judge"]
+#[ignore = "needs Java and Avro's jars; run by tests/schemas/avro-judge"]
 fn avro_java_agrees() {
     let number = |name| std::env::var(name).expect(name).parse::<u64>().expect(name);
     let (first, cases) = (number("AVRO_JUDGE_SEED"), number("AVRO_JUDGE_CASES"));

@@ -202,6 +202,7 @@ fn a_message_type_may_move_to_another_package_or_out_of_an_import() {
 }
 
 #[test]
+#[ignore = "run by .ci/full slow"]
 fn one_name_in_many_packages_cannot_multiply_the_work() {
     const PACKAGES: usize = 50;
     let fields: String = (1..=500)

@@ -121,7 +121,7 @@ fn a_key_reaches_only_the_account_and_is_never_quoted() {
 }
 
 #[tokio::test]
-#[ignore = "needs tests/with-azure"]
+#[ignore = "needs tests/with-azure; run by .ci/full azure"]
 async fn the_store_conforms_on_azurite_and_explains_wrong_settings() {
     let port = std::env::var("TIDELOG_TEST_AZURE_PORT").unwrap();
     let mut config = config(&format!("http://127.0.0.1:{port}/tidelog"));

@@ -175,7 +175,7 @@ fn a_new_producer_must_start_at_sequence_zero_when_required() {
 }
 
 #[test]
-#[ignore = "measures memory use; run with --ignored --nocapture"]
+#[ignore = "measures memory use; run by hand"]
 fn bytes_of_a_million_producers() {
     let resident = || {
         let status = std::fs::read_to_string("/proc/self/statm").expect("linux");

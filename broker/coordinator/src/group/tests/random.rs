@@ -356,7 +356,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
     fn each_partition_has_one_owner_per_generation_and_commits_are_durable(

@@ -92,6 +92,7 @@ impl Opened<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<()> {
     let fixture = &Fixture::unpack(VERSION)?;
     let [amqp, sasl_amqp] =
@@ -130,6 +131,7 @@ async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn the_examples_of_version_8_still_work() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

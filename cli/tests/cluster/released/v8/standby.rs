@@ -10,6 +10,7 @@ use crate::amqp::same;
 use crate::released::{Fixture, descriptions};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     // Without its source, the link reports only the lag and the missing topic that it has stored.
@@ -51,6 +52,7 @@ async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
 async fn a_cluster_that_version_8_sealed_stays_sealed_until_that_is_lifted() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut sealed = Cluster::start_with(fixture.options("sealed")?).await?;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-#[ignore = "needs tests/with-s3"]
+#[ignore = "needs tests/with-s3; run by .ci/full s3"]
 async fn the_store_conforms_on_a_real_server_with_each_checksum() {
     let port: u16 = std::env::var("TIDELOG_TEST_S3_PORT")
         .unwrap()

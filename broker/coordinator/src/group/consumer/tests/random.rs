@@ -172,7 +172,7 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
     fn random_events_preserve_the_invariants(

@@ -297,7 +297,7 @@ fn a_clock_jump_does_not_extend_a_backoff() {
 /// Measures the cost of acquiring and acknowledging 500 records. Run with `--release` and
 /// `--ignored --nocapture`.
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "a measurement; run by hand"]
 fn acquire_and_acknowledge_benchmark() {
     const ROUNDS: i64 = 20_000;
     const COUNT: i64 = 500;
