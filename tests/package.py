@@ -36,6 +36,10 @@ with tidelog.Broker({"num.partitions": "3"}, enable=["registry"]) as broker:
     print("written at offset", producer.send("greetings", b"hello").get(30).offset)
     assert len(producer.partitions_for("greetings")) == 3
     producer.close()
+
+with tidelog.Cluster() as cluster:
+    cluster.brokers[0].kill()
+    assert opener.open(cluster.brokers[2].http + "/metrics").status == 200
 """
 
 # A writable layer over the machine's files, which only this process and its children see.

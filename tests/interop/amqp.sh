@@ -28,5 +28,5 @@ install_amqp-suites() {
 amqp_script() {
   local script=$1
   shift
-  PYTHONPATH=$HERE/registry program "amqp-$script" "$AMQP_PYTHON" "$HERE/amqp/$script.py" "$TIDELOG_BIN" "$BUILT/amqp" "$@"
+  PYTHONPATH=$SHARED_PYTHON program "amqp-$script" "$AMQP_PYTHON" "$HERE/amqp/$script.py" "$TIDELOG_BIN" "$BUILT/amqp" "$@"
 }

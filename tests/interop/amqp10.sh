@@ -18,5 +18,5 @@ install_amqp10-full() {
 
 # amqp10_clients NAMES...: see amqp10/run.py.
 amqp10_clients() {
-  PYTHONPATH=$HERE/registry:$HERE/amqp program "amqp10-$1" "$AMQP10_PYTHON" "$HERE/amqp10/run.py" "$TIDELOG_BIN" "$BUILT/amqp10" "$@"
+  PYTHONPATH=$SHARED_PYTHON:$HERE/amqp program "amqp10-$1" "$AMQP10_PYTHON" "$HERE/amqp10/run.py" "$TIDELOG_BIN" "$BUILT/amqp10" "$@"
 }

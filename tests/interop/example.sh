@@ -6,5 +6,5 @@ install_example() {
 }
 
 example_checks() {
-  PYTHONPATH=$HERE/registry program example "$BUILT/example/bin/python3" "$HERE/example/run.py" "$TIDELOG_BIN" "$REPO/docs"
+  PYTHONPATH=$SHARED_PYTHON program example "$BUILT/example/bin/python3" "$HERE/example/run.py" "$TIDELOG_BIN" "$REPO/docs"
 }

@@ -21,5 +21,5 @@ install_mqtt-suite() {
 
 # mqtt_script SCRIPT: see mqtt/SCRIPT.py.
 mqtt_script() {
-  PYTHONPATH=$HERE/registry program "mqtt-$1" "$MQTT_PYTHON" "$HERE/mqtt/$1.py" "$TIDELOG_BIN" "$BUILT/mqtt"
+  PYTHONPATH=$SHARED_PYTHON program "mqtt-$1" "$MQTT_PYTHON" "$HERE/mqtt/$1.py" "$TIDELOG_BIN" "$BUILT/mqtt"
 }

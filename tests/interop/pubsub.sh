@@ -25,6 +25,6 @@ install_pubsub-suite() {
 
 # pubsub_scenarios NAMES...: see pubsub/scenarios.py.
 pubsub_scenarios() {
-  PUBSUB_BASE_PORT=$((FIRST_PORT + 40)) PYTHONPATH=$HERE/registry:$HERE/amqp \
+  PUBSUB_BASE_PORT=$((FIRST_PORT + 40)) PYTHONPATH=$SHARED_PYTHON:$HERE/amqp \
     program pubsub "$PUBSUB_PYTHON" "$HERE/pubsub/scenarios.py" "$TIDELOG_BIN" "$BUILT/pubsub" "$@"
 }

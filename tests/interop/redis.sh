@@ -24,6 +24,6 @@ install_redis-suite() {
 
 # redis_script SCRIPT: see redis/SCRIPT.py. Without micromamba, `command_line` needs redis-cli on the PATH.
 redis_script() {
-  PATH=$BUILT/redis/server/bin:$PATH PYTHONPATH=$HERE/registry \
+  PATH=$BUILT/redis/server/bin:$PATH PYTHONPATH=$SHARED_PYTHON \
     program "redis-$1" "$REDIS_PYTHON" "$HERE/redis/$1.py" "$TIDELOG_BIN" "$BUILT/redis"
 }

@@ -11,7 +11,7 @@ install_rest() {
 }
 
 rest_checks() {
-  no_proxy=127.0.0.1 NO_PROXY=127.0.0.1 PYTHONPATH=$HERE/registry:$HERE/amqp \
+  no_proxy=127.0.0.1 NO_PROXY=127.0.0.1 PYTHONPATH=$SHARED_PYTHON:$HERE/amqp \
     program rest "$REST_PYTHON" "$HERE/rest/scenarios.py" "$TIDELOG_BIN" "$BUILT/rest"
-  PYTHONPATH=$HERE/registry:$HERE/amqp program openapi "$REST_PYTHON" "$HERE/rest/openapi.py" "$TIDELOG_BIN"
+  PYTHONPATH=$SHARED_PYTHON:$HERE/amqp program openapi "$REST_PYTHON" "$HERE/rest/openapi.py" "$TIDELOG_BIN"
 }

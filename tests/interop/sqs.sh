@@ -23,6 +23,6 @@ install_sqs-suites() {
 
 # sqs_scenarios NAMES...: see sqs/scenarios.py.
 sqs_scenarios() {
-  SQS_BASE_PORT=$((FIRST_PORT + 40)) PYTHONPATH=$HERE/registry:$HERE/amqp \
+  SQS_BASE_PORT=$((FIRST_PORT + 40)) PYTHONPATH=$SHARED_PYTHON:$HERE/amqp \
     program sqs "$SQS_PYTHON" "$HERE/sqs/scenarios.py" "$TIDELOG_BIN" "$BUILT/sqs" "$@"
 }

@@ -2,52 +2,28 @@
 
 import contextlib
 import json
-import os
-import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+
+import temporary
+from tidelog import Node
 
 TIMEOUT_SECONDS = 60
 
 
-@dataclass
-class Broker:
-    id: int
-    pid: int
-    kafka: str
-    port: int
-    management: str
-    endpoints: dict[str, str]
-
+class Broker(Node):
     @property
     def url(self) -> str:
-        return f"amqp://guest:guest@127.0.0.1:{self.port}/%2F"
-
-    def kill(self) -> None:
-        os.kill(self.pid, signal.SIGKILL)
+        return f"amqp://guest:guest@{self.endpoints['amqp']}/%2F"
 
 
 @contextlib.contextmanager
 def cluster(
     binary: str, *settings: str, brokers: int = 3, enable: str = "amqp"
 ) -> Iterator[list[Broker]]:
-    command = [binary, "dev", "--temporary", "--enable", enable, f"--brokers={brokers}"]
-    command += [f"--set={setting}" for setting in settings]
-    with running(command, stdout=subprocess.PIPE) as process:
-        assert process.stdout is not None
-        yield [
-            Broker(
-                id=broker["id"],
-                pid=broker["pid"],
-                kafka=broker["address"],
-                port=int(broker["endpoints"]["amqp"].split(":")[1]),
-                management=broker["endpoints"]["amqp-management"],
-                endpoints=broker["endpoints"],
-            )
-            for broker in json.loads(process.stdout.readline())["brokers"]
-        ]
+    with temporary.cluster(binary, enable, *settings, brokers=brokers) as nodes:
+        yield [Broker(**vars(node)) for node in nodes]
 
 
 @contextlib.contextmanager

@@ -53,7 +53,7 @@ def connect(
     tls = pika.SSLOptions(context, "localhost")
     return pika.BlockingConnection(
         pika.ConnectionParameters(
-            "127.0.0.1", broker.port, credentials=credentials, ssl_options=tls
+            "127.0.0.1", broker.port("amqp"), credentials=credentials, ssl_options=tls
         )
     )
 

@@ -53,7 +53,7 @@ def with_program(brokers: list[Broker], command: list[str]) -> None:
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "pause"}
     leader, one, other = declare(brokers, "jobs", arguments)
     with running(
-        [*command, str(one.port), str(other.port)], subprocess.PIPE
+        [*command, str(one.port("amqp")), str(other.port("amqp"))], subprocess.PIPE
     ) as process:
         assert process.stdout is not None
         expect(process.stdout.readline(), b"kill\n")

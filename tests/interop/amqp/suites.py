@@ -85,7 +85,7 @@ def amqp091_go(directory: Path, broker: Broker, _refusing: str) -> int:
         "-count=1",
         "-timeout=5m",
     ]
-    url = f"amqp://guest:guest@127.0.0.1:{broker.port}/"
+    url = f"amqp://guest:guest@127.0.0.1:{broker.port('amqp')}/"
     return run([*command, f"-run=^({'|'.join(names)})$"], directory, {"AMQP_URL": url})
 
 
@@ -95,7 +95,7 @@ def kombu(directory: Path, broker: Broker, refusing: str) -> int:
     return run(
         [*PYTEST, "-o", "python_classes=test_*", "-W", "ignore", tests],
         directory,
-        {"RABBITMQ_HOST": "127.0.0.1", "RABBITMQ_5672_TCP": str(broker.port)},
+        {"RABBITMQ_HOST": "127.0.0.1", "RABBITMQ_5672_TCP": str(broker.port("amqp"))},
     )
 
 
@@ -103,7 +103,7 @@ def amqpstorm(directory: Path, broker: Broker, refusing: str) -> int:
     tests = "amqpstorm/tests/functional"
     # The suite uses the library's default port.
     library = directory / "amqpstorm/connection.py"
-    replace(library, r"port: int = \d+", f"port: int = {broker.port}", 1)
+    replace(library, r"port: int = \d+", f"port: int = {broker.port('amqp')}", 1)
     replace(
         directory / tests / "management/test_api.py", r"192\.168\.1\.50", refusing, 1
     )
@@ -118,7 +118,7 @@ def amqpstorm(directory: Path, broker: Broker, refusing: str) -> int:
             "AMQP_PASSWORD": "guest",
             "AMQP_URI": broker.url,
             "AMQP_SSL_URI": broker.url,
-            "AMQP_HTTP_URL": f"http://{broker.management}",
+            "AMQP_HTTP_URL": f"http://{broker.endpoints['amqp-management']}",
             "no_proxy": "127.0.0.1",
         },
     )

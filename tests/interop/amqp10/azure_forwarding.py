@@ -18,7 +18,12 @@ def define(binary, broker, queues=(), topics=()):
         json.dump({"UserConfig": {"Namespaces": [namespace]}}, file)
         file.flush()
         command = [binary, "definitions", "import", file.name, "--execute"]
-        command += ["--url", f"http://{broker.management}", "--output", "json"]
+        command += [
+            "--url",
+            f"http://{broker.endpoints['amqp-management']}",
+            "--output",
+            "json",
+        ]
         expect(json.loads(subprocess.check_output(command))["skipped"], [])
 
 

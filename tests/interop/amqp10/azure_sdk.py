@@ -16,7 +16,7 @@ from report import check, expect
 
 
 def address(broker):
-    return f"Endpoint=sb://127.0.0.1:{broker.port};SharedAccessKeyName=any;SharedAccessKey=any;UseDevelopmentEmulator=true"
+    return f"Endpoint=sb://127.0.0.1:{broker.port('amqp')};SharedAccessKeyName=any;SharedAccessKey=any;UseDevelopmentEmulator=true"
 
 
 def connect(broker):
@@ -25,7 +25,12 @@ def connect(broker):
 
 def create_entities(binary, broker):
     command = [binary, "definitions", "import", Path(__file__).with_name("Config.json")]
-    command += ["--url", f"http://{broker.management}", "--output", "json"]
+    command += [
+        "--url",
+        f"http://{broker.endpoints['amqp-management']}",
+        "--output",
+        "json",
+    ]
     for flags, changed in [([], 8), (["--execute"], 8), (["--execute"], 0)]:
         report = json.loads(subprocess.check_output([*command, *flags]))
         expect((sum(report["changed"].values()), report["skipped"]), (changed, []))
@@ -195,7 +200,9 @@ def sessions_across_a_failover(brokers):
 def run(binary, brokers):
     create_entities(binary, brokers[0])
     with check("the example for Service Bus"):
-        expect(guide.output_of("amqp10.md", 5672, brokers[0].port), "resize 7\n")
+        expect(
+            guide.output_of("amqp10.md", 5672, brokers[0].port("amqp")), "resize 7\n"
+        )
     for broker, scenario in zip(
         brokers, [locks_and_dead_letters, scheduling_and_deferral, topics]
     ):

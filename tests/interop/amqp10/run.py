@@ -38,7 +38,7 @@ def rabbitmq_python(brokers):
     from rabbitmq_amqp_python_client.qpid.proton.utils import SendException
 
     environment = rabbit.Environment(
-        uri=f"amqp://guest:guest@127.0.0.1:{brokers[0].port}/"
+        uri=f"amqp://guest:guest@127.0.0.1:{brokers[0].port('amqp')}/"
     )
     connection = environment.connection()
     connection.dial()

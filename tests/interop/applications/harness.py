@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import queue
-import signal
 import socket
 import subprocess
 import sys
@@ -12,9 +11,11 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
+
+from tidelog import Cluster
+from tidelog import Node as Broker
 
 BINARY = os.environ["TIDELOG_BIN"]
 INSTALLED = Path(os.environ["APPLICATION_DIR"])
@@ -25,29 +26,12 @@ T = TypeVar("T")
 failures: list[str] = []
 
 
-@dataclass
-class Broker:
-    id: int
-    pid: int
-    kafka: str
-    endpoints: dict[str, str]
-
-    def port(self, endpoint: str) -> int:
-        return int(self.endpoints[endpoint].rsplit(":", 1)[1].rstrip("/"))
-
-    def kill(self) -> None:
-        os.kill(self.pid, signal.SIGKILL)
-
-
 @contextlib.contextmanager
-def cluster(front_ends: str, *flags: str) -> Iterator[list[Broker]]:
-    """Three brokers of `tidelog dev`, which does not restart a killed one."""
-    command = [BINARY, "dev", "--temporary", "--enable", front_ends, *flags]
-    with Process(*command) as process:
-        yield [
-            Broker(it["id"], it["pid"], it["address"], it["endpoints"])
-            for it in json.loads(process.line())["brokers"]
-        ]
+def cluster(front_ends: str, *settings: str) -> Iterator[list[Broker]]:
+    """Three brokers of `tidelog dev`. Each setting is NAME=VALUE."""
+    values = dict(setting.split("=", 1) for setting in settings)
+    with Cluster(values, [front_ends], binary=BINARY) as started:
+        yield started.brokers
 
 
 def tidelog(broker: Broker, *arguments: object) -> str:

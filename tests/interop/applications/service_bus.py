@@ -1,11 +1,11 @@
 """What the scenarios of Azure's SDKs share: a cluster whose CA they trust, and a driver for programs."""
 
 import contextlib
-import json
 import os
 from collections.abc import Iterator
 
 from harness import BINARY, Broker, Process, leader_first, tidelog
+from tidelog import Cluster
 
 # The variables through which Go, Node.js and Python's `requests` trust another CA.
 TRUST = ("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE")
@@ -14,13 +14,9 @@ TRUST = ("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE")
 @contextlib.contextmanager
 def cluster() -> Iterator[list[Broker]]:
     """Three brokers of `tidelog dev`. The programs that start within the block trust their CA."""
-    with Process(BINARY, "dev", "--temporary", "--enable", "amqp") as process:
-        started = json.loads(process.line())
-        os.environ.update(dict.fromkeys(TRUST, started["ca"]))
-        yield [
-            Broker(it["id"], it["pid"], it["address"], it["endpoints"])
-            for it in started["brokers"]
-        ]
+    with Cluster(enable=["amqp"], binary=BINARY) as started:
+        os.environ.update(dict.fromkeys(TRUST, started.ca))
+        yield started.brokers
 
 
 def connection_string(broker: Broker) -> str:

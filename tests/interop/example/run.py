@@ -14,10 +14,10 @@ with cluster(binary, "rest,amqp,mqtt") as (first, second, third):
     example = [
         sys.executable,
         docs / "examples/order.py",
-        f"--rest={first['http'].removeprefix('http://')}",
-        f"--kafka={first['address']}",
-        f"--amqp={second['endpoints']['amqp']}",
-        f"--mqtt={third['endpoints']['mqtt']}",
+        f"--rest={first.http.removeprefix('http://')}",
+        f"--kafka={first.kafka}",
+        f"--amqp={second.endpoints['amqp']}",
+        f"--mqtt={third.endpoints['mqtt']}",
     ]
 
     with check("one order and its trace id cross REST, Kafka, AMQP retries and MQTT"):
@@ -48,7 +48,7 @@ with cluster(binary, "rest,amqp,mqtt") as (first, second, third):
         output(
             *(binary, "produce", "shop-orders", '{"tea": 3}'),
             f"--header=traceparent=00-{'1' * 32}-{'1' * 16}-01",
-            f"--bootstrap={first['address']}",
+            f"--bootstrap={first.kafka}",
         )
         lines = [line.split() for line in output(*example).splitlines()]
         own = [protocol for trace, protocol, *_ in lines if trace == lines[0][0]]

@@ -4,18 +4,17 @@ Usage: scenarios.py TIDELOG BUILT
 """
 
 import json
-import os
 import queue
 import shlex
-import signal
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 import paho.mqtt.client as paho
-from dev_cluster import Broker, cluster
 from report import check, expect, failures
+from temporary import cluster
+from tidelog import Node
 
 GUIDE = Path(__file__).parents[3] / "docs/guides/mqtt.md"
 TIMEOUT_SECONDS = 90
@@ -28,19 +27,19 @@ def output(*command: object) -> str:
     )
 
 
-def guide(binary: str, broker: Broker) -> None:
+def guide(binary: str, broker: Node) -> None:
     example = GUIDE.read_text().split("```console\n")[1].split("```")[0]
     for step in example.split("$ ")[1:]:
         line, expected = step.split("\n", 1)
-        words = shlex.split(line.replace("1883", str(broker.port)))
+        words = shlex.split(line.replace("1883", str(broker.port("mqtt"))))
         if words[0] == "tidelog":
             words = [binary, *words[1:], "--bootstrap", broker.kafka]
         expect(output(*words), expected)
 
 
-def offline_session(brokers: list[Broker], version: str) -> None:
+def offline_session(brokers: list[Node], version: str) -> None:
     first, second, third = (
-        ["-h", "127.0.0.1", "-p", it.port, "-V", version, "-q", 2, "-t", version]
+        f"-h 127.0.0.1 -p {it.port('mqtt')} -V {version} -q 2 -t {version}".split()
         for it in brokers
     )
     output("mosquitto_sub", *first, "-c", "-i", version, "-E")
@@ -48,7 +47,7 @@ def offline_session(brokers: list[Broker], version: str) -> None:
     expect(output("mosquitto_sub", *third, "-c", "-i", version, "-C", 1), "waited\n")
 
 
-def killed_leader(binary: str, built: str, brokers: list[Broker]) -> None:
+def killed_leader(binary: str, built: str, brokers: list[Node]) -> None:
     """Both clients start at the leader, and keep their sessions on the other brokers."""
     described = output(
         binary,
@@ -64,8 +63,8 @@ def killed_leader(binary: str, built: str, brokers: list[Broker]) -> None:
     command = [
         "node",
         f"{built}/subscriber.js",
-        str(leader.websocket_port),
-        str(third.websocket_port),
+        str(leader.port("mqtt-websocket")),
+        str(third.port("mqtt-websocket")),
     ]
     client = paho.Client(paho.CallbackAPIVersion.VERSION2, "paho", clean_session=False)
     completed = []
@@ -73,20 +72,20 @@ def killed_leader(binary: str, built: str, brokers: list[Broker]) -> None:
     def on_publish(*_: object) -> None:
         completed.append(True)
         if len(completed) == MESSAGES // 4:
-            os.kill(leader.pid, signal.SIGKILL)
+            leader.kill()
 
     client.on_publish = on_publish
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as subscriber:
         expect(subscriber.stdout.readline(), "subscribed\n")
-        client.connect("127.0.0.1", leader.port)
+        client.connect("127.0.0.1", leader.port("mqtt"))
         sent = [*map(str, range(MESSAGES)), "end"]
         for payload in sent:
             client.publish("numbers", payload, qos=2)
         while subscriber.poll() is None:
             if client.loop(0.1) != paho.MQTT_ERR_SUCCESS:
-                client.connect("127.0.0.1", second.port)
+                client.connect("127.0.0.1", second.port("mqtt"))
         expect(subscriber.stdout.read().split(), sent)
-        expect(client.port, second.port)
+        expect(client.port, second.port("mqtt"))
     client.disconnect()
 
 
@@ -104,7 +103,7 @@ def with_certificates(binary: str, files: str) -> None:
         "ssl.principal.mapping.rules=RULE:^CN=([^,]+).*$/$1/",
         "mqtt.routes={user}/#=devices",
     ]
-    with cluster(binary, *settings, brokers=1) as (broker,):
+    with cluster(binary, "mqtt", *settings, brokers=1) as (broker,):
         events, payload = queue.Queue(), "x" * 100_000
         client = paho.Client(
             paho.CallbackAPIVersion.VERSION2,
@@ -116,7 +115,7 @@ def with_certificates(binary: str, files: str) -> None:
             [code.value for code in given[3]]
         )
         client.on_message = lambda *given: events.put(given[2].payload.decode())
-        client.connect("localhost", broker.websocket_port)
+        client.connect("localhost", broker.port("mqtt-websocket"))
         client.subscribe([("ann/#", 1), ("bob/#", 1)])
         client.loop_start()
         expect(events.get(timeout=TIMEOUT_SECONDS), [1, 0x87])
@@ -124,7 +123,7 @@ def with_certificates(binary: str, files: str) -> None:
         output(
             "mosquitto_pub",
             "-L",
-            f"mqtts://localhost:{broker.port}/ann/a",
+            f"mqtts://localhost:{broker.port('mqtt')}/ann/a",
             *tls,
             "-q",
             1,
@@ -137,7 +136,7 @@ def with_certificates(binary: str, files: str) -> None:
 
 
 def main(binary: str, built: str) -> None:
-    with cluster(binary) as brokers:
+    with cluster(binary, "mqtt") as brokers:
         with check("the example of the MQTT guide"):
             guide(binary, brokers[0])
         for version in "mqttv311", "mqttv5":

@@ -10,8 +10,8 @@ import unittest
 from unittest import mock
 
 import paho.mqtt.client
-from dev_cluster import cluster
 from report import check, expect, failures
+from temporary import cluster
 
 EXCLUDED = {
     "test_connect_fail": "connects to port 1, and not to the broker",
@@ -56,8 +56,8 @@ def main(binary: str, built: str) -> None:
     # The suite would start Paho's own broker, which is not in the package.
     sys.modules["mqtt"] = sys.modules["mqtt.brokers"] = mock.Mock()
     tests._start_broker = mock.Mock()
-    with cluster(binary) as brokers:
-        tests._test_broker_port = brokers[0].port
+    with cluster(binary, "mqtt") as brokers:
+        tests._test_broker_port = brokers[0].port("mqtt")
         with contextlib.redirect_stdout(sys.stderr):
             tests.setUpClass()
         for name in unittest.TestLoader().getTestCaseNames(tests):

@@ -31,7 +31,7 @@ def main(binary: str) -> None:
         cluster(binary, "redis") as brokers,
         check("redis-cli adds, pipes, reads and scans"),
     ):
-        command_line(int(brokers[0]["endpoints"]["redis"].split(":")[1]))
+        command_line(brokers[0].port("redis"))
     sys.exit(bool(failures))
 
 

@@ -1,9 +1,7 @@
 """redis-py, ioredis and node-redis on three brokers, of which a leader is killed."""
 
 import json
-import os
 import re
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +9,7 @@ from pathlib import Path
 import redis
 from report import check, expect, failures
 from temporary import cluster, output
+from tidelog import Node
 
 GUIDE = Path(__file__).parents[3] / "docs/guides/redis.md"
 JOBS = 100
@@ -34,21 +33,21 @@ def add(address: str, protocol: int, numbers: range) -> None:
     expect([entry[0] for entry in client.xrange("jobs", ids[0])], ids)
 
 
-def killed_leader(binary: str, built: str, brokers: list[dict]) -> None:
-    add(brokers[0]["endpoints"]["redis"], 2, range(JOBS // 2))
+def killed_leader(binary: str, built: str, brokers: list[Node]) -> None:
+    add(brokers[0].endpoints["redis"], 2, range(JOBS // 2))
     described = output(
-        binary, "topic", "describe", "jobs", "--json", "-b", brokers[0]["address"]
+        binary, "topic", "describe", "jobs", "--json", "-b", brokers[0].kafka
     )
     leader = json.loads(described)["partitions"][0]["leader"]
-    brokers = sorted(brokers, key=lambda broker: broker["id"] != leader)
-    doomed, second, third = (broker["endpoints"]["redis"] for broker in brokers)
+    brokers = sorted(brokers, key=lambda broker: broker.id != leader)
+    doomed, second, third = (broker.endpoints["redis"] for broker in brokers)
     client = redis.from_url(f"redis://{third}", socket_timeout=60)
     client.xgroup_create("jobs", "workers", 0)
     command = ["node", f"{built}/worker.js", str(JOBS), doomed, second]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as worker:
         try:
             expect(worker.stdout.readline(), "10\n")
-            os.kill(brokers[0]["pid"], signal.SIGKILL)
+            brokers[0].kill()
             add(third, 3, range(JOBS // 2, JOBS))
             expect(json.loads(worker.communicate(timeout=120)[0]), list(range(JOBS)))
         finally:
@@ -59,7 +58,7 @@ def killed_leader(binary: str, built: str, brokers: list[dict]) -> None:
 def main(binary: str, built: str) -> None:
     with cluster(binary, "redis") as brokers:
         with check("the example of the Redis guide"):
-            guide(brokers[0]["endpoints"]["redis"])
+            guide(brokers[0].endpoints["redis"])
         with check(
             "redis-py to ioredis to node-redis, the leader killed with pending entries: each job once, in order"
         ):

@@ -59,7 +59,7 @@ def main(binary: str, built: str) -> None:
             with check(
                 f"redis-py's stream tests in RESP{protocol}: {PASSING} pass, {len(REFUSED)} are refused"
             ):
-                run(built, brokers[protocol - 1]["endpoints"]["redis"], protocol)
+                run(built, brokers[protocol - 1].endpoints["redis"], protocol)
     sys.exit(bool(failures))
 
 

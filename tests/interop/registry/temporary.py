@@ -1,20 +1,20 @@
 """Runs `tidelog dev --temporary`."""
 
 import contextlib
-import json
 import subprocess
 from collections.abc import Iterator
 
+from tidelog import Cluster, Node
+
 
 @contextlib.contextmanager
-def cluster(binary: str, front_ends: str, *flags: str) -> Iterator[list[dict]]:
-    """Yields the brokers, as the command prints them."""
-    command = [binary, "dev", "--temporary", "--enable", front_ends, *flags]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
-        try:
-            yield json.loads(process.stdout.readline())["brokers"]
-        finally:
-            process.terminate()
+def cluster(
+    binary: str, front_ends: str, *settings: str, brokers: int = 3
+) -> Iterator[list[Node]]:
+    """Yields the brokers. Each setting is NAME=VALUE."""
+    values = dict(setting.split("=", 1) for setting in settings)
+    with Cluster(values, [front_ends], brokers=brokers, binary=binary) as started:
+        yield started.brokers
 
 
 def output(*command: object) -> str:

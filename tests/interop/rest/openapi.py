@@ -12,11 +12,13 @@ from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 import yaml
-from brokers import TIMEOUT_SECONDS, running, until
+from brokers import TIMEOUT_SECONDS, until
 from described_client import Client, Description, basic
 from openapi_spec_validator import OpenAPIV31SpecValidator
 from report import check, expect, failures
 from routes import own_routes, without_names
+from temporary import cluster
+from tidelog import Node
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 METRICS_PASSWORD = "for-metrics"
@@ -41,9 +43,8 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 class Broker:
-    def __init__(self, binary: str, started: dict[str, Any]) -> None:
-        self.binary, self.bootstrap = binary, started["bootstrap"]
-        self.endpoints: dict[str, str] = started["brokers"][0]["endpoints"]
+    def __init__(self, binary: str, node: Node) -> None:
+        self.binary, self.bootstrap, self.endpoints = binary, node.kafka, node.endpoints
 
     def tidelog(self, *words: str, text: bytes = b"") -> None:
         command = [self.binary, *words, "--bootstrap", self.bootstrap]
@@ -246,14 +247,12 @@ def main(binary: str, repository: str | Path = REPOSITORY) -> None:
 
     receiver = ThreadingHTTPServer(("127.0.0.1", 0), Receiver)
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
-    command = [binary, "dev", "--temporary", "--brokers=1", "--enable=rest,pubsub"]
-    command += [
-        f"--set=webhook.targets=127.0.0.1:{receiver.server_port}",
-        f"--set=http.password={METRICS_PASSWORD}",
+    settings = [
+        f"webhook.targets=127.0.0.1:{receiver.server_port}",
+        f"http.password={METRICS_PASSWORD}",
     ]
-    with running(command, stdout=subprocess.PIPE) as process:
-        assert process.stdout is not None
-        broker = Broker(binary, json.loads(process.stdout.readline()))
+    with cluster(binary, "rest,pubsub", *settings, brokers=1) as (node,):
+        broker = Broker(binary, node)
         client = Client(description, broker.endpoints["rest"])
         check_responses(client, broker, f"http://127.0.0.1:{receiver.server_port}")
     sys.exit(bool(failures))

@@ -1,13 +1,12 @@
 """scenarios.py BINARY INSTALLED: curl, EventSource, webhook libraries and Event Grid's SDKs on three brokers."""
 
 import json
-import os
-import signal
 import subprocess
 import sys
 from typing import Any
 
 import receiver
+import temporary
 from azure.core.credentials import AzureKeyCredential
 from azure.core.exceptions import ResourceNotFoundError
 from azure.core.messaging import CloudEvent
@@ -17,6 +16,7 @@ from cloudevents.core.bindings.http import from_http_event
 from receiver import received
 from report import check, expect, failures
 from standardwebhooks import Webhook
+from tidelog import Node
 
 BINARY, INSTALLED = sys.argv[1:]
 V2 = "application/vnd.kafka.json.v2+json"
@@ -39,14 +39,15 @@ def curl(url: str, body: object = None) -> Any:
 class Cluster:
     """The first broker leads the topic `numbers`."""
 
-    def __init__(self, started: dict[str, Any]) -> None:
-        self.bootstrap, self.receiver = started["bootstrap"], receiver.start()
+    def __init__(self, brokers: list[Node]) -> None:
+        self.bootstrap = ",".join(broker.kafka for broker in brokers)
+        self.receiver = receiver.start()
         self.tidelog("topic", "create", "numbers", "--partitions=1")
         self.tidelog("topic", "create", "sales", "--partitions=3")
         leader = self.tidelog("topic", "describe", "numbers")["partitions"][0]["leader"]
-        brokers = sorted(started["brokers"], key=lambda broker: broker["id"] != leader)
-        self.urls = [f"http://{broker['endpoints']['rest']}" for broker in brokers]
-        self.leader_pid = brokers[0]["pid"]
+        brokers = sorted(brokers, key=lambda broker: broker.id != leader)
+        self.urls = [f"http://{broker.endpoints['rest']}" for broker in brokers]
+        self.leader = brokers[0]
 
     def tidelog(self, *words: str) -> Any:
         return output(BINARY, *words, "--json", "--bootstrap", self.bootstrap)[0]
@@ -70,7 +71,7 @@ class Cluster:
 def produce_across_a_kill(cluster: Cluster) -> None:
     records = [{"key": "é", "value": {"n": n}} for n in NUMBERS[:30]]
     written = curl(f"{cluster.urls[0]}/topics/numbers", {"records": records})["offsets"]
-    os.kill(cluster.leader_pid, signal.SIGKILL)
+    cluster.leader.kill()
     url = curl(f"{cluster.urls[1]}/v3/clusters")["data"][0]["metadata"]["self"]
     key = {"type": "JSON", "data": "é"}
     stream = (
@@ -183,11 +184,8 @@ def scenarios(cluster: Cluster) -> None:
 
 
 def main() -> None:
-    command = [BINARY, "dev", "--temporary", "--enable=rest", "--brokers=3"]
-    with running(
-        [*command, "--set=webhook.targets=127.0.0.1:*"], stdout=subprocess.PIPE
-    ) as process:
-        scenarios(Cluster(json.loads(process.stdout.readline())))
+    with temporary.cluster(BINARY, "rest", "webhook.targets=127.0.0.1:*") as brokers:
+        scenarios(Cluster(brokers))
     sys.exit(bool(failures))
 
 

@@ -1,31 +1,23 @@
 """A temporary cluster with SQS, and an environment in which SDKs know no other endpoint."""
 
 import contextlib
-import json
 import os
-import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from typing import Any
 
 import botocore.session
+import temporary
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from brokers import running
+from tidelog import Node
 
 
-@dataclass
-class Broker:
-    id: int
-    pid: int
-    kafka: str
-    http: str
-    url: str
-
-    def kill(self) -> None:
-        os.kill(self.pid, signal.SIGKILL)
+class Broker(Node):
+    @property
+    def url(self) -> str:
+        return f"http://{self.endpoints['sqs']}"
 
     def client(self, service: str) -> Any:
         return client(service, self.url)
@@ -59,32 +51,20 @@ def isolate() -> None:
 
 
 @contextlib.contextmanager
-def cluster(binary: str, *options: str) -> Iterator[list[Broker]]:
-    command = [binary, "dev", "--temporary", "--enable=sqs", "--brokers=3", *options]
-    with running(command, stdout=subprocess.PIPE) as process:
-        assert process.stdout is not None
-        printed = json.loads(process.stdout.readline())
-        yield [
-            Broker(
-                each["id"],
-                each["pid"],
-                each["address"],
-                each["http"],
-                f"http://{each['endpoints']['sqs']}",
-            )
-            for each in printed["brokers"]
-        ]
+def cluster(binary: str, *settings: str) -> Iterator[list[Broker]]:
+    with temporary.cluster(binary, "sqs", *settings) as nodes:
+        yield [Broker(**vars(node)) for node in nodes]
 
 
 @contextlib.contextmanager
 def signing() -> Iterator[str]:
-    """The option that gives brokers a new key for SNS."""
+    """The setting that gives brokers a new key for SNS."""
     command = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=sns -keyout -"
     with tempfile.NamedTemporaryFile() as pem:
         subprocess.run(
             command.split(), stdout=pem, stderr=subprocess.DEVNULL, check=True
         )
-        yield f"--set=sns.signing.location={pem.name}"
+        yield f"sns.signing.location={pem.name}"
 
 
 def error_of(call: Callable[[], object]) -> ClientError | None:

@@ -140,7 +140,7 @@ def with_moto(service: str) -> None:
     ]
     with (
         aws.signing() as signing,
-        aws.cluster(BINARY, signing, "--set=sqs.account=123456789012") as brokers,
+        aws.cluster(BINARY, signing, "sqs.account=123456789012") as brokers,
     ):
         run(
             [*command, *files],

@@ -83,7 +83,7 @@ def run(binary: str) -> None:
             f"--base-port={port}",
         ]
         with running(
-            [*command, signing, "--set=webhook.targets=127.0.0.1:*"],
+            [*command, f"--set={signing}", "--set=webhook.targets=127.0.0.1:*"],
             stdout=subprocess.PIPE,
         ) as process:
             assert process.stdout is not None

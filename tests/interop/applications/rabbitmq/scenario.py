@@ -248,8 +248,7 @@ with contextlib.ExitStack() as stack:
     servers = Servers(Path(harness.BINARY), 3, harness.INSTALLED, scratch, stack)
     rabbitmq = start_rabbitmq(servers, harness.INSTALLED / "conda")
     prepare(rabbitmq)
-    flags = [f"--set={setting}" for setting in SETTINGS]
-    cluster = stack.enter_context(harness.cluster("amqp", *flags))
+    cluster = stack.enter_context(harness.cluster("amqp", *SETTINGS))
     first_port = cluster[0].port("amqp-management")
     until("first.user", lambda: succeeds(first_port, "admin:secret", "list vhosts"))
     manage(migrate(rabbitmq, cluster, scratch), scratch)

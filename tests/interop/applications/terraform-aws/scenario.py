@@ -77,7 +77,8 @@ def tls_cluster(directory: str) -> Iterator[list[Broker]]:
             }
             flags = (f"--set={name}={value}" for name, value in settings.items())
             process = processes.enter_context(Process(BINARY, "start", *flags))
-            brokers.append(Broker(id, process.child.pid, own["kafka"], own))
+            http = f"http://{own['http']}"
+            brokers.append(Broker(id, process.child.pid, own["kafka"], http, own))
         until(
             "the brokers", lambda: all(is_ready(b.endpoints["http"]) for b in brokers)
         )

@@ -112,9 +112,7 @@ def revisions_can_be_managed(schemas: Any, id: str) -> None:
 
 with (
     http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as receiver,
-    cluster(
-        "pubsub", f"--set=webhook.targets=127.0.0.1:{receiver.server_port}"
-    ) as brokers,
+    cluster("pubsub", f"webhook.targets=127.0.0.1:{receiver.server_port}") as brokers,
     balanced(brokers, "pubsub") as balancer,
     # A client that is given a channel or credentials contacts no metadata server.
     grpc.insecure_channel(balancer.address, [("grpc.enable_http_proxy", 0)]) as channel,
