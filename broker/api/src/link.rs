@@ -32,9 +32,11 @@ pub struct LinkView {
     pub mirrors: Vec<(Arc<Mirror>, u32)>,
     /// The latest seal of the whole cluster.
     pub seal: Option<Seal>,
-    /// Whether the records may have the fields of `metadata.version` 8.
-    pub has_version_8: bool,
-    pub has_version_9: bool,
+    /// Whether the `metadata.version` allows links of whole clusters, and the other fields that
+    /// were introduced with them.
+    pub supports_standbys: bool,
+    /// Whether the `metadata.version` lets a link store its last check and its source's recoveries.
+    pub supports_checks: bool,
     /// The cluster was restored from copies, and must not contact any source until it is released.
     pub is_held: bool,
 }

@@ -59,7 +59,9 @@ mod users;
 
 use std::sync::Arc;
 use tidelog_broker_metadata::config::feature_topics::FeatureTopics;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;
+use tidelog_broker_metadata::metadata::version::{
+    FIRST_WITH_ATOMIC_TRANSACTIONS, FIRST_WITH_QUEUE_OUTCOMES,
+};
 use tidelog_broker_services::broker::Broker;
 use tidelog_replication::tasks;
 use tokio::sync::watch;
@@ -91,8 +93,12 @@ impl Core {
         }
     }
 
-    /// Returns whether all leaders know the calls and the rules of `metadata.version` 8.
-    fn has_version_8(&self) -> bool {
+    fn has_atomic_transactions(&self) -> bool {
+        self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_ATOMIC_TRANSACTIONS
+    }
+
+    /// Returns whether all leaders replicate the consumers and the waiting dead letters of queues.
+    fn replicates_outcomes(&self) -> bool {
         self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
     }
 

@@ -59,7 +59,7 @@ impl FrontEnd {
         Box::pin(async move { self.propose_links(planned).await.map(drop) })
     }
 
-    fn has_version_8(&self) -> bool {
+    fn supports_standbys(&self) -> bool {
         self.own_cluster().metadata.load().metadata_version() >= FIRST_WITH_STANDBYS
     }
 }
@@ -106,8 +106,8 @@ impl LinkHost for FrontEnd {
             mirrors: image.mirrors.values().filter_map(with_count).collect(),
             seal: image.standby.seal.clone(),
             is_held: self.is_held(),
-            has_version_9: image.metadata_version() >= FIRST_WITH_LINK_CHECKS,
-            has_version_8: image.metadata_version() >= FIRST_WITH_STANDBYS,
+            supports_checks: image.metadata_version() >= FIRST_WITH_LINK_CHECKS,
+            supports_standbys: image.metadata_version() >= FIRST_WITH_STANDBYS,
         }
     }
 
@@ -158,7 +158,7 @@ impl LinkHost for FrontEnd {
     fn update(&self, mut link: Option<Link>, mirrors: Vec<Mirror>) -> Change<'_> {
         if let Some(link) = link
             .as_mut()
-            .filter(|it| !(it.has_ended && self.has_version_8()))
+            .filter(|it| !(it.has_ended && self.supports_standbys()))
         {
             link.coverage = None;
         }

@@ -253,7 +253,7 @@ pub async fn store(context: &Context, name: &str, has_reached: bool) -> Result<(
         }
         false => new != old,
     };
-    if is_due && context.host.view().has_version_8 {
+    if is_due && context.host.view().supports_standbys {
         context.host.store_coverage(name.to_owned(), new).await?;
     }
     Ok(())

@@ -98,7 +98,7 @@ fn wait_for(
     missing: &[Missing],
 ) -> Result<()> {
     let is_strict =
-        promotion.ends_link && !promotion.is_forced && context.host.view().has_version_8;
+        promotion.ends_link && !promotion.is_forced && context.host.view().supports_standbys;
     let reported = coverage::observed(context, link).missing;
     let is_accepted = |item: &Missing| match item.is_pending {
         true => {

@@ -284,7 +284,7 @@ impl Link {
         self.copies_everything && !self.has_ended
     }
 
-    pub fn needs_version_8(&self) -> bool {
+    pub fn has_standby_fields(&self) -> bool {
         self.copies_everything || self.adopts_marks || self.coverage.is_some()
     }
 }
@@ -317,7 +317,7 @@ impl Mirror {
             || (self.active_seal()).is_some_and(|seal| seal.is_of_whole_cluster)
     }
 
-    pub fn needs_version_8(&self) -> bool {
+    pub fn has_standby_fields(&self) -> bool {
         self.is_of_whole_cluster
             || self.is_source_deleted
             || self.epoch_floor != 0

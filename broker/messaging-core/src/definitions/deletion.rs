@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// without a leader does not prevent the deletion, because that may be the only way to repair the
 /// queue.
 async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
-    if queue.settings.dead_letter_exchange.is_none() || !core.has_version_8() {
+    if queue.settings.dead_letter_exchange.is_none() || !core.replicates_outcomes() {
         return Ok(());
     }
     let deadline = Instant::now() + UNREACHABLE_TIMEOUT;

@@ -159,7 +159,7 @@ pub async fn bind_virtual_topic(core: &Core, client: &Client, queue: &Queue) -> 
 /// Keeps a queue that is about to be deleted automatically, because the client will now rely on it.
 async fn note_redeclaration(core: &Core, image: &MetadataImage, queue: &Queue) -> Result<()> {
     let definition = &queue.definition;
-    if definition.auto_delete && definition.owner.is_none() && core.has_version_8() {
+    if definition.auto_delete && definition.owner.is_none() && core.replicates_outcomes() {
         for partition in partitions_of(image, queue) {
             (core.request(queue, partition, QueueCall::Redeclare(()))).await?;
         }

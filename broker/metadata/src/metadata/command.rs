@@ -206,13 +206,13 @@ pub struct AlterLinks {
 }
 
 impl AlterLinks {
-    pub fn needs_version_8(&self) -> bool {
+    pub fn has_standby_fields(&self) -> bool {
         self.deletes_topic
             || !self.reset_partitions.is_empty()
             || self.seal.is_some()
             || !self.link_name.is_empty()
-            || self.link.as_ref().is_some_and(Link::needs_version_8)
-            || self.mirrors.iter().any(Mirror::needs_version_8)
+            || self.link.as_ref().is_some_and(Link::has_standby_fields)
+            || self.mirrors.iter().any(Mirror::has_standby_fields)
     }
 }
 

@@ -11,7 +11,7 @@ use super::remote::RemoteUse;
 use super::replacements::Replacements;
 use super::standby::Standby;
 use super::topics::Topics;
-use super::version::{FIRST_WITH_QUEUE_OUTCOMES, FIRST_WITH_SPREADING};
+use super::version::{FIRST_WITH_SPREADING, FIRST_WITH_TYPED_SETTINGS};
 use crate::config::{BrokerConfigs, CORDONED, DECOMMISSION, Endpoint, MAINTENANCE};
 use crate::sorted::SortedMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,8 +208,8 @@ impl MetadataImage {
     /// Lets the catalog follow the rules of the `metadata.version`. `now_ms` is the time at which that
     /// was raised, or 0.
     pub(super) fn follow_version(&mut self, now_ms: i64) {
-        if self.metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES {
-            self.catalog.adopt_version_8(now_ms);
+        if self.metadata_version() >= FIRST_WITH_TYPED_SETTINGS {
+            self.catalog.adopt_typed_settings(now_ms);
         }
     }
 

@@ -75,9 +75,19 @@ pub const FIRST_WITH_CUT_TRANSACTIONS: u32 = 8;
 /// The first version that records removed users and the creators of the catalog's entries, and
 /// encrypts the secrets of forwarders.
 pub const FIRST_WITH_OWNERS: u32 = 8;
-/// The first version in which queues replicate their discards, consumers and waiting dead letters,
-/// policies respect the types of queues, and the transactions of adapters are atomic.
+/// The first version in which queues replicate their discards, consumers and waiting dead letters.
 pub const FIRST_WITH_QUEUE_OUTCOMES: u32 = 8;
+/// The first version in which the transactions of adapters are atomic.
+pub const FIRST_WITH_ATOMIC_TRANSACTIONS: u32 = 8;
+/// The first version in which the derived settings of a queue depend on its type: a policy applies
+/// only to the types that support its keys, a Pub/Sub subscription inherits its topic's retention,
+/// and an AMQP queue records its former TTLs.
+pub const FIRST_WITH_TYPED_SETTINGS: u32 = 8;
+/// The first version in which a hash exchange routes a key to the same queue after a restore.
+pub const FIRST_WITH_STABLE_HASHES: u32 = 8;
+/// The first version that rejects more partitions for any topic whose adapter depends on their
+/// number.
+pub const FIRST_WITH_FIXED_PARTITIONS: u32 = 8;
 /// The first version with the documents of adapters, and with the members of shared subscriptions.
 pub const FIRST_WITH_DOCUMENTS: u32 = 8;
 /// The first version in which a restore creates topics within an existing namespace.
@@ -120,7 +130,7 @@ pub const FIRST_WITH_TASK_SETTINGS: u32 = 9;
 /// idle times of producers are corrected after a wrong clock.
 pub const FIRST_WITH_CORRECTED_TIMERS: u32 = 9;
 /// The first version that stores the roles and parents of queues and the owners of their dead
-/// letters, and in which policies respect roles.
+/// letters, and in which a policy applies only to certain roles.
 pub const FIRST_WITH_ROLES: u32 = 9;
 /// The first version in which brokers sign dead letters, and redrive those of declared queues.
 pub const FIRST_WITH_SIGNED_DEAD_LETTERS: u32 = 9;
@@ -171,7 +181,7 @@ impl Command {
             Command::AlterCatalog(alter) if alter.author.is_some() => FIRST_WITH_OWNERS,
             Command::AlterUsers(alter) if alter.now_ms.is_some() => FIRST_WITH_OWNERS,
             Command::AlterCatalog(_) | Command::AlterAccessKeys(_) => FIRST_WITH_MESSAGING,
-            Command::AlterLinks(alter) if alter.needs_version_8() => FIRST_WITH_STANDBYS,
+            Command::AlterLinks(alter) if alter.has_standby_fields() => FIRST_WITH_STANDBYS,
             Command::AlterLinks(_) => FIRST_WITH_LINKS,
             Command::ReplaceBroker(_) | Command::FinishRebuild(_) | Command::RestoreReplicas(_) => {
                 FIRST_WITH_REPLACEMENTS

@@ -32,7 +32,7 @@ use tidelog_broker_cluster::partitions::find::LocalReplica;
 use tidelog_broker_cluster::rpc::{Push, QueueCall, QueueReply};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::version::{
-    FIRST_WITH_CORRECTED_TIMERS, FIRST_WITH_QUEUE_OUTCOMES,
+    FIRST_WITH_CORRECTED_TIMERS, FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_QUEUE_OUTCOMES,
 };
 use tidelog_budget::Charge;
 use tidelog_messaging::Discards;
@@ -199,8 +199,8 @@ fn unregister(
 
 fn follow_version(engine: &mut Engine, queues: &QueueManager) {
     let version = queues.cluster.metadata.load().metadata_version();
-    engine.has_version_8 = version >= FIRST_WITH_QUEUE_OUTCOMES;
-    engine.has_version_9 = version >= FIRST_WITH_CORRECTED_TIMERS;
+    engine.replicates_outcomes = version >= FIRST_WITH_QUEUE_OUTCOMES;
+    engine.replicates_timers = version >= FIRST_WITH_CORRECTED_TIMERS;
 }
 
 fn refuse(command: Command) {
@@ -324,7 +324,7 @@ impl Actor {
         if self.end.is_some() {
             return;
         }
-        if !self.engine.has_version_9 {
+        if !self.engine.replicates_timers {
             follow_version(&mut self.engine, &self.queues);
         }
         let now_ms = self.read_clock();
@@ -396,7 +396,9 @@ impl Actor {
             .topic_by_id(Uuid::from_bytes(queue.topic_id))
             .is_some();
         queue.definition.subscription.is_some()
-            || (has_topic && queue.has_share_group() && self.engine.has_version_9)
+            || (has_topic
+                && queue.has_share_group()
+                && image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS)
     }
 
     fn handle(&mut self, command: Command) {

@@ -284,7 +284,7 @@ impl<S: Source> Engine<S> {
                     failed.push(span);
                 }
                 RepublishOutcome::Waiting(obstacle) => {
-                    if self.has_version_8 {
+                    if self.replicates_outcomes {
                         // The remaining targets are replicated, so that the next leader repeats no
                         // copy that a target has committed.
                         let state = state_of(&span, obstacle.targets());

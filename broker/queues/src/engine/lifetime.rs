@@ -43,7 +43,7 @@ impl<S: Source> Engine<S> {
     }
 
     pub(super) fn record_last_use(&mut self) {
-        if self.has_version_9 {
+        if self.replicates_timers {
             let period_ms = self.settings().idle_expiry_ms.unwrap_or(0);
             let step_ms = (period_ms / PRECISION).max(STEP_MIN_MS) as i64;
             let idle_ms = (self.idle_expiry_ms()).map_or(0, |_| self.now_ms - self.last_used_ms);

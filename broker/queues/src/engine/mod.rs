@@ -79,11 +79,11 @@ pub struct Engine<S> {
     pub source: S,
     index: Index,
     outbox: Outbox,
-    /// Whether the state of `metadata.version` 8 is replicated. Otherwise that state is lost with
-    /// this engine.
-    pub has_version_8: bool,
+    /// Whether the discards, the consumers and the waiting dead letters are replicated. Otherwise
+    /// they are lost with this engine.
+    pub replicates_outcomes: bool,
     /// Whether the idle time and the clock are replicated.
-    pub has_version_9: bool,
+    pub replicates_timers: bool,
     /// A jump of the clock that the deadlines have not followed yet.
     clock_jump_ms: i64,
     /// Whether the timestamps of the records are the times of their appends.
@@ -176,8 +176,8 @@ impl<S: Source> Engine<S> {
                 .unwrap_or(0),
             consumers: Consumers::restore(replicated_info, &progress.named),
             outbox: Outbox::default(),
-            has_version_8: true,
-            has_version_9: true,
+            replicates_outcomes: true,
+            replicates_timers: true,
             clock_jump_ms: 0,
             has_append_time: true,
             is_flushing: false,
@@ -315,9 +315,9 @@ impl<S: Source> Engine<S> {
         }
         step.named.append(&mut self.ack_history.changes);
         // The consumers of an exclusive queue end with the queue, so they need not be listed.
-        let lists_consumers = self.has_version_8 && self.queue.definition.owner.is_none();
+        let lists_consumers = self.replicates_outcomes && self.queue.definition.owner.is_none();
         (step.named).extend(self.consumers.replicate(&mut self.info, lists_consumers));
-        if self.has_version_9
+        if self.replicates_timers
             && self.queue.storage == Storage::Adopted
             && self.queue.has_share_group()
         {
@@ -329,10 +329,10 @@ impl<S: Source> Engine<S> {
         self.record_clock(&step);
         self.totals.add(step.totals);
         let mut info = self.info;
-        if self.has_version_8 {
+        if self.replicates_outcomes {
             step.named.append(&mut self.arrivals.changes);
         } else {
-            info = info.in_version_7();
+            info = info.without_outcomes();
             self.arrivals.changes.clear();
             step.totals.discarded = Default::default();
         }

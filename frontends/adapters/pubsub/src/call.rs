@@ -2,7 +2,7 @@
 
 use crate::oidc::Issuer;
 use crate::schema::Cache;
-use crate::status::{Result, needs_version_8};
+use crate::status::{FIRST_WITH_DOCUMENTS, Result, needs_documents};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::budget::Account;
@@ -46,12 +46,12 @@ impl Call {
         &*self.context.core
     }
 
-    /// Fails below `metadata.version` 8, because the cluster may then have brokers that would
-    /// ignore the feature.
-    pub fn require_version_8(&self, feature: &str) -> Result<()> {
-        match self.core().cluster().metadata_version >= 8 {
+    /// Fails until the cluster can store the documents that the feature needs, because it may have
+    /// brokers that would ignore the feature.
+    pub fn require_documents(&self, feature: &str) -> Result<()> {
+        match self.core().cluster().metadata_version >= FIRST_WITH_DOCUMENTS {
             true => Ok(()),
-            false => Err(needs_version_8(feature)),
+            false => Err(needs_documents(feature)),
         }
     }
 

@@ -95,7 +95,7 @@ fn record_check(call: &Call<'_>) -> Result<Plan> {
         }
     });
     Ok(Plan {
-        link: call.view.has_version_9.then_some(link),
+        link: call.view.supports_checks.then_some(link),
         ..Plan::default()
     })
 }

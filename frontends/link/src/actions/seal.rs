@@ -17,7 +17,7 @@ pub fn seal(call: &Call<'_>) -> Result<Plan> {
     // Both appear in the error messages of producers.
     check_name(&seal.link).and(check_name(&seal.cluster_id))?;
     ensure!(
-        call.view.has_version_8 || !seal.is_of_whole_cluster,
+        call.view.supports_standbys || !seal.is_of_whole_cluster,
         "the seal of a whole cluster needs metadata.version 8"
     );
     let mut plan = Plan {

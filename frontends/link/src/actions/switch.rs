@@ -173,7 +173,7 @@ pub async fn promote(call: &Call<'_>) -> Result<Plan> {
             deadline_ms,
             fence: fence.into(),
             ends_link,
-            is_forced: request.is_forced && call.view.has_version_8,
+            is_forced: request.is_forced && call.view.supports_standbys,
         });
     }
     Ok(plan)
@@ -303,7 +303,7 @@ pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
     plan.link = call.request.topics.is_empty().then_some(Link {
         has_ended: true,
         is_paused: false,
-        coverage: Some(coverage).filter(|_| call.view.has_version_8),
+        coverage: Some(coverage).filter(|_| call.view.supports_standbys),
         ..link
     });
     Ok(plan)

@@ -321,12 +321,12 @@ impl DefinitionSync {
                 released: released.clone(),
                 ..Removals::default()
             };
-            let has_version_9 = context.host.view().has_version_9;
+            let supports_checks = context.host.view().supports_checks;
             additions.retain(|wanted| match find(&listed.0.all, wanted.key()) {
                 Some(stored) if context.host.replaces_queue(stored, wanted) => {
                     held.admits_definition(stored)
                 }
-                _ => has_version_9 || wanted.kind() != DefinitionKind::LostTails,
+                _ => supports_checks || wanted.kind() != DefinitionKind::LostTails,
             });
             additions.extend(
                 removals

@@ -54,7 +54,7 @@ pub async fn definitions(context: &Context, request: &LinkRequest) -> Result<Lin
     );
     let view = host.view();
     ensure!(
-        view.has_version_8,
+        view.supports_standbys,
         "the cluster's metadata.version is below 8"
     );
     let mut page = DefinitionsPage {

@@ -153,7 +153,7 @@ impl OffsetSync {
             });
             let round = Round {
                 source_groups,
-                keeps_unknown: !link.is_reversed && !context.host.view().has_version_8,
+                keeps_unknown: !link.is_reversed && !context.host.view().supports_standbys,
                 synced_ms: coverage::observed(context, link).state_synced_ms,
                 local_groups,
                 context,

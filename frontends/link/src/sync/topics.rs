@@ -145,7 +145,7 @@ impl TopicSync {
         for mirror in absent {
             // A link of a whole cluster deletes the mirror once the source has confirmed the deletion.
             let is_deleted = named.unknown.contains(&mirror.topic)
-                && view.has_version_8
+                && view.supports_standbys
                 && !link.copies_everything;
             let reason = match is_deleted {
                 true => {

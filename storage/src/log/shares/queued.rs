@@ -100,7 +100,7 @@ pub struct QueueInfo {
 impl QueueInfo {
     /// Returns the state without the fields that require `metadata.version` 8.
     #[must_use]
-    pub fn in_version_7(self) -> QueueInfo {
+    pub fn without_outcomes(self) -> QueueInfo {
         QueueInfo {
             subscription: self.subscription,
             generation: self.generation,

@@ -12,7 +12,9 @@ use super::{Catalog, roles, stream_retention};
 use crate::metadata::command::{AlterCatalog, DeleteTopic, Rejection, Reply, TopicRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::state_machine::{create_topic, delete_topic};
-use crate::metadata::version::{FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_ROLES};
+use crate::metadata::version::{
+    FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_QUEUE_OUTCOMES, FIRST_WITH_ROLES, FIRST_WITH_STABLE_HASHES,
+};
 use crate::topic_name::TEMPORARY_QUEUES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -146,8 +148,8 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
             Ok(end_owned_queues(image, &owned))
         }
         CatalogChange::CreateExchange(mut record) => {
-            record.hashes_names =
-                image.catalog.has_version_8 && record.exchange().kind == ExchangeKind::Hash;
+            record.hashes_names = image.metadata_version() >= FIRST_WITH_STABLE_HASHES
+                && record.exchange().kind == ExchangeKind::Hash;
             create_exchange(image, &record, topic)
         }
         CatalogChange::DeleteExchange(command) => delete_exchange(image, &command),
@@ -438,7 +440,7 @@ fn end_owned_queues(image: &mut MetadataImage, ids: &[QueueId]) -> bool {
     let catalog = &image.catalog;
     let owned = ids.iter().filter_map(|id| catalog.queue_by_id(*id));
     let retired = owned.filter(|queue| {
-        catalog.has_version_8
+        image.metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
             && matches!(queue.storage, Storage::Pooled { .. })
             && queue.settings.dead_letter_exchange.is_some()
     });

@@ -12,6 +12,7 @@ use super::{Catalog, CatalogRecord};
 use crate::metadata::command::{Rejection, TopicRecord};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::state_machine::create_topic;
+use crate::metadata::version::FIRST_WITH_STABLE_HASHES;
 use crate::topic_name::is_internal;
 use prost::Message as _;
 use tidelog_broker_api::link::CatalogContent;
@@ -209,9 +210,9 @@ pub(super) fn restore(
         let forwarder = forwarder.flatten();
         if record.is_logged == forwarder.is_some() {
             let mut record = record.clone();
-            record.hashes_names &= image.catalog.has_version_8;
+            record.hashes_names &= image.metadata_version() >= FIRST_WITH_STABLE_HASHES;
             image.catalog.add_exchange(&record);
-            add_queue(&mut image.catalog, forwarder);
+            add_queue(image, forwarder);
         }
     }
     for record in part
@@ -222,7 +223,7 @@ pub(super) fn restore(
         let queues = &image.catalog.namespace(&record.namespace)?.queues;
         if !queues.contains_key(&*record.name) {
             let queue = linked(image, record)?;
-            add_queue(&mut image.catalog, queue);
+            add_queue(image, queue);
         }
     }
     for binding in part.bindings.iter().filter(|b| !b.source.is_empty()) {
@@ -271,11 +272,13 @@ fn linked(image: &MetadataImage, record: &QueueRecord) -> Result<Option<Queue>, 
     Ok(Some(queue))
 }
 
-fn add_queue(catalog: &mut Catalog, queue: Option<Queue>) {
+fn add_queue(image: &mut MetadataImage, queue: Option<Queue>) {
+    let has_stable_hashes = image.metadata_version() >= FIRST_WITH_STABLE_HASHES;
+    let catalog = &mut image.catalog;
     if let Some(mut queue) = queue {
         let original_id = queue.original_id.unwrap_or(queue.id);
-        queue.original_id = catalog.has_version_8.then_some(original_id);
-        if catalog.has_version_8 {
+        queue.original_id = has_stable_hashes.then_some(original_id);
+        if has_stable_hashes {
             // No later queue may have this id, by which older hash exchanges hash the restored
             // queue.
             catalog.last_id = catalog.last_id.max(original_id.0.min(ORIGINAL_ID_MAX));

@@ -126,7 +126,7 @@ impl Catalog {
     /// Sets the queue's policy and its effective settings.
     fn derive_settings(&self, queue: &mut Queue) {
         if let Some(namespace) = self.namespaces.get(&*queue.definition.namespace) {
-            namespace.policies.apply_to(queue, self.has_version_8);
+            namespace.policies.apply_to(queue, self.has_typed_settings);
             self.inherit_retention(queue);
         }
     }
@@ -280,9 +280,9 @@ impl Catalog {
         }
     }
 
-    /// Derives the settings of all queues again, once, by the rules of `metadata.version` 8.
-    pub(in crate::metadata) fn adopt_version_8(&mut self, now_ms: i64) {
-        if std::mem::replace(&mut self.has_version_8, true) {
+    /// Derives the settings of all queues again, once, according to their types.
+    pub(in crate::metadata) fn adopt_typed_settings(&mut self, now_ms: i64) {
+        if std::mem::replace(&mut self.has_typed_settings, true) {
             return;
         }
         for name in Vec::from_iter(self.namespaces.keys().cloned()) {
@@ -314,7 +314,7 @@ impl Catalog {
                 let ttl_ms = queue.settings.message_ttl_ms;
                 if changed.settings.message_ttl_ms != ttl_ms
                     && now_ms != 0
-                    && self.has_version_8
+                    && self.has_typed_settings
                     && changed.definition.is_amqp()
                 {
                     TtlHistory::end_period(&mut changed.definition, now_ms, ttl_ms);

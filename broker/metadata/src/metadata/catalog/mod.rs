@@ -67,8 +67,8 @@ pub struct Catalog {
     exchange_count: usize,
     binding_count: usize,
     usage: Usage,
-    /// Whether the rules of `metadata.version` 8 apply.
-    has_version_8: bool,
+    /// See [`FIRST_WITH_TYPED_SETTINGS`](super::version::FIRST_WITH_TYPED_SETTINGS).
+    has_typed_settings: bool,
 }
 
 impl Default for Catalog {
@@ -90,7 +90,7 @@ impl Default for Catalog {
             exchange_count: 0,
             binding_count: 0,
             usage: Usage::default(),
-            has_version_8: false,
+            has_typed_settings: false,
         }
     }
 }
@@ -260,7 +260,9 @@ impl Catalog {
 
     pub fn operator_policy_of(&self, queue: &Queue) -> Option<&Policy> {
         let namespace = self.namespaces.get(&*queue.definition.namespace)?;
-        namespace.policies.of_queue(queue, true, self.has_version_8)
+        namespace
+            .policies
+            .of_queue(queue, true, self.has_typed_settings)
     }
 
     /// Returns the queues that a message goes to from an exchange, each once. A logged exchange

@@ -1,7 +1,7 @@
 //! Predicts which queues a change of the policies would let discard messages.
 
 use super::{Catalog, stream_retention};
-use crate::metadata::version::FIRST_WITH_QUEUE_OUTCOMES;
+use crate::metadata::version::FIRST_WITH_TYPED_SETTINGS;
 use tidelog_messaging::Shortened;
 use tidelog_messaging::catalog::{Overflow, Policy, Queue};
 
@@ -18,11 +18,11 @@ impl Catalog {
 
     /// Returns the queues that the rules of this `metadata.version` would shorten.
     pub fn shortened_at(&self, version: u32) -> Vec<Shortened> {
-        if self.has_version_8 || version < FIRST_WITH_QUEUE_OUTCOMES {
+        if self.has_typed_settings || version < FIRST_WITH_TYPED_SETTINGS {
             return Vec::new();
         }
         let mut changed = self.clone();
-        changed.adopt_version_8(0);
+        changed.adopt_typed_settings(0);
         self.shortened_in(&changed)
     }
 

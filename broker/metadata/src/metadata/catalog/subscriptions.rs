@@ -24,7 +24,7 @@ impl Catalog {
 
     /// Lets a Pub/Sub subscription keep its messages for as long as its topic retains them.
     pub(super) fn inherit_retention(&self, queue: &mut Queue) {
-        if !self.has_version_8 || !queue.storage.is_shared() || !queue.definition.is_pubsub() {
+        if !self.has_typed_settings || !queue.storage.is_shared() || !queue.definition.is_pubsub() {
             return;
         }
         let topic = self.queue_of_group(queue.topic());
@@ -60,7 +60,7 @@ impl Catalog {
                 if let Storage::Subscribed { is_orphan, .. } = &mut queue.storage {
                     *is_orphan = true;
                 }
-                if self.has_version_8 && queue.definition.is_pubsub() {
+                if self.has_typed_settings && queue.definition.is_pubsub() {
                     // The subscription's messages keep the retention that they have inherited from
                     // the topic.
                     let declared = &mut queue.definition.settings.message_ttl_ms;

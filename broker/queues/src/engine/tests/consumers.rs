@@ -108,7 +108,7 @@ fn a_long_idle_expiry_survives_changes_of_the_leader_and_a_push_postpones_it() {
         forwarding: Some(Box::default()),
         ..QueueSettings::default()
     });
-    leader.engine.has_version_9 = false;
+    leader.engine.replicates_timers = false;
     leader.now_ms += 20 * DAY_MS;
     leader.publish_keys(b"a");
     let accept = LeaseChangeRecord {

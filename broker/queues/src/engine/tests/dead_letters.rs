@@ -123,7 +123,7 @@ fn waiting_dead_letters_count_towards_a_limit_that_refuses() {
 #[test]
 fn version_7_replicates_nothing_of_version_8() {
     let mut leader = limited(0, Overflow::DropOldest);
-    leader.engine.has_version_8 = false;
+    leader.engine.replicates_outcomes = false;
     leader.attach(1, &[], 0);
     leader.publish_keys(b"ab");
     leader.iteration(|_| ());
@@ -133,7 +133,10 @@ fn version_7_replicates_nothing_of_version_8() {
     assert_eq!(leader.discards(), [(DiscardReason::Cycle, 1)]);
     let progress = &leader.progress;
     assert!(progress.named.is_empty() && discards_of(&progress.totals).total() == 0);
-    assert_eq!(progress.queue, progress.queue.map(QueueInfo::in_version_7));
+    assert_eq!(
+        progress.queue,
+        progress.queue.map(QueueInfo::without_outcomes)
+    );
     assert!(matches!(progress.state_of(0), ShareState::Queued(s) if s.pending_targets.is_none()));
 }
 

@@ -170,7 +170,7 @@ impl PolicyBody {
         // policy that is meant for streams is marked as one there, so that other policies still
         // apply to queues.
         let is_meant_for_streams = apply_to == "streams" || max_age.is_some();
-        let applies_to_streams = if call.has_version_8() {
+        let applies_to_streams = if call.supports_rabbitmq_options() {
             applies_to_streams
         } else {
             is_meant_for_streams

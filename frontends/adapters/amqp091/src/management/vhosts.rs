@@ -114,7 +114,7 @@ impl VhostBody {
     pub fn attributes(self, call: &Call, current: &Table) -> Result<Table, ApiError> {
         let mut attributes = of_table(current);
         // Below `metadata.version` 8, the description and the tags are accepted and dropped.
-        if call.has_version_8() {
+        if call.supports_rabbitmq_options() {
             if let Some(description) = self.description {
                 attributes[DESCRIPTION] = description.into();
             }

@@ -59,7 +59,7 @@ async fn prepare(
     // A new target needs authorization, because a user who chooses the endpoint or the audience
     // gets the tokens.
     if let Some(token) = subscription.oidc_token().filter(|_| !is_same_target) {
-        call.require_version_8("OIDC tokens")?;
+        call.require_documents("OIDC tokens")?;
         oidc::authorize(call.core(), &call.user, token)?;
     }
     if let Some(url) = subscription

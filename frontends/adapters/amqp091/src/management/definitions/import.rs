@@ -320,7 +320,7 @@ impl<'a> Plan<'a> {
         let attributes = body::<VhostBody>(&settings)?
             .attributes(call, current.as_ref().unwrap_or(&Table::new()));
         let attributes = match attributes? {
-            attributes if attributes.is_empty() || call.has_version_8() => attributes,
+            attributes if attributes.is_empty() || call.supports_rabbitmq_options() => attributes,
             _ => {
                 self.report.skip(
                     "vhosts",
