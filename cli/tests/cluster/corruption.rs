@@ -56,7 +56,10 @@ async fn a_data_dir_of_another_broker_or_cluster_is_rejected() -> Result<()> {
     for id in [1, 2] {
         cluster.broker_mut(id).stop().await?;
     }
-    other.broker_mut(2).stop().await?;
+    // A directory that reaches its own cluster would rejoin it, whatever its seeds are.
+    for id in [1, 2, 3] {
+        other.broker_mut(id).stop().await?;
+    }
     let stderr = start_on_other_ports(2, &in_use)?;
     ensure!(
         stderr.contains("belongs to broker 1, not to broker 2"),
@@ -79,7 +82,36 @@ async fn a_data_dir_of_another_broker_or_cluster_is_rejected() -> Result<()> {
     fs::rename(&own, &other.broker(2).data_dir)?;
     fs::rename(&kept, &own)?;
     cluster.restart(2).await?;
-    other.restart(2).await
+    other.start_all().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_cluster_that_calls_a_reused_address_does_not_stop_its_broker() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let mut other = Cluster::start().await?;
+    for id in [1, 2, 3] {
+        cluster.broker_mut(id).stop().await?;
+    }
+    // Broker 2 of the other cluster uses the address for a while.
+    other.broker_mut(2).stop().await?;
+    let own = cluster.broker(2).data_dir.clone();
+    let kept = own.with_extension("kept");
+    fs::rename(&own, &kept)?;
+    fs::rename(&other.broker(2).data_dir, &own)?;
+    cluster.restart(2).await?;
+    cluster.broker_mut(2).stop().await?;
+    fs::rename(&own, &other.broker(2).data_dir)?;
+    fs::rename(&kept, &own)?;
+
+    let before = broker_log_bytes(cluster.broker(2));
+    cluster.start_one(2)?;
+    wait::until("both callers are rejected", RECOVERY_TIMEOUT, async || {
+        let log = fs::read_to_string(&cluster.broker(2).log_path)?;
+        Ok((log[before..].matches("rejected a peer").count() >= 2).then_some(()))
+    })
+    .await?;
+    cluster.start_one(1)?;
+    cluster.broker_mut(2).wait_ready(RECOVERY_TIMEOUT).await
 }
 
 /// Starts a broker with `data_dir` on other ports, expects it to fail and returns its error output.
