@@ -121,6 +121,12 @@ impl RaftGroup {
                 false => Err(missing()),
             };
         };
+        assert!(
+            run.iter()
+                .zip(first..)
+                .all(|(entry, index)| entry.log_id.index == index),
+            "each entry is applied once, and in order"
+        );
         // The effect of a new log start offset is known only once all earlier entries are applied.
         let before_start = run.iter().skip(1).take_while(|e| log_start_of(e).is_none());
         run.truncate(1 + before_start.count());

@@ -86,7 +86,10 @@ impl<A> Raft<A> {
         if self.is_leader() || !can_lead {
             return;
         }
-        let term = self.vote.term + 1;
+        // A peer can report any term.
+        let Some(term) = self.vote.term.checked_add(1) else {
+            return;
+        };
         let vote = Vote {
             term,
             node: self.me,
@@ -248,7 +251,7 @@ impl<A> Raft<A> {
         };
         if is_won(&candidate.election, self.vote.term) {
             self.become_leader(now, out);
-        } else if is_won(&candidate.pre_vote, self.vote.term + 1) {
+        } else if is_won(&candidate.pre_vote, self.vote.term.saturating_add(1)) {
             self.campaign(now, false, out);
         }
     }

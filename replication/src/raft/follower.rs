@@ -169,6 +169,7 @@ impl<A> Raft<A> {
             end >= self.committed,
             "committed entries are never truncated"
         );
+        assert!(!self.is_leader(), "a leader never truncates its log");
         self.terms.truncate(end);
         self.memberships.truncate(end);
         out.truncate(end);

@@ -58,6 +58,10 @@ impl<A> Raft<A> {
 
     /// Becomes the leader after winning an election.
     pub(super) fn become_leader(&mut self, now: Instant, out: &mut impl RaftIo<A>) {
+        assert!(
+            self.vote.node == self.me && self.written >= self.vote_write,
+            "a leader's vote for itself is durable"
+        );
         self.vote.committed = true;
         let end = self.end();
         self.role = Role::Leader(Box::new(LeaderState {
@@ -87,6 +91,11 @@ impl<A> Raft<A> {
     }
 
     fn write(&mut self, now: Instant, payloads: Vec<Payload>, out: &mut impl RaftIo<A>) {
+        assert_eq!(
+            self.leader(),
+            Some(self.me),
+            "only the leader of a term creates its entries"
+        );
         let (term, first) = (self.vote.term, self.end());
         let changes_members = matches!(payloads[..], [Payload::Membership(_)]);
         let entry = |(payload, index)| RaftEntry {
@@ -218,6 +227,7 @@ impl<A> Raft<A> {
                 commit,
                 entries,
             };
+            debug_assert!(!append.has_gaps(), "the log returns the requested entries");
             let is_learner = !members.is_voter(follower.id);
             let is_steady = follower.state == ProgressState::Replicate && !leader.is_transferring;
             let sent = if is_steady && !is_learner && out.has_relay(follower.id) {

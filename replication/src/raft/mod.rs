@@ -317,6 +317,11 @@ impl<A> Raft<A> {
     }
 
     fn set_vote(&mut self, vote: Vote, out: &mut impl RaftIo<A>) {
+        let learns_leader = vote.term == self.vote.term && vote.committed && !self.vote.committed;
+        assert!(
+            vote.term > self.vote.term || learns_leader,
+            "a replica votes once in a term, and its term never decreases"
+        );
         self.vote = vote;
         self.transfer_end = None;
         self.catch_up_end = None;
@@ -327,6 +332,10 @@ impl<A> Raft<A> {
 
     /// Appends entries that directly follow the log.
     fn append_to_log(&mut self, entries: Vec<RaftEntry>, out: &mut impl RaftIo<A>) {
+        assert!(
+            self.pending_snapshot.is_none(),
+            "the log does not grow while a snapshot replaces it"
+        );
         for entry in &entries {
             self.terms.push(entry.log_id);
             self.memberships.on_append(entry);
@@ -337,6 +346,7 @@ impl<A> Raft<A> {
 
     fn commit_to(&mut self, end: u64) {
         if end > self.committed {
+            assert!(end <= self.end(), "only entries of the log are committed");
             self.committed = end;
             self.memberships.compact(end);
         }

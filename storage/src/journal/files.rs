@@ -39,9 +39,9 @@ pub struct ActiveFile {
 }
 
 impl ActiveFile {
-    /// Bytes remaining in the file.
+    /// Bytes remaining in the file's whole blocks.
     pub fn remaining(&self) -> u64 {
-        self.bytes - self.position
+        (self.bytes - self.position) / BLOCK as u64 * BLOCK as u64
     }
 
     /// How many zeros to write after the next batch, which has `batch` bytes.
@@ -360,6 +360,10 @@ impl FileSet {
         let old = {
             let mut state = self.state.lock();
             let released = state.used.partition_point(|(s, _)| *s < sequence);
+            assert!(
+                released < state.used.len(),
+                "the active file is never recycled"
+            );
             state.used.drain(..released).collect::<Vec<_>>()
         };
         for (_, path) in old {
@@ -481,6 +485,20 @@ impl Aligned {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partial_last_block_has_no_space_for_a_batch() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = JournalConfig {
+            file_bytes: FILE_BYTES_MIN + 100,
+            dir: dir.path().to_owned(),
+            ..JournalConfig::default()
+        };
+        let (_, position) =
+            super::super::recovery::recover(&config.dir, config.data_dir()).unwrap();
+        let (_, file) = FileSet::open(&config, &position, 0).unwrap();
+        assert_eq!(file.remaining(), FILE_BYTES_MIN - BLOCK as u64);
+    }
 
     #[test]
     fn journal_files_are_opened_with_o_dsync_and_not_o_sync() {

@@ -25,6 +25,7 @@ mod recovery;
 mod references;
 mod segment_sync;
 mod stepped;
+mod threads;
 mod volumes;
 mod writer;
 
@@ -487,9 +488,9 @@ impl Journal {
             return;
         }
         let journal = self.clone();
-        let thread = std::thread::Builder::new()
-            .name("journal-files".to_owned())
-            .spawn(move || maintenance::run_checkpoint_thread(&journal, &*checkpointer));
+        let thread = threads::spawn("journal-files", move || {
+            maintenance::run_checkpoint_thread(&journal, &*checkpointer)
+        });
         match thread {
             Ok(thread) => self.threads.lock().push(thread),
             Err(error) => {

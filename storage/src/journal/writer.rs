@@ -3,7 +3,7 @@
 
 use super::backlog::Backlog;
 use super::files::{ActiveFile, Aligned};
-use super::format::{BATCH_HEADER, JournalBatchHeader, blocks, write_record};
+use super::format::{BATCH_HEADER, BLOCK, JournalBatchHeader, blocks, write_record};
 use super::placement::Durable;
 use super::{Record, Shared, Submission};
 use crate::defect::Defect;
@@ -41,10 +41,7 @@ pub struct Writer {
 
 /// Starts the thread.
 pub fn start(writer: Writer) -> JoinHandle<()> {
-    let spawned = std::thread::Builder::new()
-        .name("journal".to_owned())
-        .spawn(move || writer.run());
-    match spawned {
+    match super::threads::spawn("journal", move || writer.run()) {
         Ok(thread) => thread,
         Err(error) => {
             tracing::error!("cannot start the journal thread: {error}");
@@ -188,6 +185,14 @@ impl Writer {
     fn write(&mut self, batch: &[Submission], bytes: usize) {
         let total = blocks(BATCH_HEADER + bytes);
         let records = batch.iter().map(|s| s.records.len()).sum::<usize>();
+        assert!(
+            total as u64 <= self.active.remaining(),
+            "a batch fits in its file"
+        );
+        assert!(
+            self.active.position.is_multiple_of(BLOCK as u64),
+            "a batch shares no block with an acknowledged one, which a torn write would destroy"
+        );
         let is_fresh = self.active.position + total as u64 > self.active.initialized_end;
         let zeros_ahead = match self.shared.volumes.has_room_for_zeros() {
             true => self.active.zeros_ahead(total as u64),
@@ -271,7 +276,7 @@ impl Writer {
             write_record(record, out);
         }
         let payload = &out[start + BATCH_HEADER..];
-        debug_assert_eq!(payload.len(), bytes, "records match their computed size");
+        assert_eq!(payload.len(), bytes, "records match their computed size");
         let head = JournalBatchHeader {
             key: self.active.key,
             batch: self.next_batch,
@@ -298,7 +303,13 @@ impl Writer {
             return true;
         }
         match self.shared.files.next(total) {
-            Ok(file) => self.active = file,
+            Ok(file) => {
+                assert!(
+                    file.sequence > self.active.sequence,
+                    "files are written in the order in which they are replayed"
+                );
+                self.active = file;
+            }
             Err(error) if is_resource_shortage(&error) => return false,
             Err(error) => {
                 tracing::error!("cannot create a journal file: {error}; stopping");

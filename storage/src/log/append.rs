@@ -223,6 +223,11 @@ impl PartitionLog {
             }
             self.recent.record_applied(run);
             for batch in run {
+                assert_eq!(
+                    batch.header.base_offset,
+                    self.log_end_offset(),
+                    "each batch begins at the end of the log"
+                );
                 segment.publish(&batch.header, interval);
                 let (epoch, base_offset) = (batch.header.leader_epoch, batch.header.base_offset);
                 if writer.epochs.assign(epoch, base_offset) {

@@ -301,6 +301,10 @@ impl Segment {
 
     /// Writes `slices` at or beyond the published end and returns their end position.
     pub fn write_at(&self, slices: &[IoSlice<'_>], mut at: u64) -> Result<u64, StorageError> {
+        assert!(
+            at >= self.bytes(),
+            "published batches are never overwritten"
+        );
         let file = self.file()?;
         for chunk in slices.chunks(IOV_MAX) {
             let written = write_all(&file, chunk, at);
@@ -364,6 +368,10 @@ impl Segment {
     pub fn publish(&self, header: &BatchHeader, interval: u32) {
         let position = self.bytes();
         let size = header.size_in_bytes() as u64;
+        assert!(
+            position + size <= self.capacity,
+            "a published batch lies within the segment's mapping"
+        );
         self.index_batch(header, position, interval);
         self.mark_written();
         self.written_ms.store(now_ms(), Ordering::Release);

@@ -96,6 +96,10 @@ impl PartitionLog {
         writer: &mut Writer,
         offset: Offset,
     ) -> Result<(), StorageError> {
+        assert!(
+            offset <= self.local_start_offset(),
+            "a segment is removed only after reads have stopped using it"
+        );
         let count = self.count_below(offset);
         self.dir_sync.mark_dirty();
         let removed: Vec<Arc<Segment>> = self.segments.write().drain(..count).collect();

@@ -166,8 +166,9 @@ fn wake_worker(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
         state.threads += 1;
         drop(state);
         let thread_shared = shared.clone();
-        let thread = std::thread::Builder::new().name("segment-sync".to_owned());
-        if let Err(error) = thread.spawn(move || run_worker(&thread_shared)) {
+        if let Err(error) =
+            super::threads::spawn("segment-sync", move || run_worker(&thread_shared))
+        {
             let mut state = shared.segment_syncs.state.lock();
             state.threads -= 1;
             // Fewer threads are enough, as long as there is one.
