@@ -76,7 +76,7 @@ def fail_back(guide, applications, east, west):
     refused("POLICY_VIOLATION", lambda: write(west, "orders", [-1]))
     send(applications, east, range(100, 120))
     receive(applications, east, range(60, 120), "after the promotion back")
-    west.run("link check standby --timeout 60s")
+    west.run("link check standby")
     expect(guide.commands, [])
 
 

@@ -23,6 +23,9 @@ use tidelog_ops::link::{
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const TIMEOUT_SECONDS: u64 = 10;
+/// A standby needs three rounds or more for the state of one moment, and pauses for up to 10 s after each.
+const STANDBY_TIMEOUT_SECONDS: u64 = 60;
 /// The topic of the schema registry. Its records are compared even if the others are not.
 const SCHEMAS: &str = "_schemas";
 const CONCURRENT_PARTITIONS: usize = 4;
@@ -34,9 +37,10 @@ pub struct Check {
     /// The link's name
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     link: String,
-    /// How long the link may take to copy what the source has now
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = units::positive_seconds)]
-    timeout: u64,
+    /// How long the link may take to copy what the source has now; the default is 60s for a standby, and
+    /// otherwise 10s
+    #[arg(long, value_name = "DURATION", value_parser = units::positive_seconds)]
+    timeout: Option<u64>,
     /// Do not compare the records, which reads all of them on both sides
     #[arg(long)]
     skip_records: bool,
@@ -148,6 +152,17 @@ fn forget_later_topics(response: &mut LinkResponse, first: &BTreeSet<String>) {
 }
 
 impl Check {
+    fn timeout_seconds(&self, response: &LinkResponse) -> u64 {
+        let has_rounds = response
+            .links
+            .iter()
+            .any(|it| it.is_standby() && !it.is_paused);
+        self.timeout.unwrap_or(match has_rounds {
+            true => STANDBY_TIMEOUT_SECONDS,
+            false => TIMEOUT_SECONDS,
+        })
+    }
+
     pub async fn run(&self, admin: &Admin, json: bool) -> Result<()> {
         let (began, line, mut ends) = (Instant::now(), ProgressLine::new(), Ends::new());
         let (mut first_topics, mut listings) = (BTreeSet::<String>::new(), 0);
@@ -162,7 +177,7 @@ impl Check {
                 listings += 1;
             }
             let (partitions, missing) = assess(&response, &mut ends, age);
-            let is_late = began.elapsed().as_secs() >= self.timeout;
+            let is_late = began.elapsed().as_secs() >= self.timeout_seconds(&response);
             if is_late || !missing.iter().any(|item| item.is_pending) {
                 break (response, partitions, missing);
             }
@@ -174,7 +189,11 @@ impl Check {
         };
         line.show("comparing the clusters");
         // Waiting cannot change the verdict on a link that is incomplete.
-        let patience = Duration::from_secs(if missing.is_empty() { self.timeout } else { 0 });
+        let patience = Duration::from_secs(if missing.is_empty() {
+            self.timeout_seconds(&response)
+        } else {
+            0
+        });
         let mut compared = differences::compare(admin, &self.link, patience).await?;
         if missing.is_empty() {
             missing.append(&mut compared.failures);
@@ -340,6 +359,31 @@ Vec::from_iter(all.iter().map(|it| json!({"kind": it.kind, "name": it.name, "sou
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_standby_that_is_running_gets_time_for_several_rounds() {
+        for (timeout, copies_everything, is_paused, expected) in [
+            (None, true, false, 60),
+            (None, true, true, 10),
+            (None, false, false, 10),
+            (Some(1), true, false, 1),
+        ] {
+            let check = Check {
+                link: String::new(),
+                timeout,
+                skip_records: false,
+            };
+            let response = LinkResponse {
+                links: vec![link::Link {
+                    copies_everything,
+                    is_paused,
+                    ..Default::default()
+                }],
+                ..LinkResponse::default()
+            };
+            assert_eq!(check.timeout_seconds(&response), expected);
+        }
+    }
 
     #[test]
     fn a_topic_that_is_newer_than_the_check_counts_only_if_it_cannot_be_copied() {

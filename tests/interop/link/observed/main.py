@@ -69,7 +69,7 @@ class Batch:
         for site in (east, reference):
             site.keep_consumed()
         west.start(controller)
-        until("the check", lambda: bool(west.run("link check standby --timeout 60s")))
+        until("the check", lambda: bool(west.run("link check standby")))
         # The promotion itself must copy the last steps.
         self.play(STEPS - 5, STEPS)
 
