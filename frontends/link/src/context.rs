@@ -34,6 +34,7 @@ pub enum Job {
     Acls,
     Transitions,
     Conflicts,
+    SavedMessages,
 }
 
 pub type Warnings = BTreeSet<String>;

@@ -3,7 +3,7 @@
 use crate::context::{Context, Job, Warnings, find_link, mirrors_of};
 use crate::coverage::{self, Failures};
 use crate::error::Result;
-use crate::standby::StateSync;
+use crate::standby::{StateSync, saved};
 use crate::sync::{acls, offsets::OffsetSync, topics::TopicSync};
 use crate::{actions, conflicts, fetch, modes, promotion::Promoter, status, transitions};
 use futures_util::future::BoxFuture;
@@ -116,10 +116,14 @@ fn wanted_tasks(context: &Context, view: &LinkView) -> BTreeSet<TaskKey> {
             (Job::Acls, discovers && link.copies_acls),
             (Job::Transitions, switching.into_iter().any(has)),
             (Job::Conflicts, has(MirrorState::Writable)),
+            (
+                Job::SavedMessages,
+                link.has_ended && !link.saved_topics.is_empty(),
+            ),
         ];
         for (job, is_needed) in jobs {
-            // Only the transitions need no source.
-            let is_held = view.is_held && job != Job::Transitions;
+            let needs_source = !matches!(job, Job::Transitions | Job::SavedMessages);
+            let is_held = view.is_held && needs_source;
             if is_needed && !is_held && (is_controller || job == Job::Fetch) {
                 wanted.insert((link.name.clone(), link.source.clone(), job));
             }
@@ -184,6 +188,10 @@ impl Rounds {
             Job::Conflicts => conflicts::run(context, link, warnings)
                 .await
                 .map(|()| PAUSE * 3),
+            Job::SavedMessages => {
+                saved::return_all(context, link, warnings).await;
+                Ok(PAUSE)
+            }
             Job::Fetch => unreachable!("the fetcher has its own loop"),
         }
     }

@@ -67,6 +67,25 @@ pub struct Link {
     pub own_marks: Vec<u64>,
     #[prost(message, optional, tag = "21")]
     pub last_check: Option<CheckResult>,
+    /// Requires `metadata.version` 9.
+    #[prost(message, repeated, tag = "22")]
+    pub saved_topics: Vec<SavedTopic>,
+}
+
+/// A mirror whose unfinished messages a standby has saved, because a recreated topic needed its name.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SavedTopic {
+    #[prost(string, tag = "1")]
+    pub topic: String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub topic_id: Vec<u8>,
+}
+
+impl SavedTopic {
+    /// The name of the topic that has the messages.
+    pub fn name(&self) -> String {
+        format!("link-saved-{:016x}", crate::digest([&self.topic_id[..]]))
+    }
 }
 
 /// An ACL, with Kafka's numbers.

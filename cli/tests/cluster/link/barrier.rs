@@ -2,7 +2,9 @@
 
 use super::standby::{amqp, site};
 use super::*;
+use crate::amqp::client::Client as Amqp;
 use crate::amqp::same;
+use tidelog_amqp091::codec::method::QueueDelete;
 use tidelog_client::StartPosition;
 
 fn partition<'a>(link: &'a Value, topic: &str) -> &'a Value {
@@ -84,45 +86,183 @@ async fn deletions_and_gaps_wait_for_the_dead_letters_but_revocations_do_not() -
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
-async fn a_recreated_queue_waits_for_its_recreated_dead_letter_queue() -> Result<()> {
-    let [mut east, mut west] =
-        Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
-    let mut client = amqp(&east).await?;
-    let target = [
+/// Declares a queue whose dead letters go to the queue `target`.
+async fn declare(client: &mut Amqp, queue: &str, target: &str) -> Result<()> {
+    let route = [
         ("x-dead-letter-exchange", ""),
-        ("x-dead-letter-routing-key", "rejected"),
+        ("x-dead-letter-routing-key", target),
     ];
-    client.declare("rejected", &[]).await?;
-    client.declare("jobs", &target).await?;
+    client.declare(queue, &route).await.map(drop)
+}
+
+async fn delete(client: &mut Amqp, queue: &str) -> Result<()> {
+    let method = QueueDelete {
+        queue: queue.into(),
+        ..Default::default()
+    };
+    client.call(method).await.map(drop)
+}
+
+async fn reject_only_message(client: &mut Amqp, queue: &str) -> Result<()> {
+    client.until_count(queue, 1).await?;
+    let message = client.get(queue).await?.context("no message")?;
+    client.reject(message.tag, false).await
+}
+
+/// A source and its standby. The queue `jobs` has one message, and sends its dead letters to `target`.
+async fn with_copied_message(target: &str) -> Result<([Cluster; 2], Amqp)> {
+    let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
+    let mut client = amqp(&east).await?;
+    declare(&mut client, "jobs", target).await?;
+    client.publish("jobs", &["finished"]).await?;
+    client.until_count("jobs", 1).await?;
+    same(client.drain("jobs").await?, ["finished"])?;
     client.publish("jobs", &["copied"]).await?;
     client.until_count("jobs", 1).await?;
     run(&west, "link create l --source c0 --everything")?;
     wait_until_complete(&west).await?;
+    Ok(([east, west], client))
+}
 
+async fn wait_until_nothing_is_saved(cluster: &Cluster) -> Result<()> {
+    wait::until(
+        "the end of the saved topics",
+        RECOVERY_TIMEOUT,
+        async || Ok((!run(cluster, "topic list")?.contains("link-saved-")).then_some(())),
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
+async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_failover() -> Result<()>
+{
+    let ([mut east, mut west], mut client) = with_copied_message("retry").await?;
     run(&west, "link alter l --throttle 100000")?;
     west.broker_mut(1).kill()?;
-    run(&east, "queue delete rejected")?;
-    client.declare("rejected", &[]).await?;
+    declare(&mut client, "retry", "jobs").await?;
+    reject_only_message(&mut client, "jobs").await?;
+    client.until_count("retry", 1).await?;
+    delete(&mut client, "jobs").await?;
+    client.declare("jobs", &[]).await?;
     client
-        .publish("rejected", &vec!["x".repeat(100_000); 300])
+        .publish("jobs", &vec!["x".repeat(100_000); 300])
         .await?;
-    let message = client.get("jobs").await?.context("no message")?;
-    client.reject(message.tag, false).await?;
-    client.until_count("rejected", 301).await?;
-    run(&east, "queue delete jobs")?;
-    client.declare("jobs", &target).await?;
+    client.until_count("jobs", 300).await?;
+    reject_only_message(&mut client, "retry").await?;
+    client.until_count("jobs", 301).await?;
+    delete(&mut client, "retry").await?;
     west.start_all().await?;
-    wait_for_link(&west, "the new dead-letter queue", |link| {
-        partition(link, "rejected")["end_offset"].as_i64() > Some(0)
-            && missing_in(link) == ["topic jobs"]
+    wait_for_link(&west, "the successor", |link| {
+        partition(link, "jobs")["end_offset"].as_i64() > Some(2)
     })
     .await?;
+
+    east.broker_mut(1).kill()?;
+    crash(&mut west).await?;
+    report(&west, "link failover l")?;
+    let mut client = amqp(&west).await?;
+    client.declare("jobs", &[]).await?;
+    wait_until_nothing_is_saved(&west).await?;
+    let mut bodies = client.drain("jobs").await?;
+    bodies.retain(|body| !body.starts_with('x'));
+    same(bodies, ["copied"])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> Result<()> {
+    let ([mut east, west], mut client) = with_copied_message("dead").await?;
+    run(&west, "topic create dead")?;
+    client.declare("dead", &[]).await?;
+    reject_only_message(&mut client, "jobs").await?;
+    wait_for_warning(&west, "is not copied until topic dead is").await?;
 
     east.broker_mut(1).kill()?;
     assert_fails(&west, "link failover l", "the change is made")?;
     let mut client = amqp(&west).await?;
     client.until_count("jobs", 1).await?;
     same(client.drain("jobs").await?, ["copied"])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_message_that_moves_through_many_deleted_queues_survives_a_failover() -> Result<()> {
+    let hop = |number: u32| format!("hop{number}");
+    let ([mut east, west], mut client) = with_copied_message(&hop(0)).await?;
+    declare(&mut client, &hop(0), &hop(1)).await?;
+    reject_only_message(&mut client, "jobs").await?;
+    let (standby, mut number) = (admin(&west).await?, 0);
+    // The standby may finish the original if it happens to copy a queue in time.
+    wait::until(
+        "many barriers, or the original's end",
+        RECOVERY_TIMEOUT,
+        async || {
+            declare(&mut client, &hop(number + 1), &hop(number + 2)).await?;
+            reject_only_message(&mut client, &hop(number)).await?;
+            client.until_count(&hop(number + 1), 1).await?;
+            delete(&mut client, &hop(number)).await?;
+            number += 1;
+            let progress = standby.share_group_progress("jobs").await?;
+            let is_finished = progress
+                .into_values()
+                .flatten()
+                .any(|it| it.start == Some(2));
+            let coverage = link::describe(&standby, "l")
+                .await?
+                .links
+                .remove(0)
+                .coverage;
+            let is_held = coverage.and_then(|it| it.state_lag_ms) > Some(12_000);
+            Ok((is_finished || is_held).then_some(()))
+        },
+    )
+    .await?;
+
+    east.broker_mut(1).kill()?;
+    let (_, link) = report(&west, "link describe l")?;
+    report(&west, "link failover l")?;
+    let has_dead_letter = (0..=number).any(|it| partition(&link, &hop(it))["end_offset"] == 1);
+    match has_dead_letter {
+        true => Ok(()),
+        false => amqp(&west).await?.until_count("jobs", 1).await,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn short_lived_and_recreated_queues_do_not_stop_the_progress() -> Result<()> {
+    let ([east, west], mut client) = with_copied_message("dead").await?;
+    run(&west, "link pause l")?;
+    delete(&mut client, "jobs").await?;
+    client.declare("jobs", &[]).await?;
+    client.publish("jobs", &["finished"; 3]).await?;
+    client.until_count("jobs", 3).await?;
+    client.drain("jobs").await?;
+    client.declare("brief0", &[]).await?;
+    run(&west, "link resume l")?;
+    let (standby, mut number) = (admin(&west).await?, 0);
+    wait::until(
+        "the successor's progress",
+        RECOVERY_TIMEOUT * 2,
+        async || {
+            let next = format!("brief{}", number + 1);
+            declare(&mut client, &next, "dead").await?;
+            client.publish(&next, &["published"]).await?;
+            client.until_count(&next, 1).await?;
+            delete(&mut client, &format!("brief{number}")).await?;
+            number += 1;
+            let progress = standby.share_group_progress("jobs").await?;
+            Ok(progress
+                .into_values()
+                .flatten()
+                .find(|it| it.start == Some(3)))
+        },
+    )
+    .await?;
+
+    wait_until_nothing_is_saved(&west).await?;
+    drop(east);
+    report(&west, "link failover l")?;
+    same(amqp(&west).await?.count("jobs").await?, 0)
 }

@@ -245,6 +245,13 @@ pub async fn delete(call: &Call<'_>) -> Result<Plan> {
             mirror.state_name()
         );
     }
+    if let Some(saved) = link
+        .saved_topics
+        .iter()
+        .find(|it| call.context.host.topic(&it.name()).is_some())
+    {
+        return Err(Error::new(crate::standby::saved::notice(saved)));
+    }
     if !call.request.is_dry_run {
         call.context.host.delete_link(link).await?;
     }

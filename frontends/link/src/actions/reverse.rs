@@ -121,7 +121,11 @@ pub async fn reverse(call: &Call<'_>) -> Result<Plan> {
                 && request.group_pattern.is_none(),
             "the source has taken the whole cluster over, so the link must copy everything"
         );
-        link.adopts_marks |= !link.is_standby();
+        if !link.is_standby() {
+            link.adopts_marks = true;
+            // The new source has copied these topics like any others.
+            link.saved_topics.clear();
+        }
         select_everything(call, &mut link)?;
     } else if let Some(forward) = forward.filter(|_| link.version == 0) {
         link.copies_acls = call.request.copies_acls.unwrap_or(forward.copies_acls);

@@ -8,7 +8,7 @@ use crate::coverage::paused;
 use crate::error::{Error, Result, ensure};
 use crate::peer::{Peer, Topology};
 use crate::promotion::{record_fence, seal_request};
-use crate::standby::protected_marks;
+use crate::standby::{protected_marks, saved};
 use crate::sync::deleted_records::deleted_records;
 use crate::sync::selection::{Unmirrored, unmirrored};
 use crate::sync::{acls, offsets};
@@ -279,6 +279,8 @@ pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
             ));
         }
     }
+    plan.warnings
+        .extend(link.saved_topics.iter().map(saved::notice));
     if let Some(lag_ms) = selected.coverage.state_lag_ms {
         plan.warnings.insert(format!(
             "changes of definitions, of the queues' progress and of MQTT's sessions in the last {} s may be missing",

@@ -116,7 +116,8 @@ impl Continuation {
     }
 }
 
-fn split_batch(records: &mut Bytes) -> Result<Option<(BatchHeader, Bytes)>, String> {
+/// Takes the first batch, if it is complete.
+pub fn split_batch(records: &mut Bytes) -> Result<Option<(BatchHeader, Bytes)>, String> {
     if let Some(magic @ (0 | 1)) = records.get(MAGIC) {
         return Err(format!("message format {magic} is not supported"));
     }

@@ -1,17 +1,23 @@
 //! Tells when the mirrors have all records that the source had at one moment.
 
-use super::progress::first_queues;
+use super::moved::{Content, inspect};
+use super::progress::queues;
 use crate::context::Context;
 use crate::coverage;
 use crate::error::Result;
-use crate::peer::Topology;
+use crate::peer::{EARLIEST, Peer, Topology, partitions};
 use crate::sync::selection::new_mirror;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use tidelog_client::TopicPartition;
 use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus, Scope, TopicStatus};
 use tokio::time::Instant;
 
-/// Short-lived topics, and the retention of topics that are not queues, must not stop all progress.
-const RENEWALS_MAX: u32 = 3;
+/// After this many renewals, only deleted records that have moved from a queue cause another one.
+/// Short-lived topics, and the retention of topics that are not queues, would otherwise stop all progress.
+const BLIND_RENEWALS_MAX: u32 = 3;
+/// This many of its last offsets show whether a partition receives dead letters.
+const SAMPLE_OFFSETS: i64 = 100;
 
 pub struct Barrier {
     began: Instant,
@@ -25,13 +31,26 @@ struct Target {
     ends: Vec<i64>,
     /// The offsets that its mirror had skipped when the barrier was set.
     skipped: i64,
+    /// The records that are not copied may include messages that have moved from a queue.
+    has_moved_messages: bool,
 }
 
 pub enum Passage {
     Waiting,
+    /// The link cannot copy this topic, to which messages have moved.
+    Held(String),
     /// Only recreated topics are left. The old mirrors of these names must be deleted next.
     Blocked(BTreeSet<String>),
     Reached,
+}
+
+/// The topics that will not reach the barrier by waiting.
+#[derive(Default)]
+struct Remainder {
+    /// Their old mirrors have their names.
+    recreated: BTreeSet<String>,
+    /// The link reports them, or some of their partitions, as missing.
+    stopped: BTreeSet<String>,
 }
 
 fn find<'a>(local: &'a [TopicStatus], name: &str) -> Option<&'a TopicStatus> {
@@ -51,27 +70,45 @@ impl Target {
             .filter(|it| it.mirror.source_topic_id == self.mirror.source_topic_id)
     }
 
+    /// The offsets below the barrier that each partition lacks, or the last `count_max` of them.
+    fn uncopied(
+        &self,
+        copy: Option<&TopicStatus>,
+        count_max: i64,
+    ) -> Vec<(TopicPartition, Range<i64>)> {
+        let all = partitions(&self.mirror.topic, 0..self.ends.len());
+        Vec::from_iter(all.into_iter().zip(&self.ends).map(|(partition, end)| {
+            let log = copy.and_then(|it| {
+                it.partitions
+                    .iter()
+                    .find(|log| log.index == partition.partition)
+            });
+            let start = log.map_or(0, |log| log.end_offset).max(end - count_max);
+            (partition, start..*end)
+        }))
+    }
+
     /// Whether the source has deleted records before they were copied.
     fn has_missed(&self, local: &[TopicStatus], source: &Topology) -> bool {
         let copy = self.copy(local);
-        let end_of = |index| {
-            copy.and_then(|it| it.partitions.get(index))
-                .map_or(0, |log: &PartitionStatus| log.end_offset)
-        };
         match source.source_of(&self.mirror) {
             Some(_) => skipped(copy) > self.skipped,
             None => self
-                .ends
+                .uncopied(copy, 1)
                 .iter()
-                .enumerate()
-                .any(|(index, end)| end_of(index) < *end),
+                .any(|(_, range)| !range.is_empty()),
         }
     }
 }
 
 impl Barrier {
     /// `local` describes the mirrors at an earlier time.
-    pub async fn at_ends(context: &Context, link: &Link, local: &[TopicStatus]) -> Result<Barrier> {
+    pub async fn at_ends(
+        context: &Context,
+        link: &Link,
+        local: &[TopicStatus],
+        renewals: u32,
+    ) -> Result<Barrier> {
         let (began, (source, topology)) = (Instant::now(), context.source(link).await?);
         let topics = topology.topics.iter().filter(|(_, it)| !it.is_internal);
         let topics = Vec::from_iter(topics.map(|(name, topic)| new_mirror(link, name, topic)));
@@ -83,12 +120,87 @@ impl Barrier {
             ),
             mirror,
             ends,
+            has_moved_messages: false,
         };
-        Ok(Barrier {
+        let mut barrier = Barrier {
             began,
             topics: topics.into_iter().zip(ends).map(target).collect(),
-            renewals: 0,
-        })
+            renewals,
+        };
+        if renewals >= BLIND_RENEWALS_MAX {
+            Box::pin(barrier.inspect_uncopied((&source, &topology), local)).await?;
+        }
+        Ok(barrier)
+    }
+
+    /// Reads the uncopied records before the source can delete them.
+    async fn inspect_uncopied(
+        &mut self,
+        (source, topology): (&Peer, &Topology),
+        local: &[TopicStatus],
+    ) -> Result<()> {
+        let ranges = self
+            .topics
+            .iter()
+            .flat_map(|it| it.uncopied(it.copy(local), i64::MAX));
+        let ranges = Vec::from_iter(ranges);
+        let contents = inspect((source, topology), ranges).await?;
+        let with_queue = BTreeSet::from_iter(queues(source, topology).await?.into_values());
+        // In this order, a topic that still exists has had its queues listed.
+        let present = source.topology(None).await?;
+        for target in &mut self.topics {
+            let name = &target.mirror.topic;
+            target.has_moved_messages = match contents.get(name) {
+                None | Some(Content::Published) => false,
+                Some(Content::Unknown) => {
+                    with_queue.contains(name) || present.source_of(&target.mirror).is_none()
+                }
+                Some(Content::Moved) => true,
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns one of the `stopped` topics whose last records include dead letters.
+    async fn inspect_stopped(
+        &mut self,
+        (source, topology): (&Peer, &Topology),
+        stopped: &BTreeSet<String>,
+    ) -> Result<Option<String>> {
+        let mut targets = Vec::from_iter(
+            self.topics
+                .iter_mut()
+                .filter(|it| stopped.contains(&it.mirror.topic)),
+        );
+        if !targets.iter().any(|it| it.has_moved_messages) {
+            // The end of a mirror that has diverged says nothing about its records.
+            let mut ranges = Vec::from_iter(
+                targets
+                    .iter()
+                    .flat_map(|it| it.uncopied(None, SAMPLE_OFFSETS)),
+            );
+            let all = Vec::from_iter(ranges.iter().map(|(partition, _)| partition.clone()));
+            let mut starts = source.offsets_of(topology, all, EARLIEST).await;
+            for (partition, range) in &mut ranges {
+                range.start = range.start.max(starts.take(partition)?);
+            }
+            let contents = inspect((source, topology), ranges).await?;
+            for target in &mut targets {
+                target.has_moved_messages =
+                    contents.get(&target.mirror.topic) == Some(&Content::Moved);
+            }
+        }
+        let found = targets.iter().find(|it| it.has_moved_messages);
+        Ok(found.map(|it| it.mirror.topic.clone()))
+    }
+
+    /// Whether any of these topics had records when the barrier was set.
+    pub fn has_records(&self, names: &BTreeSet<String>) -> bool {
+        let mut named = self
+            .topics
+            .iter()
+            .filter(|it| names.contains(&it.mirror.topic));
+        named.any(|it| it.ends.iter().any(|end| *end > 0))
     }
 
     /// Records that were deleted before they were copied may have been dead letters that have moved on
@@ -98,75 +210,55 @@ impl Barrier {
         context: &Context,
         link: &Link,
         (local, source): (&[TopicStatus], &Topology),
+        is_last: bool,
     ) -> Result<Passage> {
-        let passage = self.assess(&coverage::observed(context, link).missing, local, source);
-        if matches!(passage, Passage::Waiting) {
-            return Ok(passage);
-        }
-        let (mut has_missed, mut has_gap_in_queue) = (false, false);
-        for target in self.topics.iter().filter(|it| it.has_missed(local, source)) {
-            let name = &target.mirror.topic;
-            has_missed = true;
-            // A message can circle between a queue and its retry queue any number of times.
-            has_gap_in_queue |=
-                source.source_of(&target.mirror).is_some() && context.host.is_queue(name, name);
-        }
-        if has_gap_in_queue || (has_missed && self.renewals < RENEWALS_MAX) {
-            *self = Barrier {
-                renewals: self.renewals + u32::from(!has_gap_in_queue),
-                ..Barrier::at_ends(context, link, local).await?
-            };
+        let Some(Remainder { recreated, stopped }) =
+            self.assess(&coverage::observed(context, link).missing, local, source)
+        else {
             return Ok(Passage::Waiting);
-        }
-        match passage {
-            Passage::Blocked(names) if names.len() > 1 => {
-                let (peer, topology) = context.source(link).await?;
-                let queues = Box::pin(first_queues(&peer, &topology)).await?;
-                Ok(Passage::Blocked(
-                    self.next_to_replace(names, &queues, local),
-                ))
-            }
-            other => Ok(other),
-        }
-    }
-
-    /// A deleted queue can have dead letters only in the topics that are older than its successor, so its
-    /// mirror stays until those are copied. A topic without one of the `queues` counts as the oldest.
-    fn next_to_replace(
-        &self,
-        mut names: BTreeSet<String>,
-        queues: &BTreeMap<String, u64>,
-        local: &[TopicStatus],
-    ) -> BTreeSet<String> {
-        let rank = |name: &str| queues.get(name).copied().unwrap_or(0);
-        let oldest_with_records = self
+        };
+        let needs_renewal = self
             .topics
             .iter()
-            .filter(|it| names.contains(&it.mirror.topic) && it.ends.iter().any(|end| *end > 0))
-            .map(|it| rank(&it.mirror.topic))
-            .min()
-            .unwrap_or(u64::MAX);
-        let is_empty = |old: &TopicStatus| {
-            old.is_settled()
-                && old
-                    .partitions
-                    .iter()
-                    .all(|log| log.start_offset == log.end_offset)
-        };
-        names.retain(|name| {
-            rank(name) <= oldest_with_records || find(local, name).is_some_and(is_empty)
-        });
-        names
+            .filter(|it| it.has_missed(local, source))
+            .any(|target| {
+                let name = &target.mirror.topic;
+                // A message can circle between a queue and its retry queue any number of times.
+                let is_gap_in_queue =
+                    source.source_of(&target.mirror).is_some() && context.host.is_queue(name, name);
+                self.renewals < BLIND_RENEWALS_MAX || target.has_moved_messages || is_gap_in_queue
+            });
+        if needs_renewal {
+            *self = Barrier::at_ends(context, link, local, self.renewals.saturating_add(1)).await?;
+            return Ok(Passage::Waiting);
+        }
+        // A promotion gets this far without a topic only if it is forced.
+        if !stopped.is_empty() && !is_last {
+            let peer = context.peer(Some(&link.source)).await?;
+            if let Some(name) = Box::pin(self.inspect_stopped((&peer, source), &stopped)).await? {
+                return Ok(Passage::Held(name));
+            }
+        }
+        Ok(match recreated.is_empty() {
+            true => Passage::Reached,
+            false => Passage::Blocked(recreated),
+        })
     }
 
-    /// A topic that the source has deleted since, or that is `reported` as missing, is not waited for.
-    fn assess(&self, reported: &[Missing], local: &[TopicStatus], source: &Topology) -> Passage {
+    /// Returns `None` while a topic is on its way to the barrier. One that the source has deleted since, or
+    /// that is `reported` as missing, is not.
+    fn assess(
+        &self,
+        reported: &[Missing],
+        local: &[TopicStatus],
+        source: &Topology,
+    ) -> Option<Remainder> {
         let age_ms = self.began.elapsed().as_millis() as u64;
         // Equal ends prove nothing until the leader has compared the histories.
         let has = |(log, end): (&PartitionStatus, &i64)| {
             log.end_offset >= *end && log.lag.is_some() && log.lag_ms <= age_ms
         };
-        let mut blocked = BTreeSet::new();
+        let mut rest = Remainder::default();
         for target in self
             .topics
             .iter()
@@ -177,34 +269,33 @@ impl Barrier {
                 let mut lasting = reported.iter().filter(|it| !it.is_pending);
                 lasting.any(|it| it.scope() == scope && it.kind == kind && it.name == *name)
             };
-            let is_passed = match (target.copy(local), find(local, name)) {
-                (Some(topic), _) if topic.mirror.failure() != Failure::None => true,
+            let list = match (target.copy(local), find(local, name)) {
+                (Some(topic), _) if topic.mirror.failure() != Failure::None => &mut rest.stopped,
                 (Some(topic), _) => {
-                    topic.mirror.is_copying()
+                    let has_arrived = topic.mirror.is_copying()
                         && topic.is_settled()
-                        && (topic.partitions.len() >= ends.len()
-                            || is_reported(Scope::Topics, Missing::PARTITIONS))
-                        && topic.partitions.iter().zip(ends).all(has)
+                        && topic.partitions.iter().zip(ends).all(has);
+                    match has_arrived {
+                        true if topic.partitions.len() >= ends.len() => continue,
+                        true if is_reported(Scope::Topics, Missing::PARTITIONS) => {
+                            &mut rest.stopped
+                        }
+                        _ => return None,
+                    }
                 }
                 // The source has lost the old topic without a deletion, so its mirror stays.
-                (None, Some(_)) if is_reported(Scope::State, Missing::TOPIC) => true,
-                (None, Some(old)) => {
+                (None, Some(_)) if is_reported(Scope::State, Missing::TOPIC) => &mut rest.stopped,
+                (None, Some(old)) => match old.mirror.failure() {
+                    Failure::None | Failure::SourceGone => &mut rest.recreated,
                     // Only an operator removes a mirror that has stopped for another reason.
-                    if matches!(old.mirror.failure(), Failure::None | Failure::SourceGone) {
-                        blocked.insert(name.clone());
-                    }
-                    true
-                }
+                    _ => &mut rest.stopped,
+                },
                 // The other scope also lists a topic whose creation is only slow.
-                (None, None) => is_reported(Scope::Topics, Missing::TOPIC),
+                (None, None) if is_reported(Scope::Topics, Missing::TOPIC) => &mut rest.stopped,
+                (None, None) => return None,
             };
-            if !is_passed {
-                return Passage::Waiting;
-            }
+            list.insert(name.clone());
         }
-        match blocked.is_empty() {
-            true => Passage::Reached,
-            false => Passage::Blocked(blocked),
-        }
+        Some(rest)
     }
 }

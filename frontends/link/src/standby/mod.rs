@@ -5,20 +5,24 @@
 //! applied only when the mirrors have every record that the source had after it was taken: otherwise
 //! a failover would give new records offsets that count as finished, or lose a dead letter whose
 //! original counts as finished. The `removals` of queues and mirrors wait in the same way. `barrier`
-//! tells when the records are there. `export` is the source's side.
+//! tells when the records are there, and `moved` which records it cannot do without. A mirror that must
+//! be deleted earlier has its messages `saved`, by a `transfer`. `export` is the source's side.
 
 mod barrier;
 mod definitions;
 mod differences;
 pub mod export;
 mod keyed;
+mod moved;
 mod progress;
 mod removals;
+pub mod saved;
+mod transfer;
 
 use crate::context::{Context, Warnings};
 use crate::coverage::{Failures, full_partitions};
 use crate::error::{Error, Result, ensure};
-use crate::peer::Peer;
+use crate::peer::{Peer, Topology};
 use crate::status;
 use crate::sync::selection::unmirrored;
 use barrier::{Barrier, Passage};
@@ -26,10 +30,12 @@ use definitions::DefinitionSync;
 pub use definitions::{deleted_topics, protected_marks};
 use keyed::{KeyedChanges, KeyedSync};
 use removals::{Ids, Removals};
+use saved::Saver;
 use std::time::Duration;
 use tidelog_ops::link::{call, request};
 use tidelog_proto_link::{
     Action, Definition, DefinitionsRequest, Link, LinkRequest, Missing, QueueProgress, Scope,
+    TopicStatus,
 };
 use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
@@ -72,6 +78,7 @@ struct Snapshot {
 pub struct StateSync {
     definitions: DefinitionSync,
     keyed: KeyedSync,
+    saver: Saver,
     snapshot: Option<Snapshot>,
     due: Option<Instant>,
     failures: Failures,
@@ -108,22 +115,10 @@ impl StateSync {
         let (source, topology) = context.source(link).await?;
         let local = status::gather(context, &link.name, Vec::new()).await.topics;
         // In this order, the queues of a snapshot that is ready have their topics, and so are defined.
-        let (mut removals, mut is_ready) = (Removals::default(), Ok(false));
-        if let Some(snapshot) = &mut self.snapshot {
-            match snapshot
-                .barrier
-                .passage(context, link, (&local, &topology))
-                .await
-            {
-                Ok(Passage::Waiting) => {}
-                Ok(Passage::Blocked(names)) => removals.blocking = names,
-                Ok(Passage::Reached) => {
-                    (removals.released, is_ready) = (snapshot.removals.clone(), Ok(true))
-                }
-                // Revocations must follow all the same.
-                Err(error) => is_ready = Err(error),
-            }
-        }
+        let mut removals = Removals::default();
+        let passed = self.pass_barrier(context, link, (&local, &topology), &mut removals, is_last);
+        // Revocations must follow after an error too.
+        let is_ready = Box::pin(passed).await;
         let taken_ms = now_ms();
         let copied =
             self.definitions
@@ -134,6 +129,7 @@ impl StateSync {
             // The definitions on a topic that waits for its name have not failed.
             self.failures.excuse(&missing);
         }
+        Box::pin(saved::release(context, link, &mut removals)).await?;
         if is_ready? {
             self.apply(context, link).await?;
             if is_last {
@@ -148,10 +144,52 @@ impl StateSync {
                 removals: removals.waiting,
                 progress: progress::read(context, &source, &topology, is_last).await?,
                 keyed: self.keyed.read(&source).await?,
-                barrier: Barrier::at_ends(context, link, &local).await?,
+                barrier: Barrier::at_ends(context, link, &local, 0).await?,
             });
         }
         Ok(missing)
+    }
+
+    /// Returns whether the snapshot's records are there, and says in `removals` what may be deleted.
+    async fn pass_barrier(
+        &mut self,
+        context: &Context,
+        link: &Link,
+        (local, source): (&[TopicStatus], &Topology),
+        removals: &mut Removals,
+        is_last: bool,
+    ) -> Result<bool> {
+        let Some(snapshot) = &mut self.snapshot else {
+            return Ok(false);
+        };
+        match snapshot
+            .barrier
+            .passage(context, link, (local, source), is_last)
+            .await?
+        {
+            Passage::Waiting => {}
+            Passage::Held(name) => {
+                self.warnings.insert(format!("the queues' progress is not copied until topic {name} is, because that has dead letters"));
+            }
+            Passage::Blocked(names)
+                if snapshot.barrier.has_records(&names) && context.host.view().supports_checks =>
+            {
+                let mirrors =
+                    Vec::from_iter(local.iter().filter(|it| names.contains(&it.mirror.topic)));
+                let saved = self.saver.save(context, link, &mirrors).await;
+                removals.blocking = saved.map_err(|error| {
+                    Error::new(format!(
+                        "cannot save the messages of a recreated topic: {error}"
+                    ))
+                })?;
+            }
+            Passage::Blocked(names) => removals.blocking = names,
+            Passage::Reached => {
+                removals.released = snapshot.removals.clone();
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Copies all of the state of a sealed source whose records are copied. Returns what is missing.

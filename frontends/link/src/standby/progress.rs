@@ -61,17 +61,11 @@ async fn list(peer: &Peer, brokers: Vec<i32>) -> Result<Listed> {
     Ok(listed)
 }
 
-/// By topic, the lowest id of the source's queues on it. A later queue has a higher id.
-pub async fn first_queues(source: &Peer, topology: &Topology) -> Result<BTreeMap<String, u64>> {
-    let listed = list(source, Vec::from_iter(topology.leaders())).await?;
-    let mut first = BTreeMap::<String, u64>::new();
-    for ((group, topic, _), (progress, _)) in listed {
-        if !group.is_empty() {
-            let id = first.entry(topic).or_insert(u64::MAX);
-            *id = progress.original_id.min(*id);
-        }
-    }
-    Ok(first)
+/// The topics of a cluster's queues, by share group.
+pub async fn queues(peer: &Peer, topology: &Topology) -> Result<BTreeMap<String, String>> {
+    let listed = list(peer, Vec::from_iter(topology.leaders())).await?;
+    let of_queues = listed.into_keys().filter(|(group, ..)| !group.is_empty());
+    Ok(of_queues.map(|(group, topic, _)| (group, topic)).collect())
 }
 
 /// Only its leader lists the deleted entries of a partition, and an older broker lists none. After a

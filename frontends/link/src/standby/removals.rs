@@ -1,9 +1,9 @@
 //! Holds back the removals that finish messages, until a barrier that was set after them is reached.
 
 use std::collections::BTreeSet;
-use tidelog_proto_link::{Definition, DefinitionKind, Mirror, digest};
+use tidelog_proto_link::{Definition, DefinitionKind, Mirror, SavedTopic, digest};
 
-/// Identifies mirrors and definitions.
+/// Identifies mirrors, saved topics and definitions.
 pub type Ids = BTreeSet<u64>;
 
 /// The removals of one round.
@@ -11,7 +11,7 @@ pub type Ids = BTreeSet<u64>;
 pub struct Removals {
     /// Those that were waiting when the barrier was set, if it has been reached.
     pub released: Ids,
-    /// The names of the mirrors without whose deletion the barrier cannot be reached.
+    /// The names of the mirrors without whose deletion the barrier cannot be reached, and whose messages are saved.
     pub blocking: BTreeSet<String>,
     /// Those that the round has held back.
     pub waiting: Ids,
@@ -26,6 +26,10 @@ impl Removals {
 
     pub fn admits_mirror(&mut self, mirror: &Mirror) -> bool {
         self.blocking.contains(&mirror.topic) || self.admits(digest([&mirror.topic_id[..]]))
+    }
+
+    pub fn admits_saved(&mut self, saved: &SavedTopic) -> bool {
+        self.admits(digest([saved.name().as_bytes()]))
     }
 
     /// A message that a failover brings back needs its queue, and the route of its dead letter. A

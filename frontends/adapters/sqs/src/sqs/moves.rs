@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Forwarding, Queue, QueueSettings};
 use tidelog_messaging::{
-    Delivery, ForwardResult, Forwarder, Message, Messaging, Permission, Table,
+    Delivery, ForwardResult, Forwarder, Message, Messaging, Permission, REDRIVE_GROUP_EXTENSION,
+    Table,
 };
 use tidelog_values::clock::now_ms;
 use uuid::Uuid;
@@ -88,6 +89,12 @@ impl Mover {
 
 fn copy(queue: &Queue, mut delivery: Delivery, destination: String) -> ForwardResult {
     delivery.message.clear_origin();
+    // A standby must recognize the copy as a message that has moved.
+    let mark = (
+        REDRIVE_GROUP_EXTENSION.to_owned(),
+        destination.clone().into(),
+    );
+    delivery.message.extensions.push(mark);
     let position = [
         &queue.topic_id[..],
         &delivery.id.partition.to_be_bytes(),
