@@ -82,9 +82,13 @@ pub struct SavedTopic {
 }
 
 impl SavedTopic {
+    /// Any use of a topic with this prefix needs Alter on the cluster.
+    pub const PREFIX: &str = "__link-saved-";
+
     /// The name of the topic that has the messages.
     pub fn name(&self) -> String {
-        format!("link-saved-{:016x}", crate::digest([&self.topic_id[..]]))
+        let hash = crate::digest([&self.topic_id[..]]);
+        format!("{}{hash:016x}", Self::PREFIX)
     }
 }
 

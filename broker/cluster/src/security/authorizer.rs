@@ -9,9 +9,10 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::acl::permissions::UserRules;
 use tidelog_broker_metadata::acl::{AclBinding, Pattern};
 use tidelog_broker_metadata::acl::{AclIndex, AclMatch, Acls};
-use tidelog_broker_metadata::acl::{Operation, ResourceType};
+use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_proto_link::SavedTopic;
 
 /// An authorization decision and its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,6 +128,11 @@ impl Authorizer {
         let snapshot = self.snapshot.load();
         if !snapshot.is_loaded {
             return Decision::denied(Reason::NotLoaded);
+        }
+        // Such a topic has the messages of a queue whose ACLs do not match its name.
+        if resource == ResourceType::Topic && name.starts_with(SavedTopic::PREFIX) {
+            let cluster = (ResourceType::Cluster, CLUSTER);
+            return self.authorize((principal, address), Operation::Alter, cluster);
         }
         let address = address.to_canonical();
         match snapshot
@@ -288,6 +294,16 @@ mod tests {
         let client = (&Principal::named(user), HERE.into());
         let resource = (ResourceType::Topic, topic);
         authorizer.authorize(client, operation, resource).is_allowed
+    }
+
+    #[test]
+    fn no_acl_of_topics_opens_the_messages_that_a_standby_has_saved() {
+        let settings = [ON, ("super.users", "User:root")];
+        let authorizer = authorizer(&settings, &[("ann", "*", Read, false)]);
+        let saved = SavedTopic::default().name();
+        assert!(is_allowed(&authorizer, "ann", Read, "jobs"));
+        assert!(!is_allowed(&authorizer, "ann", Read, &saved));
+        assert!(is_allowed(&authorizer, "root", Read, &saved));
     }
 
     #[test]
