@@ -209,6 +209,9 @@ def run(steps: list[Step], folder: Path, environment: dict[str, str]) -> int:
     terminals = [Terminal(folder / "terminal-1", place, environment)]
     try:
         for passed, step in enumerate(steps):
+            if step.keeps_running and len(terminals) > 1:
+                # The reader stops the running cluster before starting it again.
+                terminals.pop(0).close()
             began = time.monotonic()
             try:
                 terminals[-1].run(step)
@@ -224,7 +227,7 @@ def run(steps: list[Step], folder: Path, environment: dict[str, str]) -> int:
                 # The reader goes on in another terminal, in the same folder.
                 at = terminals[-1].shell.pid
                 here = Path(os.readlink(f"/proc/{at}/cwd"))
-                notes = folder / f"terminal-{len(terminals) + 1}"
+                notes = folder / f"terminal-after-{passed}"
                 terminals.append(Terminal(notes, here, environment))
         return len(steps)
     finally:
