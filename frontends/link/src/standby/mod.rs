@@ -67,7 +67,7 @@ struct Snapshot {
     /// When its first part was requested.
     taken_ms: i64,
     documents: Vec<Definition>,
-    progress: Vec<QueueProgress>,
+    progress: [Vec<QueueProgress>; 2],
     keyed: KeyedChanges,
     removals: Ids,
     barrier: Barrier,
@@ -212,7 +212,9 @@ impl StateSync {
         };
         ensure!(context.host.is_controller(), "the controller has changed");
         definitions::copy_documents(context, link, &snapshot.documents).await?;
-        progress::write(context, &snapshot.progress).await?;
+        for states in &snapshot.progress {
+            progress::write(context, states).await?;
+        }
         self.keyed.write(context, &snapshot.keyed).await?;
         context.report(&link.name, |report| {
             report.findings.state_synced_ms = snapshot.taken_ms

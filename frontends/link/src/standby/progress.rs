@@ -6,6 +6,7 @@ use crate::error::{Error, Result, ensure};
 use crate::peer::{Peer, Topology};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
+use tidelog_broker_api::link::LocalTopic;
 use tidelog_client::{Destination, TopicPartition};
 use tidelog_ops::link::{request, send};
 use tidelog_proto_link::{Action, LinkRequest, QueueProgress};
@@ -85,21 +86,49 @@ fn check_leaders(listed: &Listed, topology: &Topology) -> Result<()> {
     Ok(())
 }
 
-/// The states of the source that this cluster does not have.
+/// Whether a redrive can make the queue's finished messages ready again, instead of appending copies. The
+/// copy of such a queue's progress must never be older than that of the dead-letter queue, or both would
+/// count the message as finished.
+fn takes_originals_back(context: &Context, progress: &QueueProgress) -> bool {
+    let removes_finished = |topic: LocalTopic| {
+        let policy = topic.settings.get("cleanup.policy");
+        policy.is_some_and(|it| it.contains("consumed"))
+    };
+    !progress.group.is_empty()
+        && !context
+            .host
+            .topic(&progress.topic)
+            .is_some_and(removes_finished)
+}
+
+/// The states of the source that this cluster does not have, in the order in which they must be written.
 pub async fn read(
     context: &Context,
     source: &Peer,
     topology: &Topology,
     is_last: bool,
-) -> Result<Vec<QueueProgress>> {
+) -> Result<[Vec<QueueProgress>; 2]> {
     let local = context.peer(None).await?;
     let own_leaders = local.topology(None).await?.leaders();
     let own = list(&local, Vec::from_iter(own_leaders)).await?;
-    let mut by_broker = BTreeMap::<i32, Vec<QueueProgress>>::new();
     let listed = list(source, Vec::from_iter(topology.leaders())).await?;
     if is_last {
         check_leaders(&listed, topology)?;
     }
+    let (mut later, earlier): (Listed, Listed) = listed
+        .into_iter()
+        .partition(|(_, (it, _))| takes_originals_back(context, it));
+    let older = read_changed(source, earlier, &own).await?;
+    if !older.is_empty() && !later.is_empty() {
+        let mut again = list(source, Vec::from_iter(topology.leaders())).await?;
+        again.retain(|key, _| later.contains_key(key));
+        later = again;
+    }
+    Ok([read_changed(source, later, &own).await?, older])
+}
+
+async fn read_changed(source: &Peer, listed: Listed, own: &Listed) -> Result<Vec<QueueProgress>> {
+    let mut by_broker = BTreeMap::<i32, Vec<QueueProgress>>::new();
     for (key, (progress, broker)) in listed {
         let (topic, partition) = (&progress.topic, progress.partition);
         ensure!(
