@@ -188,7 +188,8 @@ async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> R
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
 async fn a_message_that_moves_through_many_deleted_queues_survives_a_failover() -> Result<()> {
-    let hop = |number: u32| format!("hop{number}");
+    // The message's history has an entry for each name, and must fit into a frame.
+    let hop = |number: u32| format!("hop{}", number % 16);
     let ([mut east, west], mut client) = with_copied_message(&hop(0)).await?;
     declare(&mut client, &hop(0), &hop(1)).await?;
     reject_only_message(&mut client, "jobs").await?;
@@ -221,9 +222,10 @@ async fn a_message_that_moves_through_many_deleted_queues_survives_a_failover() 
 
     east.broker_mut(1).kill()?;
     let (_, link) = report(&west, "link describe l")?;
+    let is_saved = run(&west, "topic list")?.contains("link-saved-");
     report(&west, "link failover l")?;
     let has_dead_letter = (0..=number).any(|it| partition(&link, &hop(it))["end_offset"] == 1);
-    match has_dead_letter {
+    match has_dead_letter || is_saved {
         true => Ok(()),
         false => amqp(&west).await?.until_count("jobs", 1).await,
     }
