@@ -4,6 +4,7 @@ use super::{Actor, End, Event};
 use crate::RepublishJob;
 use futures_util::{FutureExt as _, StreamExt as _};
 use std::time::Duration;
+use tidelog_messaging::catalog::QueueKind;
 use tidelog_values::clock::now_ms;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -11,6 +12,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// The actor handles no command while it waits for dead letters, so it stops waiting after this
 /// time without progress.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// No client can use a queue that has just been retired, so its actor waits longer. A call that was
+/// already in flight still gets its response within its timeout of ten seconds.
+const RETIREMENT_PATIENCE: Duration = Duration::from_secs(8);
 const RETRY_CHECK: Duration = Duration::from_millis(50);
 
 impl Actor {
@@ -57,7 +61,11 @@ impl Actor {
 
     /// Waits for the batches in flight, because the next actor would otherwise repeat them.
     pub(super) async fn complete_batches(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
+        let patience = match self.is_being_retired() {
+            true => RETIREMENT_PATIENCE,
+            false => PATIENCE,
+        };
+        let deadline = Instant::now() + patience;
         while self.engine.is_forwarding()
             && self.end != Some(End::Lost)
             && Instant::now() < deadline
@@ -65,6 +73,13 @@ impl Actor {
             self.propose();
             self.await_event(sleep_until(deadline)).await;
         }
+    }
+
+    fn is_being_retired(&self) -> bool {
+        let image = self.queues.cluster.metadata.load();
+        let current = image.catalog.queue_by_id(self.queue.id);
+        self.end == Some(End::Reopen)
+            && current.is_some_and(|queue| queue.definition.kind == QueueKind::Retired)
     }
 
     async fn await_event(&mut self, timeout: impl Future<Output = ()>) {
