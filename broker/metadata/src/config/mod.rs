@@ -51,6 +51,7 @@ pub use topic::TopicConfig;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use table::{BROKER, FixedValues, Kind, Scope, Setting, broker_name};
+use tidelog_remote::config::may_have_secret;
 use tidelog_replication::BrokerId;
 use validate::{broker_setting, nearest, parse_user_value};
 use value::Values as _;
@@ -395,7 +396,8 @@ fn display_value<'a>(name: &str, value: &'a str) -> &'a str {
     let is_secret = setting.map_or(name.ends_with("sasl.jaas.config"), |(_, setting)| {
         setting.kind == Kind::Secret
     });
-    if (is_secret || link_sources::is_secret(name)) && !value.is_empty() {
+    let is_secret = is_secret || link_sources::is_secret(name) || may_have_secret(name, value);
+    if is_secret && !value.is_empty() {
         "(hidden)"
     } else {
         value
@@ -478,6 +480,34 @@ mod tests {
             error.to_string().contains("while the broker runs"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn a_secret_in_a_public_setting_of_the_store_is_refused_and_hidden() {
+        let file = r#"
+            remote.log.storage.system.enable = true
+            remote.storage.url = "gs://logs"
+            remote.storage.credentials = "file"
+            remote.storage.credentials.file = "/key.json"
+        "#;
+        for (name, value) in [
+            ("url", "az://logs/a?sig=hunter2"),
+            ("url", "s3://id:hunter2@logs"),
+            ("endpoint", "https://127.0.0.1/?sig=hunter2"),
+            ("endpoint", "AccountName=a;AccountKey=hunter2"),
+            ("credentials", r#"{"private_key": "hunter2"}"#),
+            ("credentials.file", r#"{"private_key": "hunter2"}"#),
+        ] {
+            let set = format!("remote.storage.{name}={value}");
+            let error = load(file, &[], &[set.as_str()]).expect_err("refused");
+            let error = error.to_string();
+            assert!(
+                error.contains("(hidden)") && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+        let directory = "file:///mnt/site=a@b";
+        assert_eq!(display_value("remote.storage.url", directory), directory);
     }
 
     #[test]

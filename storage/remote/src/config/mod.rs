@@ -154,6 +154,10 @@ impl StoreConfig {
                           letters, digits, '.', '-' and '_'";
             return Err((URL, reason.to_owned()));
         }
+        if may_have_secret(CREDENTIALS_FILE, settings.credentials_file) {
+            let reason = "must be the path of a file, not its content";
+            return Err((CREDENTIALS_FILE, reason.to_owned()));
+        }
         let location = Location {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
@@ -168,6 +172,18 @@ impl StoreConfig {
             true => Ok(config),
             false => Err((URL, NO_CLOUDS.to_owned())),
         }
+    }
+}
+
+/// Whether an operator seems to have put a secret into a public setting: a signed URL, a connection
+/// string, or a key instead of its file's path. No such value is valid.
+pub fn may_have_secret(name: &str, value: &str) -> bool {
+    match name {
+        URL | ENDPOINT => !value.starts_with("file://") && value.contains(['=', '@']),
+        CREDENTIALS | CREDENTIALS_FILE => {
+            value.trim_start().starts_with(['{', '[']) || value.contains("PRIVATE KEY-----")
+        }
+        _ => false,
     }
 }
 
