@@ -140,6 +140,7 @@ struct Rounds {
     state: StateSync,
     acl_failures: Failures,
     promoter: Promoter,
+    refusals: saved::Refusals,
 }
 
 impl Rounds {
@@ -189,7 +190,7 @@ impl Rounds {
                 .await
                 .map(|()| PAUSE * 3),
             Job::SavedMessages => {
-                saved::return_all(context, link, warnings).await;
+                saved::return_all(context, link, &mut self.refusals, warnings).await;
                 Ok(PAUSE)
             }
             Job::Fetch => unreachable!("the fetcher has its own loop"),

@@ -138,10 +138,20 @@ async fn wait_until_nothing_is_saved(cluster: &Cluster) -> Result<()> {
 async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_failover() -> Result<()>
 {
     let ([mut east, mut west], mut client) = with_copied_message("retry").await?;
+    let large = "y".repeat(120_000);
+    client
+        .publish("jobs", &["finished", &large, "last"])
+        .await?;
+    client.until_count("jobs", 4).await?;
+    let copied = client.get("jobs").await?.context("no message")?;
+    let finished = client.get("jobs").await?.context("no message")?;
+    client.ack(finished.tag, false).await?;
+    client.until_count("jobs", 2).await?;
+    wait_until_complete(&west).await?;
     run(&west, "link alter l --throttle 100000")?;
     west.broker_mut(1).kill()?;
     declare(&mut client, "retry", "jobs").await?;
-    reject_only_message(&mut client, "jobs").await?;
+    client.reject(copied.tag, false).await?;
     client.until_count("retry", 1).await?;
     delete(&mut client, "jobs").await?;
     client.declare("jobs", &[]).await?;
@@ -152,9 +162,10 @@ async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_fai
     reject_only_message(&mut client, "retry").await?;
     client.until_count("jobs", 301).await?;
     delete(&mut client, "retry").await?;
+    run(&east, "topic alter jobs --config max.message.bytes=110000")?;
     west.start_all().await?;
     wait_for_link(&west, "the successor", |link| {
-        partition(link, "jobs")["end_offset"].as_i64() > Some(2)
+        partition(link, "jobs")["end_offset"].as_i64() > Some(5)
     })
     .await?;
 
@@ -163,10 +174,12 @@ async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_fai
     report(&west, "link failover l")?;
     let mut client = amqp(&west).await?;
     client.declare("jobs", &[]).await?;
+    wait_for_warning(&west, "the refused messages follow").await?;
+    run(&west, "topic alter jobs --config max.message.bytes=200000")?;
     wait_until_nothing_is_saved(&west).await?;
     let mut bodies = client.drain("jobs").await?;
     bodies.retain(|body| !body.starts_with('x'));
-    same(bodies, ["copied"])
+    same(bodies, ["copied", "last", &large])
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -124,7 +124,7 @@ pub async fn reverse(call: &Call<'_>) -> Result<Plan> {
         if !link.is_standby() {
             link.adopts_marks = true;
             // The new source has copied these topics like any others.
-            link.saved_topics.clear();
+            plan.warnings.extend(link.saved_topics.drain(..).map(|saved| format!("topic {} keeps unfinished messages of the deleted topic {}, which no link will move; read or delete it in the source", saved.name(), saved.topic)));
         }
         select_everything(call, &mut link)?;
     } else if let Some(forward) = forward.filter(|_| link.version == 0) {

@@ -4,7 +4,7 @@ use super::moved::{Content, inspect};
 use super::progress::queues;
 use crate::context::Context;
 use crate::coverage;
-use crate::error::Result;
+use crate::error::{Result, ensure};
 use crate::peer::{EARLIEST, Peer, Topology, partitions};
 use crate::sync::selection::new_mirror;
 use std::collections::BTreeSet;
@@ -184,7 +184,24 @@ impl Barrier {
             for (partition, range) in &mut ranges {
                 range.start = range.start.max(starts.take(partition)?);
             }
-            let contents = inspect((source, topology), ranges).await?;
+            let mut contents = inspect((source, topology), ranges.clone()).await?;
+            // One response may not have had space for all, but it always has a first batch.
+            ranges.retain(|(_, range)| !range.is_empty());
+            for (partition, range) in ranges {
+                let name = partition.topic.to_string();
+                if contents.get(&name) == Some(&Content::Unknown) {
+                    let last = inspect(
+                        (source, topology),
+                        vec![(partition, range.end - 1..range.end)],
+                    )
+                    .await?;
+                    ensure!(
+                        last[&name] != Content::Unknown,
+                        "cannot read the end of topic {name} in the source"
+                    );
+                    contents.extend(last.into_iter().filter(|(_, it)| *it == Content::Moved));
+                }
+            }
             for target in &mut targets {
                 target.has_moved_messages =
                     contents.get(&target.mirror.topic) == Some(&Content::Moved);

@@ -11,12 +11,14 @@ use std::ops::Range;
 use tidelog_client::TopicPartition;
 use tidelog_records::batch::for_each_record;
 
-/// The headers of dead letters and of redriven copies, for declared queues and for other share groups.
-const HEADERS: [&[u8]; 4] = [
+/// The headers of dead letters and of redriven copies, for declared queues and for other share groups, and
+/// that of a message which a Service Bus entity has forwarded.
+const HEADERS: [&[u8]; 5] = [
     b"tl.deaths",
     b"tl.redrive-group",
     b"__dlq.errors.topic",
     b"__dlq.redrive.group",
+    b"tl.hops",
 ];
 /// For each broker of the source. The link's throttle does not apply.
 const FETCH_BYTES: i32 = 4 << 20;

@@ -11,14 +11,18 @@ use crate::context::{Context, Warnings, find_mirror};
 use crate::error::{Error, Result, ensure};
 use crate::peer::{EARLIEST, LATEST, Peer, partitions};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
-use tidelog_client::{NewTopic, TopicPartition};
+use tidelog_broker_api::link::Settings;
+use tidelog_client::{ErrorCode, NewTopic, QueueStatus, TopicPartition};
 use tidelog_ops::SHARE;
 use tidelog_proto_link::{Link, MirrorState, SavedTopic, TopicStatus};
 use tokio::time::Instant;
 
 /// The next round continues the saving after this time, so that revocations do not wait for it.
 const ROUND_MAX: Duration = Duration::from_secs(2);
+/// A leader lists at most this many ranges of one kind.
+const LISTED_RANGES_MAX: usize = 100;
 const BYTES_MAX_SETTING: &str = "max.message.bytes";
 /// The topic accepts and keeps any record, whatever the cluster's defaults are.
 const SETTINGS: [(&str, &str); 7] = [
@@ -49,37 +53,47 @@ impl Saver {
         self.positions
             .retain(|(id, _), _| mirrors.iter().any(|it| it.mirror.topic_id == *id));
         let peer = context.peer(None).await?;
-        let starts = first_unfinished(&peer, mirrors).await?;
+        let mut unfinished = unfinished(&peer, mirrors).await?;
         let (deadline, mut done) = (Instant::now() + ROUND_MAX, BTreeSet::new());
         for topic in mirrors.iter().filter(|it| it.is_settled()) {
             let saved = SavedTopic {
                 topic: topic.mirror.topic.clone(),
                 topic_id: topic.mirror.topic_id.clone(),
             };
+            if context.host.topic(&saved.name()).is_none() {
+                self.positions.retain(|(id, _), _| *id != saved.topic_id);
+            }
+            let mut work = Vec::new();
             for log in &topic.partitions {
                 let from = TopicPartition::new(&*saved.topic, log.index);
-                let start = starts
-                    .get(&from)
-                    .map_or(log.end_offset, |start| log.start_offset.max(*start));
-                let next = self
-                    .positions
-                    .entry((saved.topic_id.clone(), log.index))
-                    .or_insert(start);
-                if *next >= log.end_offset {
-                    continue;
-                }
-                create(context, link, &peer, &saved).await?;
+                let ranges = unfinished.remove(&from).unwrap_or_default().into_iter();
+                let ranges =
+                    ranges.map(|it| it.start.max(log.start_offset)..it.end.min(log.end_offset));
+                work.extend(ranges.filter(|it| !it.is_empty()).map(|it| (log.index, it)));
+            }
+            work.sort_by_key(|(index, range)| (*index, range.start));
+            if work.is_empty() {
+                done.insert(saved.topic);
+                continue;
+            }
+            create(context, link, &peer, &saved).await?;
+            let topology = peer
+                .topology(Some(vec![saved.topic.clone(), saved.name()]))
+                .await?;
+            for (index, range) in work {
                 let transfer = Transfer {
                     peer: &peer,
-                    topology: &peer
-                        .topology(Some(vec![saved.topic.clone(), saved.name()]))
-                        .await?,
-                    from,
-                    to: TopicPartition::new(saved.name(), log.index),
+                    topology: &topology,
+                    from: TopicPartition::new(&*saved.topic, index),
+                    to: TopicPartition::new(saved.name(), index),
                     batch_bytes: BATCH_BYTES,
                 };
-                while *next < log.end_offset {
-                    *next = transfer.step(*next).await?;
+                let next = self
+                    .positions
+                    .entry((saved.topic_id.clone(), index))
+                    .or_default();
+                while *next < range.end {
+                    *next = transfer.step(range.start.max(*next)..range.end).await?;
                     if Instant::now() >= deadline {
                         return Ok(done);
                     }
@@ -91,23 +105,46 @@ impl Saver {
     }
 }
 
-/// The lowest start offset of the share groups of each partition that has any.
-async fn first_unfinished(
+/// The offsets that a group has not finished. If the leader does not list them all, they include
+/// everything from the first one on.
+fn unfinished_ranges(start: i64, status: Option<QueueStatus>) -> Vec<Range<i64>> {
+    let status = status.unwrap_or_default();
+    let (mut ranges, mut listed, mut delivered) = (Vec::new(), 0, 0);
+    for records in &status.records {
+        let count = records.last_offset + 1 - records.first_offset;
+        listed += count;
+        delivered += if records.deliveries > 0 { count } else { 0 };
+        ranges.push(records.first_offset..records.last_offset + 1);
+    }
+    let is_complete = status.dead == 0
+        && ranges.len() < LISTED_RANGES_MAX
+        && [listed, delivered].contains(&i64::from(status.in_flight + status.tried));
+    ranges.push(status.next_offset.filter(|_| is_complete).unwrap_or(start)..i64::MAX);
+    ranges
+}
+
+/// The offsets that any share group of a partition has not finished. The ranges may overlap.
+async fn unfinished(
     peer: &Peer,
     mirrors: &[&TopicStatus],
-) -> Result<BTreeMap<TopicPartition, i64>> {
+) -> Result<BTreeMap<TopicPartition, Vec<Range<i64>>>> {
     let is_wanted = |topic: &str| mirrors.iter().any(|it| it.mirror.topic == topic);
     let queues = progress::queues(peer, &peer.topology(None).await?).await?;
     let mut groups = BTreeSet::from_iter(queues.keys().cloned());
     let listed = peer.0.list_groups().await?.into_iter();
     groups.extend(listed.filter(|it| it.kind == SHARE).map(|it| it.group_id));
     groups.retain(|group| queues.get(group).is_none_or(|topic| is_wanted(topic)));
-    let mut lowest = BTreeMap::new();
+    let mut all = BTreeMap::<_, Vec<_>>::new();
     for group in groups {
         let mut starts = BTreeMap::new();
         for (partition, progress) in peer.0.share_group_progress(&group).await? {
             if is_wanted(&partition.topic) {
-                starts.extend(progress?.start.map(|start| (partition, start)));
+                let progress = progress?;
+                starts.extend(
+                    progress
+                        .start
+                        .map(|start| (partition, (start, progress.queue))),
+                );
             }
         }
         // A queue whose progress has not been copied has finished nothing.
@@ -116,15 +153,16 @@ async fn first_unfinished(
             .find(|it| queues.get(&group) == Some(&it.mirror.topic))
         {
             for partition in partitions(&own.mirror.topic, 0..own.partition_count as usize) {
-                starts.entry(partition).or_insert(0);
+                starts.entry(partition).or_insert((0, None));
             }
         }
-        for (partition, start) in starts {
-            let known = lowest.entry(partition).or_insert(start);
-            *known = start.min(*known);
+        for (partition, (start, status)) in starts {
+            all.entry(partition)
+                .or_default()
+                .extend(unfinished_ranges(start, status));
         }
     }
-    Ok(lowest)
+    Ok(all)
 }
 
 /// Adds an entry to the link's record, or removes it.
@@ -210,16 +248,56 @@ pub fn notice(saved: &SavedTopic) -> String {
     )
 }
 
+/// By saved topic, the settings with which its queue has refused the remaining messages, and the reason.
+pub type Refusals = BTreeMap<String, (Settings, Error)>;
+
 /// Moves the saved messages to their queues, after a failover.
-pub async fn return_all(context: &Context, link: &Link, warnings: &mut Warnings) {
+pub async fn return_all(
+    context: &Context,
+    link: &Link,
+    refusals: &mut Refusals,
+    warnings: &mut Warnings,
+) {
     for saved in &link.saved_topics {
-        if let Err(error) = Box::pin(return_one(context, link, saved)).await {
+        if let Err(error) = Box::pin(return_one(context, link, saved, refusals)).await {
             warnings.insert(format!("{}: {error}", notice(saved)));
         }
     }
 }
 
-async fn return_one(context: &Context, link: &Link, saved: &SavedTopic) -> Result<()> {
+/// Like [`Transfer::step`], but a record that the queue refuses moves to the end of its own partition, so
+/// that the later ones pass. Also returns the reason in that case.
+async fn step_or_defer(transfer: &Transfer<'_>, range: Range<i64>) -> Result<(i64, Option<Error>)> {
+    let is_refusal = |error: &Error| {
+        [
+            ErrorCode::MESSAGE_TOO_LARGE,
+            ErrorCode::RECORD_LIST_TOO_LARGE,
+            ErrorCode::INVALID_RECORD,
+            ErrorCode::INVALID_TIMESTAMP,
+        ]
+        .contains(&error.code)
+    };
+    let mut single = Transfer {
+        batch_bytes: 1,
+        ..transfer.clone()
+    };
+    let mut refusal = None;
+    for attempt in [transfer, &single] {
+        match attempt.step(range.clone()).await {
+            Err(error) if is_refusal(&error) => refusal = Some(error),
+            result => return Ok((result?, None)),
+        }
+    }
+    single.to = single.from.clone();
+    Ok((single.step(range).await?, refusal))
+}
+
+async fn return_one(
+    context: &Context,
+    link: &Link,
+    saved: &SavedTopic,
+    refusals: &mut Refusals,
+) -> Result<()> {
     let (host, name) = (&context.host, &saved.topic);
     let Some(holder) = host
         .topic(&saved.name())
@@ -235,6 +313,12 @@ async fn return_one(context: &Context, link: &Link, saved: &SavedTopic) -> Resul
     let queue = host
         .topic(name)
         .ok_or_else(|| Error::new("the queue was deleted"))?;
+    if let Some((_, error)) = refusals
+        .get(&saved.name())
+        .filter(|it| it.0 == queue.settings)
+    {
+        return Err(error.clone());
+    }
     let bytes_max = queue
         .settings
         .get(BYTES_MAX_SETTING)
@@ -246,6 +330,7 @@ async fn return_one(context: &Context, link: &Link, saved: &SavedTopic) -> Resul
     let all = partitions(&saved.name(), 0..holder.partitions as usize);
     let mut starts = peer.offsets_of(&topology, all.clone(), EARLIEST).await;
     let mut ends = peer.offsets_of(&topology, all.clone(), LATEST).await;
+    let mut refusal = None;
     for from in all {
         let (mut next, end) = (starts.take(&from)?, ends.take(&from)?);
         let transfer = Transfer {
@@ -256,12 +341,20 @@ async fn return_one(context: &Context, link: &Link, saved: &SavedTopic) -> Resul
             batch_bytes: bytes_max.unwrap_or(BATCH_BYTES).min(BATCH_BYTES),
         };
         while next < end {
-            next = transfer.step(next).await?;
+            let (after, reason) = step_or_defer(&transfer, next..end).await?;
+            (next, refusal) = (after, refusal.or(reason));
             // The log start is the position from which another attempt continues.
             peer.0
                 .delete_records(&[(transfer.from.clone(), Some(next))].into())
                 .await?;
         }
+    }
+    if let Some(reason) = refusal {
+        let error = Error::new(format!(
+            "{reason}; the refused messages follow when you change that topic's settings, such as {BYTES_MAX_SETTING}"
+        ));
+        refusals.insert(saved.name(), (queue.settings, error.clone()));
+        return Err(error);
     }
     tracing::info!(
         link = link.name,

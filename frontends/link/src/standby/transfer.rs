@@ -8,6 +8,7 @@ use crate::peer::{Peer, Query, Topology, text};
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, TopicName};
+use std::ops::Range;
 use tidelog_client::{Destination, TopicPartition};
 use tidelog_records::batch::{BatchBuilder, for_each_record};
 
@@ -21,6 +22,7 @@ const FETCH_WAIT_MS: i32 = 500;
 const PRODUCE_VERSION: i16 = 12;
 const PRODUCE_TIMEOUT_MS: i32 = 4000;
 
+#[derive(Clone)]
 pub struct Transfer<'a> {
     pub peer: &'a Peer,
     pub topology: &'a Topology,
@@ -30,10 +32,11 @@ pub struct Transfer<'a> {
 }
 
 impl Transfer<'_> {
-    /// Appends at most one batch, with the records from `offset` on. Returns the offset that is next.
-    pub async fn step(&self, offset: i64) -> Result<i64> {
-        let ((batches, end), bytes_max) = (self.read(offset).await?, self.batch_bytes);
-        let (batch, rest) = blocking(move || merge(&batches, offset, bytes_max)).await??;
+    /// Appends at most one batch, with the first records of `range`. Returns the offset that is next.
+    pub async fn step(&self, range: Range<i64>) -> Result<i64> {
+        let ((batches, end), bytes_max) = (self.read(range.start).await?, self.batch_bytes);
+        let end = end.min(range.end);
+        let (batch, rest) = blocking(move || merge(&batches, range, bytes_max)).await??;
         if let Some(batch) = batch {
             self.append(batch).await?;
         }
@@ -109,12 +112,16 @@ impl Transfer<'_> {
     }
 }
 
-/// Builds one batch of the records from `offset` on. Also returns the first offset that does not fit.
-fn merge(batches: &[Bytes], offset: i64, bytes_max: usize) -> Result<(Option<Bytes>, Option<i64>)> {
+/// Builds one batch of the records in `range`. Also returns the first offset that does not fit.
+fn merge(
+    batches: &[Bytes],
+    range: Range<i64>,
+    bytes_max: usize,
+) -> Result<(Option<Bytes>, Option<i64>)> {
     let (mut merged, mut rest) = (None, None);
     for batch in batches {
         let read = for_each_record(batch, |record| {
-            if record.offset >= offset {
+            if range.contains(&record.offset) {
                 let merged =
                     merged.get_or_insert_with(|| BatchBuilder::new(0, -1, record.timestamp, None));
                 let bytes = merged.len() + record.fields().len() + RECORD_OVERHEAD;
@@ -125,11 +132,7 @@ fn merge(batches: &[Bytes], offset: i64, bytes_max: usize) -> Result<(Option<Byt
             }
             rest.is_none()
         });
-        read.map_err(|error| {
-            Error::new(format!(
-                "cannot read the records after offset {offset}: {error}"
-            ))
-        })?;
+        read.map_err(|error| Error::new(format!("cannot read the offsets {range:?}: {error}")))?;
         if rest.is_some() {
             break;
         }
@@ -157,7 +160,7 @@ mod tests {
             }));
             let (mut next, mut found) = (Some(first as i64), Vec::new());
             while let Some(offset) = next {
-                let (Some(batch), rest) = merge(&batches, offset, bytes_max).unwrap() else {
+                let (Some(batch), rest) = merge(&batches, offset..15, bytes_max).unwrap() else {
                     break;
                 };
                 let header = validate_produced(&batch, BATCH_BYTES).unwrap();
@@ -169,7 +172,7 @@ mod tests {
                 .unwrap();
                 next = rest;
             }
-            prop_assert_eq!(found, lengths.get(first..).unwrap_or_default());
+            prop_assert_eq!(found, lengths.get(first..lengths.len().min(15)).unwrap_or_default());
         }
     }
 }
