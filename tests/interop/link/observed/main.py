@@ -127,7 +127,7 @@ def main() -> int:
     parser.add_argument(
         "--batch",
         type=int,
-        default=10,
+        default=25,
         help="the number of seeds that share their clusters",
     )
     options, failed = parser.parse_args(), 0
