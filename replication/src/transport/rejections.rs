@@ -56,8 +56,8 @@ impl Rejections {
         self.has_met_member.store(true, Ordering::Relaxed);
     }
 
-    /// Records that this broker rejects a `peer` that it has called. That counts against this
-    /// broker only if the two belong to different clusters.
+    /// Records that this broker rejects `peer`. That counts against this broker only if the two
+    /// belong to different clusters.
     pub fn record_rejecting(&self, peer: BrokerId, kind: Kind, reason: &str) {
         if kind == Kind::OtherCluster {
             self.record_rejected_by(peer, kind, reason);

@@ -388,10 +388,13 @@ impl Session {
         Ok(())
     }
 
-    /// A rejection never counts against this broker. Another cluster may be calling an address that
-    /// one of its brokers used to have.
     fn reject(&self, hello: &Hello, HelloRejection { kind, reason }: HelloRejection) {
         let rejections = &self.transport.rejections;
+        // Another cluster may be calling an address that one of its brokers used to have, so a
+        // broker relies on its own calls. A sole seed that has lost its disk has no peer to call.
+        if !self.transport.identity.seeds.contains(',') {
+            rejections.record_rejecting(BrokerId(hello.broker), kind, &reason);
+        }
         // Every broker that joins is not admitted at first, and conflicts are logged when found.
         let is_quiet = matches!(kind, Kind::NotAdmitted | Kind::Conflict | Kind::IdInUse);
         // The survivors of a forced recovery begin its history at different moments.
