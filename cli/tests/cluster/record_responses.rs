@@ -233,7 +233,9 @@ async fn rejected_records_are_identified_by_index() -> Result<()> {
 
     let recent = [("message.timestamp.before.max.ms", "60000")];
     let mut wire = create_and_connect(&cluster, "recent", &recent).await?;
-    let result = record_errors(&mut wire, "recent", &Batch::of(&[b"a", b"b"])).await?;
+    let mut old = Batch::of(&[b"a", b"b"]);
+    (old.base_timestamp, old.max_timestamp) = (1, 1);
+    let result = record_errors(&mut wire, "recent", &old).await?;
     let invalid_timestamp = ResponseError::InvalidTimestamp.code();
     ensure!(result == (invalid_timestamp, vec![0, 1]), "{result:?}");
 
