@@ -114,7 +114,7 @@ fn usage(pid: u32) -> Result<(Duration, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the whole machine for half a minute; run by .ci/full slow"]
+#[ignore = "needs the whole machine for half a minute; run by .ci/full large-group"]
 async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
     const TIMEOUT: Duration = Duration::from_secs(120);
     let ms = |d: Duration| d.as_millis().to_string();
