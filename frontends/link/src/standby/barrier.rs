@@ -262,7 +262,7 @@ impl Barrier {
         })
     }
 
-    /// Returns `None` while a topic is on its way to the barrier. One that the source has deleted since, or
+    /// Returns `None` while a topic has not reached the barrier. One that the source has deleted since, or
     /// that is `reported` as missing, is not.
     fn assess(
         &self,

@@ -5,7 +5,7 @@
 //! applied only when the mirrors have every record that the source had after it was taken: otherwise
 //! a failover would give new records offsets that count as finished, or lose a dead letter whose
 //! original counts as finished. The `removals` of queues and mirrors wait in the same way. `barrier`
-//! tells when the records are there, and `moved` which records it cannot do without. A mirror that must
+//! reports when the records are there, and `moved` which records it cannot do without. A mirror that must
 //! be deleted earlier has its messages `saved`, by a `transfer`. `export` is the source's side.
 
 mod barrier;

@@ -239,7 +239,7 @@ pub async fn release(context: &Context, link: &Link, removals: &mut Removals) ->
     Ok(())
 }
 
-/// Tells an operator where the messages are after a failover.
+/// Describes where the messages are after a failover.
 pub fn notice(saved: &SavedTopic) -> String {
     format!(
         "topic {} has the unfinished messages of the deleted topic {}; the link moves them to the queue of that name, unless you delete them",
