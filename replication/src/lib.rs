@@ -23,6 +23,7 @@ mod catch_up;
 mod config;
 mod copies;
 pub mod error;
+mod file_lock;
 pub mod forced;
 mod group;
 pub mod host;
@@ -47,6 +48,7 @@ pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use config::{MetadataMachine, NodeConfig, PeerAddress};
 pub use error::{ProposeError, ReplicationError};
+pub use file_lock::FileLock;
 pub use group::leaders::LeaderInfo;
 pub use ids::BrokerId;
 pub use ids::METADATA_GROUP;

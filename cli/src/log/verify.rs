@@ -3,13 +3,12 @@
 
 use super::{name, partition_dirs};
 use anyhow::{Result, bail};
-use rustix::fs::{FlockOperation, flock};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tidelog_commands::progress::ProgressLine;
+use tidelog_replication::FileLock;
 use tidelog_replication::journal_volume::{JOURNAL, JournalDirError, locate};
 use tidelog_storage::journal::inspect::{JournalState, state};
 use tidelog_storage::log::inspect::{
@@ -106,8 +105,7 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
 }
 
 fn is_in_use(data: &Path) -> bool {
-    let lock = File::open(data.join("broker.lock"));
-    lock.is_ok_and(|lock| flock(&lock, FlockOperation::NonBlockingLockShared).is_err())
+    FileLock::is_held(&data.join("broker.lock"))
 }
 
 impl Report {

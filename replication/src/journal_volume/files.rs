@@ -3,9 +3,10 @@
 
 use super::JOURNAL;
 use super::error::{JournalDirError, JournalId, at};
-use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with};
+use crate::file_lock::FileLock;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
-use std::fs::{DirBuilder, File};
+use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
@@ -142,20 +143,20 @@ pub fn damaged_path(files_dir: &Path) -> PathBuf {
 }
 
 /// Locks a directory without changing it. `None` if it does not exist.
-pub fn lock(dir: &Path) -> Result<Option<File>, JournalDirError> {
+pub fn lock(dir: &Path) -> Result<Option<FileLock>, JournalDirError> {
     let file = match File::open(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(at(dir))?,
     };
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(file)),
-        Err(Errno::WOULDBLOCK) => Err(JournalDirError::Locked(dir.to_owned())),
-        Err(error) => Err(at(dir)(error.into())),
+    match FileLock::acquire(file) {
+        Ok(lock) => Ok(Some(lock)),
+        Err(TryLockError::WouldBlock) => Err(JournalDirError::Locked(dir.to_owned())),
+        Err(TryLockError::Error(error)) => Err(at(dir)(error)),
     }
 }
 
 /// Creates and locks a directory.
-pub fn create_locked(dir: &Path, data_dir: &Path) -> Result<File, JournalDirError> {
+pub fn create_locked(dir: &Path, data_dir: &Path) -> Result<FileLock, JournalDirError> {
     create_dir(dir, data_dir)?;
     lock(dir)?.ok_or_else(|| at(dir)(io::ErrorKind::NotFound.into()))
 }

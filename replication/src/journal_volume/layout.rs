@@ -3,9 +3,9 @@
 use super::error::{JournalDirError, JournalId, at};
 use super::stamp::{self, Stamp, StampFile};
 use super::{FILES_NEEDED, JOURNAL, JournalVolume, OWNER, Stamps, files};
+use crate::file_lock::FileLock;
 use crate::ids::BrokerId;
 use parking_lot::Mutex;
-use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use tidelog_storage::journal::{Progress, inspect};
@@ -285,7 +285,7 @@ impl Layout {
         })
     }
 
-    fn lock_and_accept(&self, dir: &Path) -> Result<(Option<File>, Accepted), JournalDirError> {
+    fn lock_and_accept(&self, dir: &Path) -> Result<(Option<FileLock>, Accepted), JournalDirError> {
         let lock = files::lock(dir)?;
         let accepted = self.accept(dir)?;
         self.check_size(dir)?;

@@ -21,9 +21,9 @@ pub use order::Ordered;
 pub use relocate::Moved;
 pub use set_aside::set_aside;
 
+use crate::file_lock::FileLock;
 use parking_lot::Mutex;
 use stamp::{Stamp, StampFile};
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use tidelog_storage::journal::{Journal, Progress};
 
@@ -43,8 +43,7 @@ pub struct JournalVolume {
     dir: PathBuf,
     file_bytes: u64,
     stamps: Mutex<Stamps>,
-    /// Released when the process exits, also after a crash.
-    _lock: File,
+    _lock: FileLock,
 }
 
 #[derive(Debug)]

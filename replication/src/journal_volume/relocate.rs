@@ -9,6 +9,7 @@ use super::error::{JournalDirError, at};
 use super::layout::{Contents, Entry, Layout, foreign, journal_files, locate, progress_of};
 use super::stamp::{self, Stamp};
 use super::{JOURNAL, OWNER, files};
+use crate::file_lock::FileLock;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -33,7 +34,7 @@ pub enum Moved {
 struct Source {
     files_dir: PathBuf,
     /// The lock of its volume, if it has one.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl Layout {
@@ -126,7 +127,7 @@ impl Layout {
     }
 
     /// Stamps the volume `dir`, copies the journal there, and returns the volume's lock.
-    fn prepare_volume(&self, source: &Path, dir: &Path) -> Result<File, JournalDirError> {
+    fn prepare_volume(&self, source: &Path, dir: &Path) -> Result<FileLock, JournalDirError> {
         self.check_size(dir)?;
         let lock = files::create_locked(dir, &self.data_dir)?;
         let target = dir.join(JOURNAL);

@@ -6,19 +6,18 @@
 pub mod consent;
 pub mod set_aside;
 
-use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
-use tidelog_replication::BrokerId;
 use tidelog_replication::journal_volume::{
     DataDirIdentity, JOURNAL, JournalDirError, JournalVolume, Layout, OWNER,
 };
+use tidelog_replication::{BrokerId, FileLock};
 use uuid::Uuid;
 
 /// Why a data directory cannot be used.
@@ -92,7 +91,7 @@ pub struct DataDir {
     pub journal_volume: Option<Arc<JournalVolume>>,
     identity: Mutex<Identity>,
     /// Released when the process exits, also after a crash.
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl DataDir {
@@ -196,7 +195,7 @@ fn io_error(path: &Path, source: io::Error) -> DataDirError {
     }
 }
 
-fn lock(path: &Path) -> Result<File, DataDirError> {
+fn lock(path: &Path) -> Result<FileLock, DataDirError> {
     let lock_path = path.join("broker.lock");
     let lock = File::options()
         .create(true)
@@ -204,9 +203,10 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
         .write(true)
         .open(&lock_path)
         .map_err(|e| io_error(&lock_path, e))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| DataDirError::Locked(path.to_owned()))?;
-    Ok(lock)
+    FileLock::acquire(lock).map_err(|error| match error {
+        TryLockError::WouldBlock => DataDirError::Locked(path.to_owned()),
+        TryLockError::Error(error) => io_error(&lock_path, error),
+    })
 }
 
 fn layout(config: &BrokerConfig, identity: Option<&Identity>) -> Result<Layout, DataDirError> {
@@ -240,7 +240,7 @@ pub struct StoppedBroker {
     pub layout: Layout,
     /// The `metadata.version` of the data directory; `None` if no broker has used it.
     pub format_version: Option<u32>,
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl StoppedBroker {
@@ -302,9 +302,7 @@ pub struct Inspected {
 /// # Errors
 /// Fails if it cannot be read, or belongs to another broker.
 pub fn inspect(path: &Path, broker: BrokerId) -> Result<Option<Inspected>, DataDirError> {
-    let lock = File::open(path.join("broker.lock"));
-    let is_locked =
-        lock.is_ok_and(|lock| flock(&lock, FlockOperation::NonBlockingLockShared).is_err());
+    let is_locked = FileLock::is_held(&path.join("broker.lock"));
     Ok(read(path, broker)?.map(|identity| Inspected {
         incarnation: identity.incarnation,
         cluster_id: identity.cluster_id,
