@@ -175,7 +175,7 @@ impl StandbyHost for FrontEnd {
                     topic: queue.topic().to_owned(),
                     original_id: original_id(queue),
                     digest: state.map(|state| digest([&state[..]])),
-                    state: None,
+                    ..QueueProgress::default()
                 });
             }
         }
@@ -222,16 +222,17 @@ impl StandbyHost for FrontEnd {
             let mirror = image
                 .passive_mirror(&progress.topic)
                 .filter(|it| it.is_copying());
-            let Some(state) = mirror.and(progress.state.as_ref()) else {
+            if mirror.is_none() {
                 return Ok(());
-            };
+            }
+            let (state, later) = (progress.state.as_deref(), progress.later_state.as_deref());
             let name = format!("{}-{}", progress.topic, progress.partition);
             let moved = || transient(format!("{name} has a new leader"));
             let imported = if let Some(queue) = find_queue(&image, &progress) {
                 let replica =
                     led_replica(cluster, &image, queue, progress.partition).ok_or_else(moved)?;
-                copies::import(&image, &replica.partition, queue, state).await
-            } else if let Some(topic) = find_topic(&image, &progress) {
+                copies::import(&image, &replica.partition, queue, state, later).await
+            } else if let Some((topic, state)) = find_topic(&image, &progress).zip(state) {
                 let replica =
                     find_leader(cluster, topic, progress.partition, -1).map_err(|_| moved())?;
                 copies::deleted::import(&image, &replica.partition, state).await

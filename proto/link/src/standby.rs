@@ -189,6 +189,10 @@ pub struct QueueProgress {
     /// Empty if the queue has not started in the partition, and `None` in a listing.
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub state: Option<Bytes>,
+    /// A newer state of the queue, whose unfinished messages are unfinished after the import too. Without
+    /// `state`, the import changes nothing else.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub later_state: Option<Bytes>,
 }
 
 /// A position in one partition of the keyed store, which has MQTT's sessions and retained messages.

@@ -99,6 +99,13 @@ fn encode(step: ShareStep) -> Bytes {
     change.to_bytes()
 }
 
+fn decode(state: &[u8]) -> Result<ShareStep, String> {
+    match ShareChange::from_bytes(state)? {
+        ShareChange::Advance { step, .. } => Ok(step),
+        _ => Err("the progress is malformed".to_owned()),
+    }
+}
+
 /// Returns the portable progress, which is empty if the queue has not started in the partition. The
 /// totals of a former source may be ahead of those that it copies, so a comparison must leave them
 /// out.
@@ -164,7 +171,48 @@ fn increase(from: ShareTotals, to: ShareTotals) -> ShareTotals {
     }
 }
 
-/// Replaces the queue's progress with the result of [`export`].
+/// Gives the messages that the portable progress `step` has finished their states in `later`. Returns
+/// whether any of them is unfinished there.
+fn reopen(step: &mut ShareStep, later: &ShareStep) -> bool {
+    let progress_of = |step: &ShareStep| {
+        let mut progress = ShareProgress::default();
+        progress.advance(step);
+        progress
+    };
+    let (later, start) = (progress_of(later), step.start.unwrap_or(0));
+    let done = |first, last| StateBatch {
+        first,
+        last,
+        state: ShareState::Done,
+    };
+    let below_start = (later.start < start).then(|| done(later.start, start - 1));
+    let mut state_batches = Vec::new();
+    for old in below_start.iter().chain(&step.state_batches) {
+        if old.state != ShareState::Done {
+            state_batches.push(old.clone());
+            continue;
+        }
+        state_batches.push(done(old.first, old.last.min(later.start - 1)));
+        let states = later.within(old.first, old.last);
+        state_batches.extend(states.map(|(first, last, state)| StateBatch {
+            first,
+            last,
+            state: state.clone(),
+        }));
+    }
+    let merged = progress_of(&ShareStep {
+        start: Some(start.min(later.start)),
+        state_batches,
+        ..ShareStep::default()
+    });
+    let state_batches = Vec::from_iter(merged.state_batches());
+    let has_changed = merged.start != start || state_batches != step.state_batches;
+    (step.start, step.state_batches) = (Some(merged.start), state_batches);
+    has_changed
+}
+
+/// Replaces the queue's progress with `state`, if that is given. The messages that are unfinished in
+/// `later` are unfinished afterwards in either case. Both are results of [`export`].
 ///
 /// # Errors
 /// Returns the reason why the caller must try again.
@@ -172,7 +220,8 @@ pub async fn import(
     image: &MetadataImage,
     partition: &Partition,
     queue: &Queue,
-    state: &[u8],
+    state: Option<&[u8]>,
+    later: Option<&[u8]>,
 ) -> Result<(), String> {
     let (log, group) = (partition.log(), queue.resource.clone());
     // The progress is read before the mode. A queue that opens after a failover has then changed
@@ -186,15 +235,23 @@ pub async fn import(
         let proposal = partition.propose_share(&change);
         proposal.await.map_err(|error| error.to_string())
     };
-    if state.is_empty() {
+    if state.is_some_and(<[u8]>::is_empty) {
         if current.is_some() {
             propose(ShareChange::Delete { group, follows }).await?;
         }
         return Ok(());
     }
-    let ShareChange::Advance { step, .. } = ShareChange::from_bytes(state)? else {
-        return Err("the progress is malformed".to_owned());
+    let current = current.filter(|current| is_own(current, queue));
+    let mut step = match (state, &current) {
+        (Some(state), _) => decode(state)?,
+        (None, Some(current)) => portable(current, subscription_id(queue) != 0),
+        (None, None) => return Ok(()),
     };
+    let later = later.filter(|it| !it.is_empty()).map(decode).transpose()?;
+    let has_reopened = later.is_some_and(|later| reopen(&mut step, &later));
+    if state.is_none() && !has_reopened {
+        return Ok(());
+    }
     let start = step.start.unwrap_or(0);
     // The progress must not pass the end of the log, because new messages would get the offsets of
     // finished ones after a failover.
@@ -206,7 +263,7 @@ pub async fn import(
     {
         return Err("the progress is ahead of the mirror".to_owned());
     }
-    let current = match current.filter(|current| is_own(current, queue)) {
+    let current = match current {
         Some(current) => current,
         None => {
             let group = group.clone();

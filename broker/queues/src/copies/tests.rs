@@ -57,6 +57,25 @@ fn progress() -> impl Strategy<Value = ShareProgress> {
 
 proptest! {
     #[test]
+    fn a_message_stays_finished_only_if_the_later_state_agrees(earlier in progress(), later in progress()) {
+        let states = |step: &ShareStep| {
+            let mut progress = ShareProgress::default();
+            progress.advance(step);
+            Vec::from_iter((0..16).map(|offset| progress.state_of(offset)))
+        };
+        let (mut step, later) = (portable(&earlier, true), portable(&later, true));
+        let before = states(&step);
+        let expected = before.iter().zip(states(&later)).map(|(old, new)| match old {
+            ShareState::Done => new,
+            _ => old.clone(),
+        });
+        let expected = Vec::from_iter(expected);
+        prop_assert_eq!(reopen(&mut step, &later), expected != before);
+        prop_assert_eq!(states(&step), expected);
+        prop_assert!(!reopen(&mut step, &later));
+    }
+
+    #[test]
     fn one_step_makes_any_progress_a_copy_without_leases(source in progress(), mut standby in progress()) {
         standby.advance(&replacement(&standby, portable(&source, true), 4));
         prop_assert_eq!(encode(portable(&standby, true)), encode(portable(&source, true)));

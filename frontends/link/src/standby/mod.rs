@@ -29,13 +29,13 @@ use barrier::{Barrier, Passage};
 use definitions::DefinitionSync;
 pub use definitions::{deleted_topics, protected_marks};
 use keyed::{KeyedChanges, KeyedSync};
+use progress::ProgressChanges;
 use removals::{Ids, Removals};
 use saved::Saver;
 use std::time::Duration;
 use tidelog_ops::link::{call, request};
 use tidelog_proto_link::{
-    Action, Definition, DefinitionsRequest, Link, LinkRequest, Missing, QueueProgress, Scope,
-    TopicStatus,
+    Action, Definition, DefinitionsRequest, Link, LinkRequest, Missing, Scope, TopicStatus,
 };
 use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
@@ -67,7 +67,7 @@ struct Snapshot {
     /// When its first part was requested.
     taken_ms: i64,
     documents: Vec<Definition>,
-    progress: [Vec<QueueProgress>; 2],
+    progress: ProgressChanges,
     keyed: KeyedChanges,
     removals: Ids,
     barrier: Barrier,
@@ -183,8 +183,15 @@ impl StateSync {
                     ))
                 })?;
             }
-            Passage::Blocked(names) => removals.blocking = names,
+            Passage::Blocked(names) => {
+                // The dead letters of these mirrors may have been redriven since the snapshot.
+                let (peer, topology) = context.source(link).await?;
+                let present = progress::read(context, &peer, &topology, false).await?;
+                progress::write(context, &present.reopenings).await?;
+                removals.blocking = names;
+            }
             Passage::Reached => {
+                progress::write(context, &snapshot.progress.reopenings).await?;
                 removals.released = snapshot.removals.clone();
                 return Ok(true);
             }
@@ -212,9 +219,7 @@ impl StateSync {
         };
         ensure!(context.host.is_controller(), "the controller has changed");
         definitions::copy_documents(context, link, &snapshot.documents).await?;
-        for states in &snapshot.progress {
-            progress::write(context, states).await?;
-        }
+        progress::write(context, &snapshot.progress.states).await?;
         self.keyed.write(context, &snapshot.keyed).await?;
         context.report(&link.name, |report| {
             report.findings.state_synced_ms = snapshot.taken_ms

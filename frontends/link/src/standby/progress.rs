@@ -1,12 +1,16 @@
 //! Copies the progress of queues, and the deleted entries of streams. The leaders of both clusters list
 //! digests, and only the states that differ are read and written.
+//!
+//! A redrive can *reopen* a finished message and then finish its dead letter, without writing a record for
+//! which the barrier would wait. The queues are read and written one by one, so the standby could count
+//! both as finished. It therefore finishes a message only if a second read agrees, and reopens the messages
+//! of all queues before it finishes any.
 
 use crate::context::Context;
 use crate::error::{Error, Result, ensure};
 use crate::peer::{Peer, Topology};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use tidelog_broker_api::link::LocalTopic;
 use tidelog_client::{Destination, TopicPartition};
 use tidelog_ops::link::{request, send};
 use tidelog_proto_link::{Action, LinkRequest, QueueProgress};
@@ -17,7 +21,16 @@ const REQUEST_BYTES: usize = 4 << 20;
 
 /// By queue, topic and partition, the listing of the leader, and that broker. Without a leader it has
 /// no digest.
-type Listed = BTreeMap<(String, String, i32), (QueueProgress, i32)>;
+type Listed = BTreeMap<Key, (QueueProgress, i32)>;
+type Key = (String, String, i32);
+
+fn key(progress: &QueueProgress) -> Key {
+    (
+        progress.group.clone(),
+        progress.topic.clone(),
+        progress.partition,
+    )
+}
 
 async fn exchange(
     (peer, broker): (&Peer, i32),
@@ -47,11 +60,7 @@ async fn list(peer: &Peer, brokers: Vec<i32>) -> Result<Listed> {
     let (mut listed, mut counts) = (Listed::new(), BTreeMap::<_, usize>::new());
     for (broker, response) in brokers.iter().zip(join_all(requests).await) {
         for progress in response? {
-            let key = (
-                progress.group.clone(),
-                progress.topic.clone(),
-                progress.partition,
-            );
+            let key = key(&progress);
             *counts.entry(key.clone()).or_default() += 1;
             if progress.digest.is_some() || !listed.contains_key(&key) {
                 listed.insert(key, (progress, *broker));
@@ -86,45 +95,61 @@ fn check_leaders(listed: &Listed, topology: &Topology) -> Result<()> {
     Ok(())
 }
 
-/// Whether a redrive can make the queue's finished messages ready again, instead of appending copies. The
-/// copy of such a queue's progress must never be older than that of the dead-letter queue, or both would
-/// count the message as finished.
-fn takes_originals_back(context: &Context, progress: &QueueProgress) -> bool {
-    let removes_finished = |topic: LocalTopic| {
-        let policy = topic.settings.get("cleanup.policy");
-        policy.is_some_and(|it| it.contains("consumed"))
-    };
-    !progress.group.is_empty()
-        && !context
-            .host
-            .topic(&progress.topic)
-            .is_some_and(removes_finished)
+/// The imports that give this cluster the source's progress.
+#[derive(Default)]
+pub struct ProgressChanges {
+    /// These only reopen messages, and must be written before anything else finishes or removes one.
+    pub reopenings: Vec<QueueProgress>,
+    pub states: Vec<QueueProgress>,
 }
 
-/// The states of the source that this cluster does not have, in the order in which they must be written.
+/// Reads the states of the source that this cluster does not have.
 pub async fn read(
     context: &Context,
     source: &Peer,
     topology: &Topology,
     is_last: bool,
-) -> Result<[Vec<QueueProgress>; 2]> {
+) -> Result<ProgressChanges> {
     let local = context.peer(None).await?;
     let own_leaders = local.topology(None).await?.leaders();
     let own = list(&local, Vec::from_iter(own_leaders)).await?;
-    let listed = list(source, Vec::from_iter(topology.leaders())).await?;
-    if is_last {
-        check_leaders(&listed, topology)?;
+    let read_once = |known: Listed| async move {
+        let listed = list(source, Vec::from_iter(topology.leaders())).await?;
+        if is_last {
+            check_leaders(&listed, topology)?;
+        }
+        read_changed(source, listed, &known).await
+    };
+    read_twice(own, read_once).await
+}
+
+/// `read_once` returns the states of the source that differ from a listing.
+async fn read_twice<F: Future<Output = Result<Vec<QueueProgress>>>>(
+    mut own: Listed,
+    mut read_once: impl FnMut(Listed) -> F,
+) -> Result<ProgressChanges> {
+    let states = read_once(own.clone()).await?;
+    if states.is_empty() {
+        return Ok(ProgressChanges::default());
     }
-    let (mut later, earlier): (Listed, Listed) = listed
-        .into_iter()
-        .partition(|(_, (it, _))| takes_originals_back(context, it));
-    let older = read_changed(source, earlier, &own).await?;
-    if !older.is_empty() && !later.is_empty() {
-        let mut again = list(source, Vec::from_iter(topology.leaders())).await?;
-        again.retain(|key, _| later.contains_key(key));
-        later = again;
+    let mut states = BTreeMap::from_iter(states.into_iter().map(|it| (key(&it), it)));
+    // A queue that has changed may since have returned to this cluster's state.
+    own.retain(|key, _| !states.contains_key(key));
+    let mut reopenings = read_once(own).await?;
+    reopenings.retain(|it| !it.group.is_empty());
+    for later in &mut reopenings {
+        later.later_state = later.state.take();
+        if let Some(first) = states.get_mut(&key(later))
+            && first.original_id == later.original_id
+            && first.state != later.later_state
+        {
+            first.later_state = later.later_state.clone();
+        }
     }
-    Ok([read_changed(source, later, &own).await?, older])
+    Ok(ProgressChanges {
+        reopenings,
+        states: states.into_values().collect(),
+    })
 }
 
 async fn read_changed(source: &Peer, listed: Listed, own: &Listed) -> Result<Vec<QueueProgress>> {
@@ -186,7 +211,8 @@ pub async fn write(context: &Context, states: &[QueueProgress]) -> Result<()> {
                 && part.len() < REQUEST_PARTITIONS
                 && let Some(progress) = rest.pop()
             {
-                bytes += progress.state.as_ref().map_or(0, |state| state.len());
+                let states = progress.state.iter().chain(&progress.later_state);
+                bytes += states.map(|state| state.len()).sum::<usize>();
                 part.push(progress);
             }
             let imported = exchange((&local, broker), Action::ImportProgress, part).await;
@@ -196,4 +222,85 @@ pub async fn write(context: &Context, states: &[QueueProgress]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::future::ready;
+
+    /// Whether a queue has finished a message, and whether its dead-letter queue has.
+    type Finished = [bool; 2];
+    /// The states of the source while a message becomes a dead letter and is redriven.
+    const HISTORY: [Finished; 4] = [[false, false], [true, false], [false, false], [false, true]];
+    const ORDERS: [[usize; 2]; 2] = [[0, 1], [1, 0]];
+
+    fn listing(queue: usize, finished: Finished) -> QueueProgress {
+        QueueProgress {
+            group: queue.to_string(),
+            digest: Some(finished[queue].into()),
+            ..QueueProgress::default()
+        }
+    }
+
+    /// Reads the queues in `order`, each at the next of these positions in the history.
+    fn read_at(times: [usize; 4], order: [usize; 2], standby: Finished) -> ProgressChanges {
+        let own = order
+            .map(|queue| listing(queue, standby))
+            .map(|it| (key(&it), (it, 1)));
+        let mut times = times.into_iter();
+        let read_once = |known: Listed| {
+            let changed = order.into_iter().filter_map(|queue| {
+                let source = HISTORY[times.next().unwrap()];
+                let listed = listing(queue, source);
+                let is_known = known.get(&key(&listed)).is_some_and(|it| it.0 == listed);
+                let state = Some(vec![u8::from(source[queue])].into());
+                (!is_known).then_some(QueueProgress { state, ..listed })
+            });
+            ready(Ok(Vec::from_iter(changed)))
+        };
+        read_twice(own.into(), read_once)
+            .now_or_never()
+            .unwrap()
+            .unwrap()
+    }
+
+    /// Returns each state of the standby in which a failover could find it.
+    fn write_in(
+        order: [usize; 2],
+        changes: &ProgressChanges,
+        mut standby: Finished,
+    ) -> Vec<Finished> {
+        let mut all = vec![standby];
+        for imports in [&changes.reopenings, &changes.states] {
+            for queue in order {
+                if let Some(import) = imports.iter().find(|it| it.group == queue.to_string()) {
+                    standby[queue] = import
+                        .state
+                        .as_ref()
+                        .map_or(standby[queue], |it| it[0] == 1)
+                        && import.later_state.as_ref().is_none_or(|it| it[0] == 1);
+                    all.push(standby);
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn no_order_of_reads_and_writes_finishes_both_a_redriven_message_and_its_dead_letter() {
+        let schedules = (0..1 << 10).map(|bits: usize| [0, 2, 4, 6, 8].map(|at| (bits >> at) % 4));
+        for [copied, times @ ..] in schedules.filter(|it| it.is_sorted()) {
+            for (reads, writes) in ORDERS.into_iter().flat_map(|a| ORDERS.map(|b| (a, b))) {
+                let changes = read_at(times, reads, HISTORY[copied]);
+                let states = write_in(writes, &changes, HISTORY[copied]);
+                let case = (copied, times, reads, writes);
+                assert!(!states.contains(&[true, true]), "{case:?}");
+                if times[0] == times[3] {
+                    assert_eq!(states.last(), Some(&HISTORY[times[0]]), "{case:?}");
+                }
+            }
+        }
+    }
 }
