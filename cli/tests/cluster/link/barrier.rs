@@ -185,10 +185,20 @@ async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_fai
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
 async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> Result<()> {
-    let ([mut east, west], mut client) = with_copied_message("dead").await?;
+    let ([mut east, mut west], mut client) = with_copied_message("dead").await?;
     run(&west, "topic create dead")?;
+    west.broker_mut(1).kill()?;
     client.declare("dead", &[]).await?;
+    // Neither the first fetch nor the last records have the dead letter.
+    client
+        .publish("dead", &vec!["x".repeat(100_000); 60])
+        .await?;
+    client.until_count("dead", 60).await?;
     reject_only_message(&mut client, "jobs").await?;
+    client.until_count("dead", 61).await?;
+    client.publish("dead", &["published"; 200]).await?;
+    client.until_count("dead", 261).await?;
+    west.start_all().await?;
     wait_for_warning(&west, "is not copied until topic dead is").await?;
 
     east.broker_mut(1).kill()?;

@@ -2,12 +2,13 @@
 
 use super::moved::{Content, inspect};
 use super::progress::queues;
+use super::search::{Outcome, Search};
 use crate::context::Context;
 use crate::coverage;
-use crate::error::{Result, ensure};
-use crate::peer::{EARLIEST, Peer, Topology, partitions};
+use crate::error::Result;
+use crate::peer::{Peer, Topology, partitions};
 use crate::sync::selection::new_mirror;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tidelog_client::TopicPartition;
 use tidelog_proto_link::{Failure, Link, Mirror, Missing, PartitionStatus, Scope, TopicStatus};
@@ -16,13 +17,13 @@ use tokio::time::Instant;
 /// After this many renewals, only deleted records that have moved from a queue cause another one.
 /// Short-lived topics, and the retention of topics that are not queues, would otherwise stop all progress.
 const BLIND_RENEWALS_MAX: u32 = 3;
-/// This many of its last offsets show whether a partition receives dead letters.
-const SAMPLE_OFFSETS: i64 = 100;
 
 pub struct Barrier {
     began: Instant,
     topics: Vec<Target>,
     renewals: u32,
+    /// The barrier must move to the present ends, which can take several attempts.
+    is_outdated: bool,
 }
 
 /// A topic of the source.
@@ -39,6 +40,8 @@ pub enum Passage {
     Waiting,
     /// The link cannot copy this topic, to which messages have moved.
     Held(String),
+    /// The link cannot copy this topic, and does not know yet whether messages have moved there.
+    Searching(String),
     /// Only recreated topics are left. The old mirrors of these names must be deleted next.
     Blocked(BTreeSet<String>),
     Reached,
@@ -70,12 +73,8 @@ impl Target {
             .filter(|it| it.mirror.source_topic_id == self.mirror.source_topic_id)
     }
 
-    /// The offsets below the barrier that each partition lacks, or the last `count_max` of them.
-    fn uncopied(
-        &self,
-        copy: Option<&TopicStatus>,
-        count_max: i64,
-    ) -> Vec<(TopicPartition, Range<i64>)> {
+    /// The offsets below the barrier that each partition lacks.
+    fn uncopied(&self, copy: Option<&TopicStatus>) -> Vec<(TopicPartition, Range<i64>)> {
         let all = partitions(&self.mirror.topic, 0..self.ends.len());
         Vec::from_iter(all.into_iter().zip(&self.ends).map(|(partition, end)| {
             let log = copy.and_then(|it| {
@@ -83,7 +82,7 @@ impl Target {
                     .iter()
                     .find(|log| log.index == partition.partition)
             });
-            let start = log.map_or(0, |log| log.end_offset).max(end - count_max);
+            let start = log.map_or(0, |log| log.end_offset);
             (partition, start..*end)
         }))
     }
@@ -94,7 +93,7 @@ impl Target {
         match source.source_of(&self.mirror) {
             Some(_) => skipped(copy) > self.skipped,
             None => self
-                .uncopied(copy, 1)
+                .uncopied(copy)
                 .iter()
                 .any(|(_, range)| !range.is_empty()),
         }
@@ -126,6 +125,7 @@ impl Barrier {
             began,
             topics: topics.into_iter().zip(ends).map(target).collect(),
             renewals,
+            is_outdated: false,
         };
         if renewals >= BLIND_RENEWALS_MAX {
             Box::pin(barrier.inspect_uncopied((&source, &topology), local)).await?;
@@ -142,7 +142,7 @@ impl Barrier {
         let ranges = self
             .topics
             .iter()
-            .flat_map(|it| it.uncopied(it.copy(local), i64::MAX));
+            .flat_map(|it| it.uncopied(it.copy(local)));
         let ranges = Vec::from_iter(ranges);
         let contents = inspect((source, topology), ranges).await?;
         let with_queue = BTreeSet::from_iter(queues(source, topology).await?.into_values());
@@ -161,54 +161,32 @@ impl Barrier {
         Ok(())
     }
 
-    /// Returns one of the `stopped` topics whose last records include dead letters.
-    async fn inspect_stopped(
-        &mut self,
-        (source, topology): (&Peer, &Topology),
+    /// The offsets below the barrier that the `stopped` topics may lack.
+    fn stopped_ranges(
+        &self,
+        local: &[TopicStatus],
         stopped: &BTreeSet<String>,
-    ) -> Result<Option<String>> {
-        let mut targets = Vec::from_iter(
-            self.topics
-                .iter_mut()
-                .filter(|it| stopped.contains(&it.mirror.topic)),
-        );
-        if !targets.iter().any(|it| it.has_moved_messages) {
-            // The end of a mirror that has diverged says nothing about its records.
-            let mut ranges = Vec::from_iter(
-                targets
-                    .iter()
-                    .flat_map(|it| it.uncopied(None, SAMPLE_OFFSETS)),
-            );
-            let all = Vec::from_iter(ranges.iter().map(|(partition, _)| partition.clone()));
-            let mut starts = source.offsets_of(topology, all, EARLIEST).await;
-            for (partition, range) in &mut ranges {
-                range.start = range.start.max(starts.take(partition)?);
-            }
-            let mut contents = inspect((source, topology), ranges.clone()).await?;
-            // One response may not have had space for all, but it always has a first batch.
-            ranges.retain(|(_, range)| !range.is_empty());
-            for (partition, range) in ranges {
-                let name = partition.topic.to_string();
-                if contents.get(&name) == Some(&Content::Unknown) {
-                    let last = inspect(
-                        (source, topology),
-                        vec![(partition, range.end - 1..range.end)],
-                    )
-                    .await?;
-                    ensure!(
-                        last[&name] != Content::Unknown,
-                        "cannot read the end of topic {name} in the source"
-                    );
-                    contents.extend(last.into_iter().filter(|(_, it)| *it == Content::Moved));
-                }
-            }
-            for target in &mut targets {
-                target.has_moved_messages =
-                    contents.get(&target.mirror.topic) == Some(&Content::Moved);
-            }
+    ) -> BTreeMap<TopicPartition, Range<i64>> {
+        let targets = self
+            .topics
+            .iter()
+            .filter(|it| stopped.contains(&it.mirror.topic));
+        let ranges = targets.flat_map(|target| {
+            // The end of a mirror that has failed says nothing about its records.
+            target.uncopied(
+                target
+                    .copy(local)
+                    .filter(|it| it.mirror.failure() == Failure::None),
+            )
+        });
+        ranges.filter(|(_, range)| !range.is_empty()).collect()
+    }
+
+    /// The deletion of this topic moves the barrier from now on.
+    fn depend_on(&mut self, name: &str) {
+        for target in &mut self.topics {
+            target.has_moved_messages |= target.mirror.topic == name;
         }
-        let found = targets.iter().find(|it| it.has_moved_messages);
-        Ok(found.map(|it| it.mirror.topic.clone()))
     }
 
     /// Whether any of these topics had records when the barrier was set.
@@ -227,6 +205,7 @@ impl Barrier {
         context: &Context,
         link: &Link,
         (local, source): (&[TopicStatus], &Topology),
+        search: &mut Search,
         is_last: bool,
     ) -> Result<Passage> {
         let Some(Remainder { recreated, stopped }) =
@@ -245,15 +224,28 @@ impl Barrier {
                     source.source_of(&target.mirror).is_some() && context.host.is_queue(name, name);
                 self.renewals < BLIND_RENEWALS_MAX || target.has_moved_messages || is_gap_in_queue
             });
-        if needs_renewal {
+        if needs_renewal || self.is_outdated {
             *self = Barrier::at_ends(context, link, local, self.renewals.saturating_add(1)).await?;
             return Ok(Passage::Waiting);
         }
         // A promotion gets this far without a topic only if it is forced.
-        if !stopped.is_empty() && !is_last {
+        if !is_last {
             let peer = context.peer(Some(&link.source)).await?;
-            if let Some(name) = Box::pin(self.inspect_stopped((&peer, source), &stopped)).await? {
-                return Ok(Passage::Held(name));
+            let ranges = self.stopped_ranges(local, &stopped);
+            match Box::pin(search.resume((&peer, source), &ranges)).await? {
+                Outcome::Published => {}
+                Outcome::Unfinished(name) => {
+                    self.depend_on(&name);
+                    return Ok(Passage::Searching(name));
+                }
+                Outcome::Moved(name) => {
+                    self.depend_on(&name);
+                    return Ok(Passage::Held(name));
+                }
+                Outcome::Deleted(name) => {
+                    self.is_outdated = true;
+                    return Ok(Passage::Searching(name));
+                }
             }
         }
         Ok(match recreated.is_empty() {

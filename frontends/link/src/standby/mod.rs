@@ -5,8 +5,9 @@
 //! applied only when the mirrors have every record that the source had after it was taken: otherwise
 //! a failover would give new records offsets that count as finished, or lose a dead letter whose
 //! original counts as finished. The `removals` of queues and mirrors wait in the same way. `barrier`
-//! reports when the records are there, and `moved` which records it cannot do without. A mirror that must
-//! be deleted earlier has its messages `saved`, by a `transfer`. `export` is the source's side.
+//! reports when the records are there, and `moved` which records it cannot do without. It has to `search`
+//! the topics that cannot be copied for those. A mirror that must be deleted earlier has its messages
+//! `saved`, by a `transfer`. `export` is the source's side.
 
 mod barrier;
 mod definitions;
@@ -17,6 +18,7 @@ mod moved;
 mod progress;
 mod removals;
 pub mod saved;
+mod search;
 mod transfer;
 
 use crate::context::{Context, Warnings};
@@ -32,6 +34,7 @@ use keyed::{KeyedChanges, KeyedSync};
 use progress::ProgressChanges;
 use removals::{Ids, Removals};
 use saved::Saver;
+use search::Search;
 use std::time::Duration;
 use tidelog_ops::link::{call, request};
 use tidelog_proto_link::{
@@ -79,6 +82,7 @@ pub struct StateSync {
     definitions: DefinitionSync,
     keyed: KeyedSync,
     saver: Saver,
+    search: Search,
     snapshot: Option<Snapshot>,
     due: Option<Instant>,
     failures: Failures,
@@ -164,10 +168,13 @@ impl StateSync {
         };
         match snapshot
             .barrier
-            .passage(context, link, (local, source), is_last)
+            .passage(context, link, (local, source), &mut self.search, is_last)
             .await?
         {
             Passage::Waiting => {}
+            Passage::Searching(name) => {
+                self.warnings.insert(format!("the queues' progress waits while the link searches topic {name}, which it cannot copy, for dead letters"));
+            }
             Passage::Held(name) => {
                 self.warnings.insert(format!("the queues' progress is not copied until topic {name} is, because that has dead letters"));
             }

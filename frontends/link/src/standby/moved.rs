@@ -33,31 +33,53 @@ pub enum Content {
     Moved,
 }
 
-fn content(mut records: Bytes, range: &Range<i64>) -> Content {
+/// Also returns the offset below which the range has only published messages.
+fn content(mut records: Bytes, range: &Range<i64>) -> (Content, i64) {
+    let mut next = range.start;
     while let Ok(Some((header, batch))) = split_batch(&mut records) {
-        let mut has_moved = false;
+        let mut moved = None;
         let read = for_each_record(&batch, |record| {
-            has_moved = range.contains(&record.offset)
+            let has_moved = range.contains(&record.offset)
                 && HEADERS
                     .iter()
                     .any(|name| record.last_header(name).is_some());
+            moved = has_moved.then_some(record.offset);
             !has_moved
         });
-        match read {
-            Err(_) => break,
-            Ok(()) if has_moved => return Content::Moved,
-            Ok(()) if header.last_offset() + 1 >= range.end => return Content::Published,
-            Ok(()) => {}
+        match (read, moved) {
+            (Err(_), _) => break,
+            (Ok(()), Some(offset)) => return (Content::Moved, offset),
+            (Ok(()), None) => next = next.max(header.last_offset() + 1),
+        }
+        if next >= range.end {
+            return (Content::Published, range.end);
         }
     }
-    Content::Unknown
+    (Content::Unknown, next)
 }
 
 /// Returns the content by topic, without the topics whose ranges are empty.
 pub async fn inspect(
+    source: (&Peer, &Topology),
+    ranges: Vec<(TopicPartition, Range<i64>)>,
+) -> Result<BTreeMap<String, Content>> {
+    let mut by_topic = BTreeMap::new();
+    for (partition, (content, _)) in read(source, ranges, 0).await? {
+        let known = by_topic
+            .entry(partition.topic.to_string())
+            .or_insert(content);
+        *known = content.max(*known);
+    }
+    Ok(by_topic)
+}
+
+/// Sends one fetch to each broker. For each range that is not empty, returns its content and the offset
+/// below which it has only published messages.
+pub async fn read(
     (source, topology): (&Peer, &Topology),
     mut ranges: Vec<(TopicPartition, Range<i64>)>,
-) -> Result<BTreeMap<String, Content>> {
+    wait_ms: i32,
+) -> Result<Vec<(TopicPartition, (Content, i64))>> {
     ranges.retain(|(_, range)| !range.is_empty());
     // A backlog must not fill the response before the few records of a short-lived queue.
     ranges.sort_by_key(|(_, range)| range.end - range.start);
@@ -76,22 +98,25 @@ pub async fn inspect(
         });
         ranges.push(range);
     }
-    let mut by_topic = BTreeMap::new();
+    let mut all = Vec::new();
     for (positions, ranges) in by_broker.into_values() {
-        let responses = fetch(source, &positions, FETCH_BYTES, 0).await?;
+        let responses = fetch(source, &positions, FETCH_BYTES, wait_ms).await?;
         let contents = blocking(move || {
             Vec::from_iter(responses.into_iter().zip(ranges).map(|(fetched, range)| {
-                fetched.map_or(Content::Unknown, |it| content(it.records, &range))
+                fetched.map_or((Content::Unknown, range.start), |it| {
+                    content(it.records, &range)
+                })
             }))
         });
         let contents = contents.await?;
-        for (position, content) in positions.iter().zip(contents) {
-            let name = position.query.partition.topic.to_string();
-            let known = by_topic.entry(name).or_insert(content);
-            *known = content.max(*known);
-        }
+        all.extend(
+            positions
+                .into_iter()
+                .map(|it| it.query.partition)
+                .zip(contents),
+        );
     }
-    Ok(by_topic)
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -108,10 +133,10 @@ mod tests {
             }
             let records = batch.finish();
             for (range, expected) in [
-                (0..1, Content::Published),
-                (0..9, Content::Moved),
-                (2..3, Content::Published),
-                (2..4, Content::Unknown),
+                (0..1, (Content::Published, 1)),
+                (0..9, (Content::Moved, 1)),
+                (2..3, (Content::Published, 3)),
+                (2..4, (Content::Unknown, 3)),
             ] {
                 assert_eq!(content(records.clone(), &range), expected, "{range:?}");
             }
