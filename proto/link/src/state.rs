@@ -84,11 +84,14 @@ pub struct SavedTopic {
 impl SavedTopic {
     /// Any use of a topic with this prefix needs Alter on the cluster.
     pub const PREFIX: &str = "__link-saved-";
+    const NAME_LENGTH_MAX: usize = 249;
 
-    /// The name of the topic that has the messages.
+    /// The name of the topic that has the messages. It ends with as much of the mirror's name as fits,
+    /// because a backup does not have the link's record.
     pub fn name(&self) -> String {
         let hash = crate::digest([&self.topic_id[..]]);
-        format!("{}{hash:016x}", Self::PREFIX)
+        let name = format!("{}{hash:016x}-{}", Self::PREFIX, self.topic);
+        name.chars().take(Self::NAME_LENGTH_MAX).collect()
     }
 }
 

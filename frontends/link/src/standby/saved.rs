@@ -242,7 +242,7 @@ pub async fn release(context: &Context, link: &Link, removals: &mut Removals) ->
 /// Describes where the messages are after a failover.
 pub fn notice(saved: &SavedTopic) -> String {
     format!(
-        "topic {} has the unfinished messages of the deleted topic {}; the link moves them to the queue of that name, unless you delete them",
+        "topic {} has the unfinished messages of the deleted topic {}; the link moves them to the queue of that name if there is one, and otherwise they stay there for you to read or delete",
         saved.name(),
         saved.topic
     )
