@@ -30,6 +30,7 @@ SUITES = [
     ],
     ["raft::"],
 ]
+# A fault can make a test loop. Builds have no limit, because the first one compiles the dependencies.
 LIMIT_SECONDS = 900
 
 
@@ -58,7 +59,7 @@ def cargo(*arguments: str) -> subprocess.CompletedProcess[str]:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=LIMIT_SECONDS,
+        timeout=None if "--no-run" in arguments else LIMIT_SECONDS,
         check=False,
     )
 
