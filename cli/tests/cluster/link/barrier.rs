@@ -292,22 +292,9 @@ async fn short_lived_and_recreated_queues_do_not_stop_the_progress() -> Result<(
     same(amqp(&west).await?.count("jobs").await?, 0)
 }
 
-async fn exchange_progress(
-    cluster: &Cluster,
-    action: link::Action,
-    progress: Vec<link::QueueProgress>,
-) -> Result<Vec<link::QueueProgress>> {
-    let request = link::LinkRequest {
-        progress,
-        ..link::request(action, "")
-    };
-    Ok(link::call(&admin(cluster).await?, &request).await?.progress)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn a_failover_in_the_middle_of_the_copy_of_a_redrive_only_repeats_the_message() -> Result<()>
-{
+async fn a_redriven_message_is_reopened_before_its_dead_letter_is_removed() -> Result<()> {
     let [mut east, mut west] =
         Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     for command in [
@@ -325,22 +312,24 @@ async fn a_failover_in_the_middle_of_the_copy_of_a_redrive_only_repeats_the_mess
     run(&west, "link create l --source c0 --everything")?;
     wait_until_complete(&west).await?;
     west.broker_mut(1).kill()?;
-    run(&east, "queue redrive jobs --execute")?;
-    let listed = exchange_progress(&east, link::Action::ExportProgress, Vec::new()).await?;
-    let mut reopenings = exchange_progress(&east, link::Action::ExportProgress, listed).await?;
-    for progress in &mut reopenings {
-        progress.later_state = progress.state.take();
+    for command in [
+        "queue redrive jobs --execute",
+        "queue delete dead",
+        "topic delete dead",
+        "topic create dead --partitions 2",
+    ] {
+        run(&east, command)?;
     }
-    east.broker_mut(1).kill()?;
-
-    // The test makes the first half of the controller's writes.
     west.start_all().await?;
-    exchange_progress(&west, link::Action::ImportProgress, reopenings).await?;
+    // The rest of the progress follows a round later.
+    wait_for_link(&west, "the successor", |link| {
+        link["mirrors"][0]["partitions"][1].is_object()
+    })
+    .await?;
+
+    east.broker_mut(1).kill()?;
     report(&west, "link failover l")?;
     let mut client = amqp(&west).await?;
-    for queue in ["jobs", "dead"] {
-        client.until_count(queue, 1).await?;
-        same(client.drain(queue).await?, ["redriven"])?;
-    }
-    Ok(())
+    client.until_count("jobs", 1).await?;
+    same(client.drain("jobs").await?, ["redriven"])
 }
