@@ -16,6 +16,7 @@ async fn consumers_receive_and_settle_messages() -> Result<()> {
         a_global_prefetch_limits_the_channel,
         a_global_prefetch_holds_back_consumers_without_acknowledgements,
         returned_messages_keep_their_position,
+        a_closing_channel_does_not_take_its_own_returns,
         more_than_a_window_arrives_without_acknowledgements,
         the_largest_message_arrives,
         one_consumer_is_active,
@@ -161,6 +162,32 @@ async fn the_highest_consumer_priority_is_served_first(cluster: &Cluster) -> Res
         ..without_acknowledgements("ranked")
     };
     refused(low.call(exclusive).await, "403")
+}
+
+async fn a_closing_channel_does_not_take_its_own_returns(cluster: &Cluster) -> Result<()> {
+    let mut waiting = with_queue(cluster, "handed-over", &[]).await?;
+    waiting
+        .consume("handed-over", &[("x-priority", "-1")])
+        .await?;
+    // The consumers of a channel close concurrently, so one round would prove little.
+    for _ in 0..20 {
+        let mut closing = connect(cluster, 1).await?;
+        closing
+            .consume("handed-over", &[("x-priority", "1")])
+            .await?;
+        closing.prefetch(1, false).await?;
+        let idle = BasicConsume {
+            queue: "handed-over".to_owned(),
+            consumer_tag: "idle".to_owned(),
+            ..Default::default()
+        };
+        closing.call(idle).await?;
+        closing.publish("handed-over", &["1", "2", "3"]).await?;
+        same(closing.bodies(3).await?, ["1", "2", "3"])?;
+        closing.close().await?;
+        same(waiting.bodies(3).await?, ["1", "2", "3"])?;
+    }
+    Ok(())
 }
 
 pub(super) async fn until_deleted(client: &mut Client, queue: &str) -> Result<()> {

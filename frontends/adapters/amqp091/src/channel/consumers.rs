@@ -10,7 +10,7 @@ use crate::budgets::Window;
 use crate::error::precondition;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::catalog::{Queue, QueueId};
@@ -373,6 +373,24 @@ impl Consumers {
 
     pub fn stop_granting(&mut self) {
         self.is_closing = true;
+    }
+
+    /// Closes the consumers that hold no deliveries of a queue of which another consumer holds
+    /// some. They could otherwise take the first messages that [`Consumers::close`] returns, and
+    /// the later ones would reach other channels before those.
+    pub async fn close_idle(&mut self) {
+        self.flush();
+        let holders = self.by_token.values().filter(|s| s.held > 0);
+        let queues: BTreeSet<QueueId> = holders.map(|s| s.queue.id).collect();
+        let mut closed = Vec::new();
+        self.by_token.retain(|_, subscription| {
+            let is_idle = subscription.held == 0 && queues.contains(&subscription.queue.id);
+            if is_idle {
+                closed.push(subscription.consumer.close_after(BTreeSet::new()));
+            }
+            !is_idle
+        });
+        join_all(closed).await;
     }
 
     /// Closes all consumers, which returns the deliveries that they hold to their queues.

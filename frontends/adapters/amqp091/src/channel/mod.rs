@@ -380,6 +380,7 @@ impl Channel {
                 self.written();
             }
         }
+        self.consumers.close_idle().await;
         while let Ok((token, event)) = self.consumer_events.try_recv() {
             if let ConsumerEvent::Deliveries(deliveries) = event {
                 self.consumers.return_unsent(token, &deliveries);
