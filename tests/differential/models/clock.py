@@ -43,5 +43,7 @@ class Clock:
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "NO_FAKE_STAT": "1",
+            # Queues would otherwise take a step for a correction, and move their deadlines with it.
+            "TIDELOG_TEST_STEPPED_CLOCK": "1",
             "TZ": "UTC",
         }

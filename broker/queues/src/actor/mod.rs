@@ -26,7 +26,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use receivers::Receivers;
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 use tidelog_broker_cluster::partitions::find::LocalReplica;
 use tidelog_broker_cluster::rpc::{Push, QueueCall, QueueReply};
@@ -55,6 +55,10 @@ const TICK: Duration = Duration::from_secs(5);
 const IDLE_TICKS_MAX: u32 = 12;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(20);
 const DELETE_RETRY: Duration = Duration::from_secs(1);
+
+/// Whether a test steps the wall clock to let time pass, so that a jump is not a correction.
+static IS_CLOCK_STEPPED: LazyLock<bool> =
+    LazyLock::new(|| std::env::var_os("TIDELOG_TEST_STEPPED_CLOCK").is_some());
 
 /// An action that runs once the changes of an iteration are committed.
 pub type Effect = Box<dyn FnOnce() + Send>;
@@ -311,7 +315,7 @@ impl Actor {
         let (now, now_ms) = (Instant::now(), now_ms());
         let (before, before_ms) = std::mem::replace(&mut self.clocks, (now, now_ms));
         let jump_ms = now_ms - before_ms - (now - before).as_millis() as i64;
-        if jump_ms.abs() > tidelog_storage::log::CLOCK_SKEW_MAX_MS {
+        if jump_ms.abs() > tidelog_storage::log::CLOCK_SKEW_MAX_MS && !*IS_CLOCK_STEPPED {
             self.engine.note_clock_jump(jump_ms);
         }
         now_ms
