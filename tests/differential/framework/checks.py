@@ -64,6 +64,11 @@ class Checks:
             short = self._shrink(script, outcome.mismatch, shrink_seconds)
             repeated = self._comparison().confirmed(short)
             if repeated.mismatch:
+                # Shrinking can lead from a rare difference to an unrelated one.
+                first = outcome.mismatch.describe(self.suite.reference)
+                if first != repeated.mismatch.describe(self.suite.reference):
+                    step = outcome.mismatch.index + 1
+                    notes += [f"Before shrinking, after step {step}:", *first]
                 script, outcome = short, repeated
             else:
                 notes.append("The script is not shrunk: the difference is not regular.")

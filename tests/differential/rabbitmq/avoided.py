@@ -210,7 +210,12 @@ def commits_beyond_a_limit(outline: Outline) -> bool:
     )
 
 
+def sets_an_empty_policy(outline: Outline) -> bool:
+    return any(not step["definition"] for step in outline.steps("policy"))
+
+
 AVOIDED = (
+    sets_an_empty_policy,
     expires_at_once_behind_older_messages,
     commits_beyond_a_limit,
     consumes_with_a_global_prefetch,

@@ -80,6 +80,7 @@ DIFFERENCES = (
             publish("q0", "m2"),
         ],
     ),
+    Difference("empty-policy", [policy("q0")]),
     Difference("declare-without-type", [quorum("q0"), declare("q0")]),
     Difference(
         "exclusive-single-active",
