@@ -6,7 +6,7 @@ Inputs are written with librdkafka and results are read with kcat, so no check r
 from collections import Counter, defaultdict
 from typing import ClassVar
 
-from clusters import WORK
+from clusters import WORK, Kafka
 from records import read
 from report import expect
 
@@ -40,6 +40,13 @@ class Claim:
     def lines(self):
         return [line for lines in self.printed() for line in lines]
 
+    def copies(self, stored: int) -> int:
+        """How often an input that is stored `stored` times must be processed.
+
+        After a failover of Kafka, librdkafka can write a batch again under a new producer epoch.
+        """
+        return max(stored, 1) if isinstance(self.cluster, Kafka) else 1
+
     def check(self, count):
         pass
 
@@ -58,11 +65,15 @@ class ExactlyOnce(Claim):
     def doubles(self):
         return Counter(map(int, read(self.cluster, "doubles", "%s")))
 
+    def expected(self, count: int) -> Counter[int]:
+        stored = Counter(map(int, read(self.cluster, "numbers", "%s")))
+        return Counter({2 * n: self.copies(stored[n]) for n in range(count)})
+
     def missing(self, count):
-        return set(range(0, 2 * count, 2)) - set(self.doubles())
+        return set(self.expected(count) - self.doubles())
 
     def check(self, count):
-        expect_none("duplicates", self.doubles() - Counter(range(0, 2 * count, 2)))
+        expect_none("duplicates", self.doubles() - self.expected(count))
 
 
 class AtLeastOnce(Claim):
@@ -165,7 +176,12 @@ class Saga(Claim):
             found[order].append(event)
         for order in map(self.order, range(0, count, self.EVERY)):
             last = ["out-of-stock", "refunded"] if "rare" in order else ["reserved"]
-            yield order, found[order], ["ordered", "paid", *last]
+            # The events of an order's copies interleave.
+            sagas = [[] for _ in range(self.copies(found[order].count("ordered")))]
+            for event in found[order]:
+                next((s for s in sagas if event not in s), sagas[-1]).append(event)
+            for saga in sagas:
+                yield order, saga, ["ordered", "paid", *last]
 
     def missing(self, count):
         return {

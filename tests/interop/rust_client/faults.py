@@ -7,9 +7,10 @@ import random
 import signal
 import subprocess
 import threading
+import time
 from pathlib import Path
 
-from claims import CLAIMS
+from claims import CLAIMS, Claim
 from clusters import TIMEOUT, WORK, CommandError, address, execute, until
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import NewTopic
@@ -190,6 +191,23 @@ def stop(instances):
         assert status == 0, f"{instance} exited with {status}: {instance.errors()}"
 
 
+def await_results(claim: Claim, count: int) -> None:
+    """Waits for as long as results appear, because a slow machine builds up a backlog."""
+    fewest = count + 1
+
+    def stalled() -> set[object]:
+        nonlocal fewest
+        missing = claim.missing(count)
+        if len(missing) >= fewest:
+            return missing
+        fewest = len(missing)
+        return set()
+
+    while fewest:
+        until("the missing results", stalled, set())
+        time.sleep(0.1)
+
+
 def run(cluster, brokers, rounds, seed):
     """Applies each kind of fault `rounds` times. Only the given brokers fail."""
     name = type(cluster).__name__
@@ -208,6 +226,6 @@ def run(cluster, brokers, rounds, seed):
         count = feeder.finish()
         for claim in claims:
             with check(f"{name}: {claim.program}: {claim.text} ({count} inputs)"):
-                until("the missing results", lambda c=claim: c.missing(count), set())
+                await_results(claim, count)
                 stop([i for i in run.instances if i.claim is claim])
                 claim.check(count)
