@@ -210,6 +210,28 @@ async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> R
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
+async fn a_busy_queue_that_cannot_be_copied_does_not_stop_the_progress() -> Result<()> {
+    let ([east, west], mut client) = with_copied_message("dead").await?;
+    run(&west, "topic create busy")?;
+    client.declare("busy", &[]).await?;
+    run(&east, "topic alter busy --config retention.consumed.ms=0")?;
+    let (source, standby) = (admin(&east).await?, admin(&west).await?);
+    wait::until("the progress", RECOVERY_TIMEOUT * 2, async || {
+        client.publish("busy", &["published"]).await?;
+        client.drain("busy").await?;
+        let first = vec![("busy".to_owned(), 0, StartPosition::Earliest)];
+        if source.offsets(first).await?[0].2 > 0 {
+            client.drain("jobs").await?;
+        }
+        let progress = standby.share_group_progress("jobs").await?;
+        let mut partitions = progress.into_values().flatten();
+        Ok(partitions.any(|it| it.start == Some(2)).then_some(()))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
 async fn a_message_that_moves_through_many_deleted_queues_survives_a_failover() -> Result<()> {
     // The message's history has an entry for each name, and must fit into a frame.
     let hop = |number: u32| format!("hop{}", number % 16);

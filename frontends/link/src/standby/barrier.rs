@@ -17,6 +17,9 @@ use tokio::time::Instant;
 /// After this many renewals, only deleted records that have moved from a queue cause another one.
 /// Short-lived topics, and the retention of topics that are not queues, would otherwise stop all progress.
 const BLIND_RENEWALS_MAX: u32 = 3;
+/// In one round. With a short retention, the first search misses records below the barrier, and the second
+/// one those that have arrived since it was set. Only the third one has nothing but new records to read.
+const SEARCHES_MAX: u32 = 3;
 
 pub struct Barrier {
     began: Instant,
@@ -224,34 +227,64 @@ impl Barrier {
                     source.source_of(&target.mirror).is_some() && context.host.is_queue(name, name);
                 self.renewals < BLIND_RENEWALS_MAX || target.has_moved_messages || is_gap_in_queue
             });
-        if needs_renewal || self.is_outdated {
-            *self = Barrier::at_ends(context, link, local, self.renewals.saturating_add(1)).await?;
+        if needs_renewal {
+            self.renew(context, link, local).await?;
             return Ok(Passage::Waiting);
         }
         // A promotion gets this far without a topic only if it is forced.
         if !is_last {
-            let peer = context.peer(Some(&link.source)).await?;
-            let ranges = self.stopped_ranges(local, &stopped);
-            match Box::pin(search.resume((&peer, source), &ranges)).await? {
-                Outcome::Published => {}
-                Outcome::Unfinished(name) => {
-                    self.depend_on(&name);
-                    return Ok(Passage::Searching(name));
-                }
-                Outcome::Moved(name) => {
-                    self.depend_on(&name);
-                    return Ok(Passage::Held(name));
-                }
-                Outcome::Deleted(name) => {
-                    self.is_outdated = true;
-                    return Ok(Passage::Searching(name));
-                }
+            let searched = self.search_stopped(context, link, (local, source), search, &stopped);
+            if let Some(obstacle) = Box::pin(searched).await? {
+                return Ok(obstacle);
             }
         }
         Ok(match recreated.is_empty() {
             true => Passage::Reached,
             false => Passage::Blocked(recreated),
         })
+    }
+
+    async fn renew(&mut self, context: &Context, link: &Link, local: &[TopicStatus]) -> Result<()> {
+        *self = Barrier::at_ends(context, link, local, self.renewals.saturating_add(1)).await?;
+        Ok(())
+    }
+
+    /// Returns `None` if the `stopped` topics neither hold nor move the barrier. After a move they are
+    /// searched again at once, because the source may delete their new records before the next round.
+    async fn search_stopped(
+        &mut self,
+        context: &Context,
+        link: &Link,
+        (local, source): (&[TopicStatus], &Topology),
+        search: &mut Search,
+        stopped: &BTreeSet<String>,
+    ) -> Result<Option<Passage>> {
+        let peer = context.peer(Some(&link.source)).await?;
+        let mut obstacle = None;
+        for _ in 0..SEARCHES_MAX {
+            if self.is_outdated {
+                self.renew(context, link, local).await?;
+                // The mirrors have only reached the previous ends.
+                obstacle = Some(Passage::Waiting);
+            }
+            let ranges = self.stopped_ranges(local, stopped);
+            match search.resume((&peer, source), &ranges).await? {
+                Outcome::Published => break,
+                Outcome::Unfinished(name) => {
+                    self.depend_on(&name);
+                    return Ok(Some(Passage::Searching(name)));
+                }
+                Outcome::Moved(name) => {
+                    self.depend_on(&name);
+                    return Ok(Some(Passage::Held(name)));
+                }
+                Outcome::Deleted(name) => {
+                    self.is_outdated = true;
+                    obstacle = Some(Passage::Searching(name));
+                }
+            }
+        }
+        Ok(obstacle)
     }
 
     /// Returns `None` while a topic has not reached the barrier. One that the source has deleted since, or
