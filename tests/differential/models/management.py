@@ -1,6 +1,7 @@
 """Tidelog's management API. The drivers use it to set up and to wait, and never give its responses to a model."""
 
 import base64
+import contextlib
 import http.client
 import json
 from typing import Any
@@ -13,6 +14,8 @@ HEADERS = {
     "Authorization": "Basic " + base64.b64encode(b"guest:guest").decode(),
     "Content-Type": "application/json",
 }
+# A listener without SASL accepts any signature.
+SIGNATURE = {"Authorization": "SharedAccessSignature sr=any&sig=any&se=0&skn=any"}
 
 
 class Management:
@@ -20,6 +23,7 @@ class Management:
 
     def __init__(self, broker: Broker, namespace: str) -> None:
         self.port = broker.port("amqp-management")
+        self.service_bus_port = broker.port("amqp")
         self.namespace = quote(namespace, safe="")
 
     def wake(self, queue: str) -> int:
@@ -36,9 +40,20 @@ class Management:
         if report["skipped"]:
             raise RuntimeError(f"the import has skipped {report['skipped']}")
 
-    def delete(self, kind: str, name: str) -> None:
-        """`kind` is `queues` or `exchanges`."""
-        self._request("DELETE", f"{kind}/{self.namespace}/{name}")
+    def delete_entity(self, path: str) -> None:
+        """Deletes a queue or a topic of Service Bus, which only its own administration API may do."""
+        connection = http.client.HTTPConnection(
+            HOST, self.service_bus_port, TIMEOUT_SECONDS
+        )
+        with contextlib.closing(connection):
+            connection.request(
+                "DELETE", f"/{path}?api-version=2021-05", None, SIGNATURE
+            )
+            response = connection.getresponse()
+            if response.status != http.client.OK:
+                raise RuntimeError(
+                    f"DELETE {path}: {response.status} {response.read()!r}"
+                )
 
     def _request(self, method: str, path: str, body: object = None) -> Any:
         connection = http.client.HTTPConnection(HOST, self.port, TIMEOUT_SECONDS)

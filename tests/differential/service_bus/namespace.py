@@ -1,4 +1,4 @@
-"""Creates, wakes and deletes a script's entities through Tidelog's management API."""
+"""Creates, wakes and deletes a script's entities."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -54,7 +54,7 @@ class Namespace:
         return self.management.wake(self._queue(name))
 
     def delete(self) -> None:
+        """Subscriptions and dead-letter queues are deleted with their parents."""
         for name in reversed(self.model.entities):
-            self.management.delete("queues", self._queue(name))
-        for name in self.model.topics:
-            self.management.delete("exchanges", self.path(name))
+            if "/" not in name:
+                self.management.delete_entity(self.path(name))
