@@ -65,8 +65,9 @@ class Updates(Installation):
         self.install({"image": {"tag": "previous"}}, chart)
         self.wait_ready()
         self.start_load()
-        # The previous image must accept the settings of this chart.
-        self.roll(self.upgrade)
+        # The previous image must accept the settings of this chart. The annotation replaces the Pods even if both
+        # charts render the same template.
+        self.roll(lambda: self.upgrade("podAnnotations.chart=current"))
         self.roll(lambda: self.upgrade("image.tag=0.1.0"))
         self.tidelog(f"cluster feature set metadata.version {PREVIOUS_VERSION + 1}")
         self.replace_volume(0)
