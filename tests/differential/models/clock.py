@@ -44,6 +44,6 @@ class Clock:
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "NO_FAKE_STAT": "1",
             # Queues would otherwise take a step for a correction, and move their deadlines with it.
-            "TIDELOG_TEST_STEPPED_CLOCK": "1",
+            "TEST_TIDELOG_STEPPED_CLOCK": "1",
             "TZ": "UTC",
         }

@@ -57,8 +57,9 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(20);
 const DELETE_RETRY: Duration = Duration::from_secs(1);
 
 /// Whether a test steps the wall clock to let time pass, so that a jump is not a correction.
+/// `tidelog dev --temporary` would hide a variable that begins with `TIDELOG_`.
 static IS_CLOCK_STEPPED: LazyLock<bool> =
-    LazyLock::new(|| std::env::var_os("TIDELOG_TEST_STEPPED_CLOCK").is_some());
+    LazyLock::new(|| std::env::var_os("TEST_TIDELOG_STEPPED_CLOCK").is_some());
 
 /// An action that runs once the changes of an iteration are committed.
 pub type Effect = Box<dyn FnOnce() + Send>;
