@@ -6,13 +6,13 @@ use super::api::supported::find;
 use super::api::table::Api;
 use super::audit;
 use super::connection::Clients;
+use super::heavy;
 use super::throttling::with_quota;
 use super::wire::bounds_check;
 use super::wire::response::{Head, ResponseFuture};
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, StrBytes};
-use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Instant;
 use tidelog_broker_cluster::connections::Connection;
@@ -135,11 +135,8 @@ pub fn start(
         return start_inline(clients, session, connection, request);
     }
     let started = blocking(|| start_inline(clients, session, connection, request))?;
-    let mut response_future = started.response;
-    let response_future =
-        poll_fn(move |context| blocking(|| response_future.as_mut().poll(context)));
     Ok(StartedRequest {
-        response: Box::pin(response_future),
+        response: Box::pin(heavy::run(started.response)),
         ..started
     })
 }

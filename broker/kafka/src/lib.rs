@@ -18,5 +18,6 @@ pub mod connection;
 pub mod dispatch;
 pub mod forwarding;
 mod frame;
+mod heavy;
 mod throttling;
 pub mod wire;
