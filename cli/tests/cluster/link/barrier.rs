@@ -210,15 +210,32 @@ async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> R
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn a_busy_queue_that_cannot_be_copied_does_not_stop_the_progress() -> Result<()> {
-    let ([east, west], mut client) = with_copied_message("dead").await?;
+async fn a_busy_topic_that_cannot_be_copied_does_not_stop_the_progress() -> Result<()> {
+    let mut options = site(1, "shared");
+    let interval = (
+        "log.retention.check.interval.ms".to_owned(),
+        "500".to_owned(),
+    );
+    options.settings.push(interval);
+    let [east, west] = Cluster::start_linked([options, site(1, "shared")]).await?;
+    let mut client = amqp(&east).await?;
+    client.declare("jobs", &[]).await?;
+    client.publish("jobs", &["first", "second"]).await?;
+    client.until_count("jobs", 2).await?;
+    run(&west, "link create l --source c0 --everything")?;
+    wait_until_complete(&west).await?;
     run(&west, "topic create busy")?;
-    client.declare("busy", &[]).await?;
-    run(&east, "topic alter busy --config retention.consumed.ms=0")?;
+    run(
+        &east,
+        "topic create busy --partitions 1 -c retention.ms=1000 -c segment.ms=500",
+    )?;
     let (source, standby) = (admin(&east).await?, admin(&west).await?);
-    wait::until("the progress", RECOVERY_TIMEOUT * 2, async || {
-        client.publish("busy", &["published"]).await?;
-        client.drain("busy").await?;
+    wait::until("the progress", RECOVERY_TIMEOUT, async || {
+        ensure!(
+            write(&east, "busy", Batch::of(&[b"published"]))
+                .await?
+                .is_ok()
+        );
         let first = vec![("busy".to_owned(), 0, StartPosition::Earliest)];
         if source.offsets(first).await?[0].2 > 0 {
             client.drain("jobs").await?;
