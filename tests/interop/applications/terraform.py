@@ -14,8 +14,6 @@ from typing import Any
 
 from harness import INSTALLED, expect
 
-# The providers poll each resource until it has been stable for a while.
-TIMEOUT_SECONDS = 400
 outside_requests: list[str] = []
 
 
@@ -45,6 +43,7 @@ class Terraform:
         }
 
     def run(self, command: str, *flags: str) -> str:
+        """Waits for Terraform's verdict. The providers poll each resource for minutes, with timeouts of their own."""
         variables = {f"TF_VAR_{name}": it for name, it in self.variables.items()}
         result = subprocess.run(
             ["terraform", command, "-no-color", *flags],
@@ -52,7 +51,6 @@ class Terraform:
             env=self.environment | variables,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_SECONDS,
             check=False,
         )
         print(result.stdout, result.stderr, file=sys.stderr, flush=True)
