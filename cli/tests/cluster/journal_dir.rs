@@ -119,6 +119,17 @@ fn recorded_batch(stamp: &Path) -> Result<Option<u64>> {
     Ok(slots.filter_map(|slot| slot["batch"].as_u64()).max())
 }
 
+/// Waits until the stamp in `data_dir` records a batch that a copy of its journal volume lacks. Only
+/// then does the broker refuse that copy. A stamp that is merely newer may record the same batch.
+pub async fn wait_until_outdated(data_dir: &Path, copied_volume: &Path) -> Result<()> {
+    let reached = tidelog_storage::journal::inspect::progress(&copied_volume.join("journal"))?;
+    wait::until("later progress is recorded", RECOVERY_TIMEOUT, async || {
+        let recorded = recorded_batch(&data_dir.join("journal"))?;
+        Ok((recorded > Some(reached.batch)).then_some(()))
+    })
+    .await
+}
+
 async fn start_load(cluster: &Cluster) -> Result<Load> {
     topics::create(cluster, TOPIC, 3, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, 3).await?;
@@ -185,12 +196,8 @@ async fn an_older_volume_is_rebuilt_only_on_an_order() -> Result<()> {
     cluster.broker(3).pause()?;
     copy(&own, &old)?;
     cluster.broker(3).resume()?;
-    let reached = tidelog_storage::journal::inspect::progress(&old.join("journal"))?;
-    wait::until("later progress is recorded", RECOVERY_TIMEOUT, async || {
-        let recorded = recorded_batch(&data.join("journal"))?;
-        Ok((recorded > Some(reached.batch)).then_some(()))
-    })
-    .await?;
+    wait_until_outdated(&data, &old).await?;
+
     cluster.broker_mut(3).kill()?;
 
     fs::rename(&data, &current)?;

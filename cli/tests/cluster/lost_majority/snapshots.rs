@@ -16,6 +16,7 @@ use tidelog_tests::{BrokerId, Cluster, ClusterOptions, dev, group, read, topics,
 use super::{TOPIC, commit, committed, entry, expect_values, force_recover};
 use super::{await_commit_on, refusal, wait_until_healed, write};
 use crate::RECOVERY_TIMEOUT;
+use crate::journal_dir::wait_until_outdated;
 use crate::transactions::wait_until_stable;
 
 const PARTITIONS: i32 = 3;
@@ -134,14 +135,7 @@ async fn take_snapshots(original: &Cluster, copy: &Cluster, load: &Load) -> Resu
     write(original, "single", 10..15).await?;
     commit(original, "billing", "single", 15).await?;
     await_commit_on(original, 2).await?;
-    // Only a later stamp makes the broker refuse the earlier copy of its journal.
-    let stamps = [volume(original), volume(copy)].map(|volume| volume.join("owner"));
-    wait::until(
-        "the journal's progress is recorded",
-        RECOVERY_TIMEOUT,
-        async || Ok((fs::read(&stamps[0])? != fs::read(&stamps[1])?).then_some(())),
-    )
-    .await?;
+    wait_until_outdated(&original.broker(WITH_VOLUME).data_dir, &volume(copy)).await?;
     take(2).await?;
     take(WITH_VOLUME).await
 }
@@ -181,7 +175,8 @@ async fn snapshots_from_different_moments_become_one_history_beside_their_origin
 
     let running = force_recover(&original, 1, "", "--restored --yes");
     ensure!(running.is_err_and(|error| error.to_string().contains("broker 1 is running")));
-    ensure!(refusal(&copy, WITH_VOLUME, "4")?.contains("older copy"));
+    let refused = refusal(&copy, WITH_VOLUME, "4")?;
+    ensure!(refused.contains("older copy"), "{refused}");
     for id in 1..=4 {
         let plan = force_recover(&copy, id, "", "--restored --yes")?;
         ensure!(
