@@ -10,10 +10,11 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, produce, topics, wait};
 use tokio::time::timeout;
 
-use super::await_commit_on;
 use super::{TOPIC, await_log, refusal, start_with_records, wait_until_healed, write};
+use super::{await_commit_on, await_log_after};
 use super::{commit, committed, create_on, entry, expect_values, force_recover, recover_alone};
 use crate::RECOVERY_TIMEOUT;
+use crate::corruption::broker_log_bytes;
 use crate::lost_disk::{checksums, return_disk, start, start_failing, take_disk};
 use crate::reassignment::metadata_voters;
 
@@ -178,8 +179,9 @@ async fn two_survivors_wait_for_each_other_and_continue_with_the_better_log() ->
     await_log(&cluster, 1, "broker 2 does not respond").await?;
     cluster.broker_mut(1).stop().await?;
     force_recover(&cluster, 2, "1,3,4,5", "--yes")?;
+    let logged = broker_log_bytes(cluster.broker(1));
     cluster.start_one(1)?;
-    await_log(&cluster, 1, "the forced recovery is waiting").await?;
+    await_log_after(&cluster, 1, logged, "the forced recovery is waiting").await?;
     ensure!(refusal(&cluster, 2, "1,3,4,5")?.contains("broker 1 is running"));
     force_recover(&cluster, 2, "3,4,5", "--yes")?;
     cluster.restart(2).await?;

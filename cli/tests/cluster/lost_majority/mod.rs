@@ -34,9 +34,19 @@ async fn start_with_records() -> Result<Cluster> {
 }
 
 async fn await_log(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<()> {
+    await_log_after(cluster, id, 0, expected).await
+}
+
+/// Ignores the first `skipped` bytes of the log, which has the output of all runs of the broker.
+async fn await_log_after(
+    cluster: &Cluster,
+    id: BrokerId,
+    skipped: usize,
+    expected: &str,
+) -> Result<()> {
     wait::until(expected, RECOVERY_TIMEOUT, async || {
         let logged = fs::read_to_string(&cluster.broker(id).log_path)?;
-        Ok(logged.contains(expected).then_some(()))
+        Ok(logged[skipped..].contains(expected).then_some(()))
     })
     .await
 }
