@@ -7,24 +7,15 @@ use kafka_protocol::error::ResponseError;
 use serde_json::json;
 use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, Error, OffsetReset, StartPosition};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{BrokerId, Cluster, produce, topics, wait};
+use tidelog_tests::{produce, topics, wait};
 use tokio::time::timeout;
 
 use super::{TOPIC, await_log, refusal, start_with_records, wait_until_healed, write};
-use super::{await_commit_on, await_log_after};
+use super::{await_commit_on, await_controller, await_log_after};
 use super::{commit, committed, create_on, entry, expect_values, force_recover, recover_alone};
 use crate::RECOVERY_TIMEOUT;
 use crate::corruption::broker_log_bytes;
 use crate::lost_disk::{checksums, return_disk, start, start_failing, take_disk};
-use crate::reassignment::metadata_voters;
-
-/// Waits until broker `id` knows a controller, and returns the voters.
-async fn await_controller(cluster: &Cluster, id: BrokerId) -> Result<Vec<i32>> {
-    wait::until("a controller is elected", RECOVERY_TIMEOUT, async || {
-        metadata_voters(cluster, id).await.map(Some)
-    })
-    .await
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]

@@ -21,6 +21,7 @@ use tidelog_tests::{BrokerId, Cluster, dev, produce, read, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
 use super::lost_disk::{start, status};
+use super::reassignment::metadata_voters;
 
 const TOPIC: &str = "orders";
 
@@ -76,6 +77,24 @@ pub fn force_recover(cluster: &Cluster, id: BrokerId, lost: &str, flags: &str) -
 fn refusal(cluster: &Cluster, id: BrokerId, lost: &str) -> Result<String> {
     let result = force_recover(cluster, id, lost, "--yes");
     Ok(result.err().context("the command succeeded")?.to_string())
+}
+
+/// Waits until broker `id` knows a controller, and returns the voters.
+async fn await_controller(cluster: &Cluster, id: BrokerId) -> Result<Vec<i32>> {
+    wait::until("a controller is elected", RECOVERY_TIMEOUT, async || {
+        metadata_voters(cluster, id).await.map(Some)
+    })
+    .await
+}
+
+/// Recovers partitions through broker 1 once the `lost` brokers are suspected, and returns the final
+/// report. Without a controller, the command would succeed too, but only store an order.
+async fn recover_online(cluster: &Cluster, lost: &str) -> Result<Value> {
+    wait::until("the command succeeds", RECOVERY_TIMEOUT, async || {
+        await_controller(cluster, 1).await?;
+        force_recover(cluster, 1, lost, "--yes").map(Some)
+    })
+    .await
 }
 
 /// Stops the only survivor, recovers it, and returns the final report.

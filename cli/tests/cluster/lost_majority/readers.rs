@@ -1,10 +1,9 @@
 //! The broker's own readers keep plain offsets, and must not skip the records that follow a lost tail.
 
 use anyhow::{Result, ensure};
-use tidelog_tests::{Cluster, ClusterOptions, wait};
+use tidelog_tests::{Cluster, ClusterOptions};
 
-use super::force_recover;
-use crate::RECOVERY_TIMEOUT;
+use super::recover_online;
 use crate::amqp::client::Client as AmqpClient;
 use crate::lost_disk::take_disk;
 use crate::mqtt::client::{
@@ -73,10 +72,7 @@ async fn sessions_streams_and_the_registry_go_back_with_their_topics() -> Result
     take_disk(&mut cluster, 4)?;
     take_disk(&mut cluster, 5)?;
     cluster.start_one(3)?;
-    wait::until("the command succeeds", RECOVERY_TIMEOUT, async || {
-        force_recover(&cluster, 1, "4,5", "--yes").map(Some)
-    })
-    .await?;
+    recover_online(&cluster, "4,5").await?;
 
     let mut writer = connect(&cluster, 1, clean("")).await?;
     writer.publish(retained("state", "new")).await?;

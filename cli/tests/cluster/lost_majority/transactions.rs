@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tidelog_tests::txn::TxnProducer;
 use tidelog_tests::{Cluster, read, topics, wait};
 
-use super::{create_on, force_recover, recover_alone, wait_until_healed};
+use super::{create_on, recover_alone, recover_online, wait_until_healed};
 use crate::RECOVERY_TIMEOUT;
 use crate::lost_disk::{start, take_disk};
 use crate::transactions::wait_until_stable;
@@ -75,10 +75,7 @@ async fn an_intact_coordinator_decides_only_what_it_can_attribute() -> Result<()
     take_disk(&mut cluster, 4)?;
     take_disk(&mut cluster, 5)?;
     cluster.start_one(3)?;
-    let report = wait::until("the command succeeds", RECOVERY_TIMEOUT, async || {
-        force_recover(&cluster, 1, "4,5", "--yes").map(Some)
-    });
-    let report = report.await?;
+    let report = recover_online(&cluster, "4,5").await?;
     let expected = ["committed committed", "ongoing aborted", "reused aborted"];
     ensure!(outcomes(&report) == expected, "{report}");
 
@@ -123,10 +120,7 @@ async fn a_coordinator_that_was_set_back_fences_its_producers_in_every_partition
     take_disk(&mut cluster, 4)?;
     take_disk(&mut cluster, 5)?;
     cluster.start_one(3)?;
-    let report = wait::until("the command succeeds", RECOVERY_TIMEOUT, async || {
-        force_recover(&cluster, 1, "4,5", "--yes").map(Some)
-    });
-    let report = report.await?;
+    let report = recover_online(&cluster, "4,5").await?;
     ensure!(
         outcomes(&report) == ["known aborted", "null aborted"],
         "{report}"
