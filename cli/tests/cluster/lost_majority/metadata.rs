@@ -11,7 +11,7 @@ use tidelog_tests::{produce, topics, wait};
 use tokio::time::timeout;
 
 use super::{TOPIC, await_log, refusal, start_with_records, wait_until_healed, write};
-use super::{await_commit_on, await_controller, await_log_after};
+use super::{await_commit_on, await_controller, await_durable, await_log_after};
 use super::{commit, committed, create_on, entry, expect_values, force_recover, recover_alone};
 use crate::RECOVERY_TIMEOUT;
 use crate::corruption::broker_log_bytes;
@@ -25,6 +25,7 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     write(&cluster, "pairs", 0..4).await?;
     commit(&cluster, "billing", TOPIC, 7).await?;
     await_commit_on(&cluster, 1).await?;
+    await_durable(&cluster, 1).await?;
     cluster.broker_mut(1).kill()?;
     write(&cluster, TOPIC, 10..15).await?;
     topics::create(&cluster, "late", 1, 2).await?;

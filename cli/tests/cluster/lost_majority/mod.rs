@@ -15,6 +15,7 @@ use std::ops::Range;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use serde_json::Value;
+use tidelog_tests::broker::http_get;
 use tidelog_tests::group::{self, Committer};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{BrokerId, Cluster, dev, produce, read, topics, wait};
@@ -25,13 +26,27 @@ use super::reassignment::metadata_voters;
 
 const TOPIC: &str = "orders";
 
-/// Three brokers that all have the values 0 to 9.
+/// Three brokers that all have the values 0 to 9 on their disks.
 async fn start_with_records() -> Result<Cluster> {
     let cluster = start(3).await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     write(&cluster, TOPIC, 0..10).await?;
     expect_values(&cluster, TOPIC, &[1, 2, 3], 0..10).await?;
+    for id in 1..=3 {
+        await_durable(&cluster, id).await?;
+    }
     Ok(cluster)
+}
+
+/// Waits until all that broker `id` has served would survive a kill. A replica serves a record once
+/// any majority has it on disk, which may be before its own write.
+async fn await_durable(cluster: &Cluster, id: BrokerId) -> Result<()> {
+    wait::until("the journal has synced", RECOVERY_TIMEOUT, async || {
+        let (_, page) = http_get(cluster.broker(id).http, "/metrics").await?;
+        let is_synced = page.contains("\ntidelog_journal_queued_bytes 0\n");
+        Ok(is_synced.then_some(()))
+    })
+    .await
 }
 
 async fn await_log(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<()> {

@@ -8,7 +8,7 @@ use serde_json::json;
 use tidelog_tests::broker::http_status;
 use tidelog_tests::{Cluster, wait};
 
-use super::{TOPIC, await_log, create_on, entry, expect_values, force_recover};
+use super::{TOPIC, await_durable, await_log, create_on, entry, expect_values, force_recover};
 use super::{recover_alone, start_with_records, write};
 use crate::RECOVERY_TIMEOUT;
 use crate::lost_disk::{start_failing, take_disk};
@@ -77,6 +77,7 @@ async fn a_survivor_waits_for_one_that_has_joined_after_it_stopped() -> Result<(
     create_on(&cluster, "late", "2,3,4").await?;
     write(&cluster, "late", 0..5).await?;
     expect_values(&cluster, "late", &[4], 0..5).await?;
+    await_durable(&cluster, 4).await?;
     kill(&mut cluster, &[4])?;
     take_disk(&mut cluster, 2)?;
     take_disk(&mut cluster, 3)?;

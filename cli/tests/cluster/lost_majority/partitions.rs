@@ -7,8 +7,8 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
 use super::groups::{Groups, await_positions, commit_with_epoch, expect_first_offsets};
+use super::{await_durable, wait_until_healed, write};
 use super::{commit, committed, create_on, entry, expect_values, force_recover};
-use super::{wait_until_healed, write};
 use crate::RECOVERY_TIMEOUT;
 use crate::corruption::{broker_log_bytes, wait_for_failed_exit};
 use crate::lost_disk::{start, status_with_controller, take_disk};
@@ -52,6 +52,7 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
         write(&cluster, topic, 0..10).await?;
     }
     expect_values(&cluster, "behind", &[3], 0..10).await?;
+    await_durable(&cluster, 3).await?;
     cluster.broker_mut(3).kill()?;
     write(&cluster, "behind", 10..15).await?;
     commit(&cluster, "billing", "behind", 15).await?;
