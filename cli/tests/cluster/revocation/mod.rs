@@ -3,7 +3,7 @@
 pub(crate) mod sasl_cluster;
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
@@ -15,6 +15,7 @@ use rcgen::{
 };
 use tidelog_client::{Admin, ClientConfig, Error, NewTopic, Sasl, TlsConfig};
 use tidelog_test_certificates::TestCa;
+use tidelog_tests::cluster::free_port;
 use tidelog_tests::read::topic_name;
 use tidelog_tests::wait;
 use tidelog_tests::wire::Wire;
@@ -131,7 +132,7 @@ async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
     let client_ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
     cluster.cluster.broker_mut(1).kill()?;
     let broker = cluster.broker();
-    let encrypted = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let encrypted = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let keystore = broker.config_path.with_extension("pem");
     fs::write(&keystore, broker_ca.certify("broker")?.keystore())?;
     let listeners = format!(
