@@ -35,7 +35,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -48,6 +48,8 @@ use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::produce::{Produced, produce};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, read, wait};
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::RECOVERY_TIMEOUT;
@@ -450,7 +452,8 @@ async fn tier_topics(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
     Ok(())
 }
 
-async fn check_upgrade(version: u32, fixture: Fixture) -> Result<()> {
+async fn check_upgrade(version: u32) -> Result<()> {
+    let fixture = Fixture::unpack(version)?;
     let (mut cluster, services) = fixture.open().await?;
     let found = level(&cluster, 1, METADATA).await?.0;
     ensure!(
@@ -528,14 +531,16 @@ async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
         (1..NEWEST).all(|version| versions.contains(&version)),
         "fixtures exist only for {versions:?}: run tests/released/make to create the others"
     );
-    // Unpacking blocks the thread, which would use up the deadlines of checks that have begun.
-    let fixtures = versions.iter().map(|version| Fixture::unpack(*version));
-    let fixtures = fixtures.collect::<Result<Vec<_>>>()?;
-    let all = versions.into_iter().zip(fixtures);
-    let all = all.map(|(version, fixture)| async move {
-        let opened = check_upgrade(version, fixture).await;
-        opened.with_context(|| format!("the data directory of metadata.version {version}"))
+    // Commands block, and would use up the deadlines of the other checks, so each has a thread.
+    let checks = versions.into_iter().map(|version| {
+        spawn_blocking(move || {
+            let check = Box::pin(check_upgrade(version));
+            let checked = Handle::current().block_on(check);
+            checked.with_context(|| format!("the data directory of metadata.version {version}"))
+        })
     });
-    try_join_all(all).await?;
+    for checked in join_all(checks).await {
+        checked??;
+    }
     Ok(())
 }
