@@ -170,8 +170,15 @@ impl Node {
     /// Proposes this broker's registration on the ordinary connections of a new data directory.
     /// Returns the command's reply, if it was committed. After a success, call
     /// [`Node::enter_as_registered`].
+    ///
+    /// An initial voter that may still form the cluster proposes nothing, because the first Raft
+    /// request makes it a member. The other seed brokers get no such request before they register.
     #[boxed]
     pub async fn forward_registration(&self, command: Bytes) -> Option<Bytes> {
+        let may_form = self.shared.transport.formation.missing_seeds().is_some();
+        if may_form && self.is_initial_voter() {
+            return None;
+        }
         let proposed = self.try_propose_metadata(command, false).await;
         proposed.ok().map(|(_, reply)| reply)
     }
@@ -203,7 +210,7 @@ impl Node {
             }
         }
         // An initial voter may have voted on another directory before it was ever registered.
-        if reply.generation == 0 && self.metadata.bootstrap_broker().is_none() {
+        if reply.generation == 0 && !self.is_initial_voter() {
             self.metadata.guard.enter(Phase::FIRST_JOIN);
             transport.formation.end();
             return Ok(());

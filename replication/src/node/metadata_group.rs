@@ -140,6 +140,11 @@ impl Node {
         }
     }
 
+    /// Whether this broker is among the lowest ids of its seed brokers, which vote in a new cluster.
+    pub(super) fn is_initial_voter(&self) -> bool {
+        self.metadata.bootstrap_broker().is_some()
+    }
+
     fn is_seed(&self, broker: BrokerId) -> bool {
         self.config.seeds.iter().any(|seed| seed.broker == broker)
     }

@@ -8,7 +8,7 @@ use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::command::{
     Command, Envelope, RegisterBroker, Rejection, Reply,
 };
-use tidelog_replication::{Admission, BrokerId, NewDirectory};
+use tidelog_replication::{Admission, BrokerId};
 use tokio::time::Instant;
 
 /// The interval between checks while no member of a cluster has responded.
@@ -41,10 +41,7 @@ pub async fn await_admission(
         }
         let admission = match sponsors.get(attempt % sponsors.len().max(1)) {
             Some(sponsor) => Some(ask(cluster, *sponsor, registration).await),
-            None => match cluster.node.new_directory() {
-                Some(NewDirectory::AwaitsSeeds(_)) | None => None,
-                Some(_) => register(cluster, registration).await,
-            },
+            None => register(cluster, registration).await,
         };
         match admission {
             None => {
