@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`tasks`] | starts tasks |
 //! | [`host`] | the real or simulated machine |
+//! | [`status`] | derives the broker's status, and says what that permits |
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |
 //! | `copies` | detects that a broker runs on a copy of its data directory |
 //! | `transport` | the connections to each peer, shared by all groups |
@@ -38,6 +39,7 @@ mod rebuild;
 mod registry;
 mod remote_reader;
 mod slices;
+pub mod status;
 pub mod tasks;
 mod transport;
 mod waiters;
@@ -62,6 +64,7 @@ pub use raft::types::entry_kind_name;
 pub use registry::disks::{DiskUse, WriteFault};
 pub use remote_reader::RemoteReader;
 pub use slices::detach_if_small;
+pub use status::{BrokerAction, BrokerStatus};
 pub use tidelog_storage::ids::GroupId;
 pub use transport::relay::{RelayConfig, RelayMetrics, RelayStore};
 pub use transport::roster::{Incarnation, Roster, write_json};
