@@ -193,7 +193,6 @@ impl RunningBroker {
             downtimes: Default::default(),
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
-            registered: watch::Sender::new(false),
             admission_refusal: Default::default(),
             recovery: Default::default(),
             schema_registry: OnceLock::new(),

@@ -54,7 +54,6 @@ pub use file_lock::FileLock;
 pub use group::leaders::LeaderInfo;
 pub use ids::BrokerId;
 pub use ids::METADATA_GROUP;
-pub use node::admission::NewDirectory;
 pub use node::leader_transfer::LeaderTransferError;
 pub use node::membership::{Members, TargetMembers};
 pub use node::quorum::{Quorum, QuorumReplica};

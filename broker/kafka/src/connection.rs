@@ -31,6 +31,7 @@ use tidelog_broker_metadata::background::in_background;
 use tidelog_broker_services::broker::Broker;
 use tidelog_budget::Charge;
 use tidelog_net::{ReadHalf, Stream, WriteHalf};
+use tidelog_replication::BrokerAction;
 use tokio::io::BufReader;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::error::Elapsed;
@@ -76,7 +77,7 @@ pub async fn serve(
         return serve_authenticated(halves, listed(session), connection, clients, stop).await;
     };
     // Clients retry after a closed connection, but treat a failed authentication as final.
-    if !clients.broker.has_caught_up() {
+    if !clients.broker.cluster.permits(BrokerAction::TrustMetadata) {
         session.log_close("the broker has not caught up with the metadata yet");
         return halves.1.send_close_notify().await;
     }

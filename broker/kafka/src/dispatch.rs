@@ -22,6 +22,7 @@ use tidelog_broker_cluster::quotas::RequestUsage;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::traces::RequestTrace;
+use tidelog_replication::BrokerAction;
 
 /// A request whose estimated memory is larger computes for long enough to delay the other
 /// connections of its thread.
@@ -168,7 +169,12 @@ fn start_inline(
         return Err("the broker has not caught up with ACL changes yet".to_owned());
     }
     // The client then asks another broker.
-    if api.key == ApiKey::Metadata as i16 && clients.broker.cluster.node.is_metadata_frozen() {
+    if api.key == ApiKey::Metadata as i16
+        && !clients
+            .broker
+            .cluster
+            .permits(BrokerAction::DescribeCluster)
+    {
         return Err("the broker cannot store changes of the metadata".to_owned());
     }
     let quotas = &clients.broker.quotas;

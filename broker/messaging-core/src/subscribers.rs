@@ -15,6 +15,7 @@ use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::BindingRecord;
 use tidelog_messaging::catalog::{Kind, Queue};
 use tidelog_messaging::{Client, ConsumerOptions, Result, User};
+use tidelog_replication::BrokerAction;
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -81,7 +82,7 @@ async fn run(core: Core) {
         let image = cluster.metadata.load_full();
         let is_controller = cluster.node.metadata_leader() == Some(cluster.id)
             && cluster.node.metadata_is_current()
-            && core.broker.has_caught_up();
+            && core.broker.cluster.permits(BrokerAction::TrustMetadata);
         let acls = &image.access.acls;
         if !is_controller || checked.as_ref().is_some_and(|last| Arc::ptr_eq(last, acls)) {
             continue;

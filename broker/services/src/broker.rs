@@ -31,6 +31,7 @@ use tidelog_broker_queues::QueueManager;
 use tidelog_broker_queues::topic_logs::TopicLogs;
 use tidelog_budget::{Account, Budget};
 use tidelog_messaging::Messaging;
+use tidelog_replication::BrokerAction;
 
 /// Shared by all connections of one broker.
 pub struct Broker {
@@ -89,12 +90,8 @@ impl Broker {
     /// Whether the broker can authorize `principal`. After a start, its ACLs may be stale until it
     /// has caught up with the metadata quorum.
     pub fn can_authorize(&self, principal: &Principal) -> bool {
-        !self.access.is_enabled() || self.has_caught_up() || self.access.is_super_user(principal)
-    }
-
-    /// Whether the broker has caught up with the metadata since it started, and can follow it.
-    /// Otherwise it may still know removed users and old passwords, and lack new ones.
-    pub fn has_caught_up(&self) -> bool {
-        *self.cluster.registered.borrow() && !self.cluster.node.is_metadata_frozen()
+        !self.access.is_enabled()
+            || self.cluster.permits(BrokerAction::TrustMetadata)
+            || self.access.is_super_user(principal)
     }
 }

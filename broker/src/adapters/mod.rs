@@ -18,6 +18,7 @@ use tidelog_broker_metadata::config::Service;
 use tidelog_broker_services::broker::Broker;
 use tidelog_messaging::{Accepted, Session};
 use tidelog_net::Stream;
+use tidelog_replication::BrokerAction;
 use tidelog_replication::tasks;
 use tokio::sync::watch;
 
@@ -134,7 +135,7 @@ impl Adapters {
                 async move {
                     // Clients retry after a closed connection, but treat a refusal as final.
                     let is_ready = match session.listener.sasl {
-                        Some(_) => broker.has_caught_up(),
+                        Some(_) => broker.cluster.permits(BrokerAction::TrustMetadata),
                         None => broker.can_authorize(&session.principal),
                     };
                     if !is_ready {

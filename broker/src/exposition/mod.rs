@@ -15,6 +15,7 @@ mod renamed;
 mod rest;
 mod scalars;
 mod shares;
+mod status;
 #[cfg(test)]
 mod tests;
 mod tls;

@@ -17,6 +17,7 @@ use tidelog_broker_cluster::security::access_keys;
 use tidelog_broker_cluster::security::oauth::TokenValidator;
 use tidelog_broker_metadata::acl::{Operation, Permission, Principal, ResourceType};
 use tidelog_budget::Account;
+use tidelog_replication::BrokerAction;
 use tidelog_replication::BrokerId;
 use tokio::time::sleep;
 
@@ -121,7 +122,9 @@ impl ApiHandle for FrontEnd {
 
     fn unavailable_reason(&self, user: &User) -> Option<&'static str> {
         let broker = self.broker();
-        if !broker.has_caught_up() && !broker.can_authorize(&Principal::named(&user.name)) {
+        if !broker.cluster.permits(BrokerAction::TrustMetadata)
+            && !broker.can_authorize(&Principal::named(&user.name))
+        {
             return Some("this broker has not caught up with the cluster yet");
         }
         broker.audit.rejection_reason()

@@ -20,6 +20,7 @@ use tidelog_broker_metadata::metadata::command::{AlterLinks, Command, Reply};
 use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LINK_CHECKS, FIRST_WITH_STANDBYS};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_link::{Coverage, Link, Mirror, Seal};
+use tidelog_replication::BrokerAction;
 use tidelog_replication::Role;
 use tidelog_replication::tasks;
 use tokio::io::DuplexStream;
@@ -88,7 +89,8 @@ impl LinkHost for FrontEnd {
 
     fn is_controller(&self) -> bool {
         let cluster = self.own_cluster();
-        self.broker().has_caught_up() && cluster.node.metadata_leader() == Some(cluster.id)
+        self.broker().cluster.permits(BrokerAction::TrustMetadata)
+            && cluster.node.metadata_leader() == Some(cluster.id)
     }
 
     fn view(&self) -> LinkView {

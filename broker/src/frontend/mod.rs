@@ -40,6 +40,7 @@ use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::state_topic::StateTopicClient;
 use tidelog_proto_kafka::TopicPartition;
+use tidelog_replication::BrokerAction;
 use tidelog_replication::BrokerId;
 use tidelog_replication::tasks;
 use tokio::io::{DuplexStream, duplex};
@@ -251,7 +252,7 @@ impl BrokerHandle for FrontEnd {
     }
 
     fn can_authenticate(&self) -> bool {
-        self.broker().has_caught_up()
+        self.broker().cluster.permits(BrokerAction::TrustMetadata)
     }
 
     /// Records the attempt in the audit log. A failure is delayed as on a listener, and many failures

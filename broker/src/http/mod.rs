@@ -28,6 +28,7 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::HTTP;
 use tidelog_broker_services::broker::Broker;
+use tidelog_replication::BrokerAction;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -92,7 +93,7 @@ async fn reject_if_halted(
     request: Request,
     next: Next,
 ) -> Response {
-    if broker.cluster.node.halt().is_none() {
+    if broker.cluster.permits(BrokerAction::UseData) {
         return next.run(request).await;
     }
     let text = "this broker has halted; /readyz has the reason\n";
@@ -167,12 +168,20 @@ mod tests {
     use super::*;
     use axum::http::HeaderValue;
 
+    fn ready() -> Health {
+        Health {
+            status: tidelog_replication::BrokerStatus::Serving,
+            reasons: Vec::new(),
+            notes: Vec::new(),
+            partitions: Default::default(),
+        }
+    }
+
     #[test]
     fn the_accept_header_selects_json() {
         let unready = Health {
             reasons: vec!["alone".to_owned()],
-            notes: Vec::new(),
-            ..Health::default()
+            ..ready()
         };
         let mut headers = HeaderMap::new();
         let (status, _, body) = health_response(&unready, &headers);
@@ -182,11 +191,8 @@ mod tests {
         assert_eq!(kind, "application/json");
         assert_eq!(
             body,
-            "{\"notes\":[],\"ready\":false,\"reasons\":[\"alone\"]}\n"
+            "{\"notes\":[],\"ready\":false,\"reasons\":[\"alone\"],\"status\":\"serving\"}\n"
         );
-        assert_eq!(
-            health_response(&Health::default(), &headers).0,
-            StatusCode::OK
-        );
+        assert_eq!(health_response(&ready(), &headers).0, StatusCode::OK);
     }
 }

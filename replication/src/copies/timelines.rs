@@ -190,17 +190,16 @@ impl Timelines {
 
     /// The position that an envelope carries.
     pub fn journal_end(&self) -> u64 {
-        let journal = self.journal.get().filter(|_| self.is_cleared());
+        let journal = self
+            .journal
+            .get()
+            .filter(|_| self.is_cleared.load(Ordering::Acquire));
         journal.map_or(0, end_of)
     }
 
     /// Lets this broker take part, because no reachable peer has objected to its directory.
     pub fn clear(&self) {
         self.is_cleared.store(true, Ordering::Release);
-    }
-
-    pub fn is_cleared(&self) -> bool {
-        self.is_cleared.load(Ordering::Acquire)
     }
 
     /// Records that the journal has not been written for a while.

@@ -9,7 +9,8 @@ use crate::host::Host;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::raft::forced::{ReplicaReport, membership_of};
 use crate::raft::types::{Command, Payload};
-use crate::registry::rebuild_marker::Rebuild;
+use crate::registry::rebuild_marker;
+use crate::status::Facts;
 use crate::transport::history::{self, MetadataRecovery};
 use crate::transport::roster::Roster;
 use crate::transport::{Identity, PeerTls, Timing, Transport};
@@ -28,7 +29,8 @@ pub struct StoredReplicas {
     broker: BrokerId,
     groups: BTreeMap<GroupId, RecoveredGroup>,
     roster: Roster,
-    pub is_rebuilding: bool,
+    /// What the marks in the directory say.
+    pub facts: Facts,
     /// The forced recoveries of the metadata group that the directory has been through.
     pub recoveries: Vec<MetadataRecovery>,
 }
@@ -71,8 +73,11 @@ impl StoredReplicas {
         Ok(StoredReplicas {
             broker,
             groups: recovered.groups,
+            facts: Facts {
+                is_rebuilding: rebuild_marker::exists(data_dir),
+                ..roster.facts()
+            },
             roster,
-            is_rebuilding: Rebuild::of(data_dir).is_active(),
             recoveries: history::read(data_dir).map_err(|error| {
                 let path = data_dir.join(history::FILE_NAME);
                 rejected(format!("cannot read {}: {error}", path.display()))
@@ -105,21 +110,11 @@ impl StoredReplicas {
     /// # Errors
     /// Fails if the replica's state cannot be decoded.
     pub fn report(&self, group: GroupId) -> Result<ReplicaReport, ReplicationError> {
-        let lacks_state = self.is_rebuilding || self.is_replaced();
+        let lacks_state = self.facts.is_rebuilding || self.facts.is_replaced;
         let report = |stored| closed::report(stored, lacks_state).map_err(rejected);
         self.groups
             .get(&group)
             .map_or_else(|| Ok(ReplicaReport::default()), report)
-    }
-
-    /// Whether the directory is marked as replaced by another one, or as declared lost.
-    pub fn is_replaced(&self) -> bool {
-        self.roster.is_replaced
-    }
-
-    /// Whether a peer has reported that it has seen a later state of the directory.
-    pub fn is_older_copy(&self) -> bool {
-        !self.roster.witnesses.is_empty()
     }
 
     /// Checks that the segments in `dir` fit the journal's checkpoint of `group`, if it has one. Blocks

@@ -6,6 +6,7 @@ use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::raft::Raft;
 use crate::registry::{Fitness, NodeShared};
+use crate::status::BrokerAction;
 use crate::tasks;
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -110,7 +111,8 @@ async fn scan(
         shared.filter_groups(|group| !is_leader_alive(shared, group) && !group.has_failed());
     let all_led = without_leader.is_empty();
     for group in without_leader {
-        let has_vote_embargo = group.guard.is_vote_blocked() || !shared.transport.may_take_part();
+        let has_vote_embargo = group.guard.is_vote_blocked()
+            || !shared.transport.status.permits(BrokerAction::TakePart);
         if !has_vote_embargo && !group.may_campaign() {
             continue;
         }

@@ -17,18 +17,6 @@ use std::collections::BTreeMap;
 use std::io;
 use tidelog_proto_peer::peer::admit_reply::Outcome;
 use tidelog_proto_peer::peer::{AdmitReply, Member};
-use tokio::sync::watch;
-
-/// What a new data directory is waiting for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NewDirectory {
-    /// It helps to form a cluster once these seed brokers agree.
-    AwaitsSeeds(Vec<BrokerId>),
-    /// It does not help to form a cluster, and has met none.
-    AwaitsCluster,
-    /// It has met the cluster with this id.
-    AwaitsAdmission(String),
-}
 
 /// A member's response to broker `to`.
 pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission) -> AdmitReply {
@@ -79,21 +67,19 @@ pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission
 }
 
 impl Node {
-    /// `None` once the data directory has helped to form a cluster or has been admitted.
-    pub fn new_directory(&self) -> Option<NewDirectory> {
-        let transport = &self.shared.transport;
-        let cluster = transport.fence.read(|roster| roster.met_cluster.clone());
-        let awaited = match transport.formation.missing_seeds() {
-            Some(seeds) => NewDirectory::AwaitsSeeds(seeds),
-            None if cluster.is_empty() => NewDirectory::AwaitsCluster,
-            None => NewDirectory::AwaitsAdmission(cluster),
-        };
-        transport.formation.is_new().then_some(awaited)
+    /// The other seed brokers that have not agreed to form a cluster with this new data directory.
+    pub fn missing_seeds(&self) -> Vec<BrokerId> {
+        self.shared
+            .transport
+            .formation
+            .missing_seeds()
+            .unwrap_or_default()
     }
 
-    /// Is true while [`Node::new_directory`] is not `None`.
-    pub fn watch_is_new(&self) -> watch::Receiver<bool> {
-        self.shared.transport.formation.watch_is_new()
+    /// The id of the cluster that this new data directory has met; empty if it has met none.
+    pub fn met_cluster(&self) -> String {
+        let fence = &self.shared.transport.fence;
+        fence.read(|roster| roster.met_cluster.clone())
     }
 
     /// The members of a cluster that this new data directory can ask for admission.
@@ -175,8 +161,7 @@ impl Node {
     /// request makes it a member. The other seed brokers get no such request before they register.
     #[boxed]
     pub async fn forward_registration(&self, command: Bytes) -> Option<Bytes> {
-        let may_form = self.shared.transport.formation.missing_seeds().is_some();
-        if may_form && self.is_initial_voter() {
+        if self.facts().may_form && self.is_initial_voter() {
             return None;
         }
         let proposed = self.try_propose_metadata(command, false).await;
@@ -291,7 +276,7 @@ impl Node {
     #[boxed]
     pub async fn check_own_registration(&self, registered: Incarnation) {
         let (transport, own) = (&self.shared.transport, self.incarnation());
-        if registered.generation <= own.generation || transport.formation.is_new() {
+        if registered.generation <= own.generation || transport.status.facts().is_new {
             return;
         }
         if registered.id != own.id {

@@ -8,6 +8,7 @@ use crate::error::ReplicationError;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
+use crate::status::BrokerAction;
 use crate::tasks;
 use crate::transport::{Conflict, Halt, Transport};
 use std::collections::BTreeSet;
@@ -86,6 +87,7 @@ pub(super) fn start(
         let take_part = async {
             await_check(transport).await;
             transport.timelines.clear();
+            transport.status.update(|facts| facts.is_checked = true);
             shared.request_election_check();
             record_taking_part(transport, &metadata).await;
         };
@@ -107,11 +109,11 @@ pub(super) fn start(
 /// Waits until every reachable peer has accepted this process. Never returns if the broker halts.
 async fn await_check(transport: &Transport) {
     let began = Instant::now();
-    while !transport.is_halted() {
+    while transport.status.permits(BrokerAction::UseData) {
         let peers = transport.peers();
         let is_checked = peers.iter().all(|peer| peer.has_been_tried())
             || began.elapsed() >= CHECK_LIMIT
-            || transport.formation.is_new();
+            || transport.status.facts().is_new;
         match peers.iter().find_map(|peer| peer.id_in_use()) {
             None if is_checked => return,
             Some(reason) if began.elapsed() >= ID_IN_USE_LIMIT + 2 * transport.timing.suspicion => {
@@ -130,7 +132,10 @@ async fn await_check(transport: &Transport) {
 
 async fn record_taking_part(transport: &Transport, metadata: &RaftGroup) {
     let has_live_peer = || transport.peers().iter().any(|peer| peer.is_alive());
-    while !(transport.may_take_part() && has_live_peer() && metadata.has_live_majority()) {
+    while !(transport.status.permits(BrokerAction::TakePart)
+        && has_live_peer()
+        && metadata.has_live_majority())
+    {
         sleep_until(transport.next_tick(transport.timing.heartbeat)).await;
     }
     transport.timelines.record_taking_part();
@@ -192,27 +197,16 @@ async fn halt_if_outvoted(transport: &Transport, metadata: &RaftGroup) {
 }
 
 async fn go_offline_after_halt(shared: &NodeShared) {
-    let mut halt = shared.transport.conflicts.watch_halt();
-    if halt.wait_for(Option::is_some).await.is_ok() {
-        for group in shared.groups() {
-            group.go_offline();
-        }
+    shared.transport.status.halted().await;
+    for group in shared.groups() {
+        group.go_offline();
     }
 }
 
 impl Node {
-    /// Whether the peers have had the chance to check this directory, and the broker has not halted.
-    pub fn may_take_part(&self) -> bool {
-        self.shared.transport.may_take_part()
-    }
-
     /// Why this broker takes no part and serves nothing until it is restarted.
-    pub fn halt(&self) -> Option<Halt> {
-        self.shared.transport.conflicts.halt()
-    }
-
-    pub fn watch_halt(&self) -> watch::Receiver<Option<Halt>> {
-        self.shared.transport.conflicts.watch_halt()
+    pub fn halt_cause(&self) -> Option<Halt> {
+        self.shared.transport.conflicts.halt.get().cloned()
     }
 
     /// Whether this directory has been started beside a running broker with its id, and has not taken

@@ -6,7 +6,7 @@ use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::METADATA_GROUP;
 use crate::journal_volume::JOURNAL;
-use crate::registry::rebuild_marker::{self, Rebuild};
+use crate::registry::rebuild_marker;
 use crate::transport::replaced_message;
 use crate::transport::roster::{self, Roster};
 use std::collections::BTreeMap;
@@ -19,7 +19,6 @@ pub struct Directory {
     pub roster: Roster,
     pub journal: Journal,
     pub recovered: BTreeMap<GroupId, RecoveredGroup>,
-    pub rebuild: Rebuild,
     /// It has neither helped to form a cluster nor been admitted to one.
     pub is_new: bool,
     /// The journal has none of the state that the broker may have had.
@@ -42,21 +41,20 @@ impl Directory {
             replica.vote.is_some() || replica.applied.is_some() || !replica.entries.is_empty()
         });
         let has_joined = !config.cluster_id.is_empty() || roster.own.generation > 0;
-        if has_joined && !has_state && !Rebuild::of(&config.data_dir).is_active() {
+        if has_joined && !has_state && !rebuild_marker::exists(&config.data_dir) {
             let marked = mark_missing_journal(config, &roster);
             if marked.is_err() {
                 close(host, &journal).await;
             }
             marked?;
         }
-        let rebuild = Rebuild::of(&config.data_dir);
+        let is_rebuilding = rebuild_marker::exists(&config.data_dir);
         Ok(Directory {
-            is_new: !has_state && !rebuild.is_active(),
-            is_journal_lost: !has_state && rebuild.is_active(),
+            is_new: !has_state && !is_rebuilding,
+            is_journal_lost: !has_state && is_rebuilding,
             roster,
             journal,
             recovered,
-            rebuild,
         })
     }
 }

@@ -38,7 +38,7 @@ pub async fn form_cluster(
     // If all seed brokers have lost their disks, the other brokers of their cluster must reach them
     // first.
     let delay = Duration::from_millis(if config.seeds.len() > 1 { delay_ms } else { 0 });
-    while transport.formation.is_new() && !transport.formation.has_met_cluster() {
+    while transport.status.facts().is_new && !transport.formation.has_met_cluster() {
         let mut seeds = config.seeds.iter();
         if Instant::now() >= transport.started() + delay
             && seeds.all(|seed| transport.is_connected(seed.broker))

@@ -12,6 +12,7 @@ use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::raft::types::*;
 use crate::registry::NodeShared;
 use crate::registry::disks::DiskReport;
+use crate::status::BrokerAction;
 use crate::tasks;
 use crate::transport::{Application, Handler, ReplyTo};
 use std::sync::{Arc, Weak};
@@ -133,7 +134,7 @@ impl Handler for Incoming {
         let Some(handler) = shared.rpc_handler.get() else {
             return to.reject("this broker is still starting");
         };
-        if shared.transport.is_halted() {
+        if !shared.transport.status.permits(BrokerAction::UseData) {
             return to.reject("it has halted because of its history");
         }
         let from = application.from;
@@ -159,10 +160,10 @@ fn dispatch_to_group(
     body: Body,
     to: ReplyTo,
 ) {
-    if !shared.transport.may_take_part() {
+    if !shared.transport.status.permits(BrokerAction::TakePart) {
         return to.reject("the data directory of this broker has not passed its check");
     }
-    if group.id == METADATA_GROUP && shared.transport.formation.is_new() {
+    if group.id == METADATA_GROUP && shared.transport.status.facts().is_new {
         // The first request of a candidate or leader shows that the cluster is being formed.
         let is_forming = matches!(body, Body::Vote(_) | Body::Append(_) | Body::Snapshot(_));
         if !(is_forming && formation::try_found(shared, group)) {

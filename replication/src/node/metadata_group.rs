@@ -222,18 +222,6 @@ impl Node {
         leader.filter(|l| self.shared().transport.is_alive(*l))
     }
 
-    /// Whether this broker cannot follow the current controller, because it cannot store the new term.
-    /// Its metadata then stays as it is until its disk works again.
-    pub fn is_metadata_frozen(&self) -> bool {
-        let shared = self.shared();
-        if !shared.disks.has_faults() || shared.disks.of(self.broker()).can_sync() {
-            return false;
-        }
-        let applied_epoch = leader_epoch(self.metadata_group().machine.applied_term());
-        let announced = shared.leaders.get(METADATA_GROUP);
-        announced.is_some_and(|info| info.leader != self.broker() && info.epoch > applied_epoch)
-    }
-
     /// Whether the local metadata includes everything committed before this process started and
     /// before the current controller was elected. After a restart the metadata is initially that of
     /// the last checkpoint, even under the same controller, and may list deleted topics and removed
@@ -293,7 +281,7 @@ pub fn open_metadata(
         initial_voters,
     };
     let group = start_group(shared, context, METADATA_GROUP, recovered, machine, members)?;
-    if shared.transport.formation.is_new() {
+    if shared.transport.status.facts().is_new {
         group.guard.enter(Phase::New);
     }
     Ok(group)

@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::group::RaftGroup;
+use crate::status::BrokerAction;
 use crate::transport::relay::RelayMetrics;
 use std::sync::atomic::Ordering;
 use tidelog_storage::journal::JournalMetrics;
@@ -46,7 +47,7 @@ pub struct RebuildProgress {
 impl Node {
     /// `None` unless this broker is being rebuilt.
     pub fn rebuild_progress(&self) -> Option<RebuildProgress> {
-        if !self.is_rebuilding() {
+        if !self.facts().is_rebuilding {
             return None;
         }
         let partitions = self.shared.partitions();
@@ -77,7 +78,8 @@ impl Node {
             rebuilding: groups.iter().filter(|g| g.guard.is_lost()).count() as u64,
             conflicts: (transport.conflicts.current().len()
                 + groups.iter().filter(|g| g.has_diverged()).count()
-                + usize::from(transport.is_halted())) as u64,
+                + usize::from(!transport.status.permits(BrokerAction::UseData)))
+                as u64,
             leader_changes: self.shared.leaders.changes(),
             elections: self.shared.elections.load(Ordering::Relaxed),
             peer_bytes_out: transport.bytes_out.load(Ordering::Relaxed),

@@ -9,8 +9,8 @@
 //! recovery.
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
-//! `confirm` confirms leadership. `metadata_group` runs group 0. `in_sync`, `quorum` and `metrics`
-//! report status. `relay` sets up the replication through remote storage.
+//! `confirm` confirms leadership. `metadata_group` runs group 0. `status`, `in_sync`, `quorum` and
+//! `metrics` report on the broker. `relay` sets up the replication through remote storage.
 
 pub mod admission;
 mod confirm;
@@ -31,6 +31,7 @@ mod relay;
 mod replicas;
 pub mod rpc;
 mod start;
+mod status;
 mod write_faults;
 
 use crate::config::{NodeConfig, PeerAddress};

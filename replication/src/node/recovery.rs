@@ -143,7 +143,8 @@ impl Node {
     /// Fails if the stored state cannot be decoded.
     pub fn report(&self, group: GroupId) -> Result<ReplicaReport, ReplicationError> {
         // A directory that was replaced lacks what its successor has acknowledged, like an empty one.
-        let is_rebuilding = self.is_rebuilding() || self.shared.transport.history.was_replaced();
+        let is_rebuilding =
+            self.facts().is_rebuilding || self.shared.transport.history.was_replaced();
         if let Some(open) = self.shared.group(group) {
             return Ok(report_of_open(&open, is_rebuilding));
         }

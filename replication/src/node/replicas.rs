@@ -15,6 +15,7 @@ use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::rebuild;
 use crate::registry::NodeShared;
+use crate::status::BrokerAction;
 use crate::tasks;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -182,11 +183,6 @@ impl Node {
         Ok(partition)
     }
 
-    /// Whether replicas of this broker are being rebuilt from their peers.
-    pub fn is_rebuilding(&self) -> bool {
-        self.shared.rebuild.is_active()
-    }
-
     /// Reports that every replica that the metadata assigns to this broker is open. Ignored until
     /// the metadata itself is rebuilt.
     pub fn mark_all_replicas_open(&self) {
@@ -331,7 +327,7 @@ pub(crate) fn start_group(
     }
     let group = RaftGroup::new(id, log, machine, members, guard, context.clone());
     shared.groups.write().insert(id, group.clone());
-    if shared.transport.is_halted() {
+    if !shared.transport.status.permits(BrokerAction::UseData) {
         group.go_offline();
     }
     Ok(group)

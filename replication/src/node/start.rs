@@ -27,6 +27,7 @@ use crate::rebuild;
 use crate::registry::NodeShared;
 use crate::registry::idle;
 use crate::registry::log_purge;
+use crate::registry::rebuild_marker::Rebuild;
 use crate::tasks;
 use crate::transport::roster::Roster;
 use crate::transport::{AddressSource, Handler, Identity, Timing, Transport, server};
@@ -63,7 +64,6 @@ impl Node {
             roster,
             journal,
             recovered,
-            rebuild,
             is_new,
             is_journal_lost,
         } = Directory::open(&host, &config).await?;
@@ -96,7 +96,7 @@ impl Node {
             &leaders,
             &journal,
             recovered,
-            rebuild,
+            Rebuild::of(&config.data_dir, transport.status.clone()),
             speculative_writes,
         );
         let context = GroupContext {

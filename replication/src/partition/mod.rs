@@ -15,6 +15,7 @@ pub mod repair;
 use crate::boxed;
 use crate::group::RaftGroup;
 use crate::group::offset_prediction::OffsetPrediction;
+use crate::status::BrokerAction;
 use crate::tasks;
 use in_sync::Tracker;
 
@@ -378,7 +379,7 @@ impl Partition {
 
     /// False if the replica's records may belong to another history than the cluster's.
     pub fn may_serve(&self) -> bool {
-        !self.group.has_diverged() && !self.transport.is_halted()
+        !self.group.has_diverged() && self.transport.status.permits(BrokerAction::UseData)
     }
 
     pub fn role(&self) -> Role {

@@ -8,6 +8,7 @@ use crate::group::log_store::GroupLog;
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::journal_volume::{JOURNAL, JournalVolume, damaged_path};
+use crate::status::StatusCell;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -23,29 +24,30 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Whether this broker is being rebuilt.
 pub struct Rebuild {
     marker: PathBuf,
-    active: AtomicBool,
+    status: Arc<StatusCell>,
     /// Every replica that the metadata assigns to this broker has been opened.
     all_open: AtomicBool,
 }
 
 impl Rebuild {
-    pub fn of(data_dir: &Path) -> Rebuild {
-        let marker = data_dir.join(MARKER);
+    /// Continues the rebuild that is marked in `data_dir`, if there is one.
+    pub fn of(data_dir: &Path, status: Arc<StatusCell>) -> Rebuild {
+        status.update(|facts| facts.is_rebuilding = exists(data_dir));
         Rebuild {
-            active: AtomicBool::new(marker.exists()),
-            marker,
+            marker: data_dir.join(MARKER),
+            status,
             all_open: AtomicBool::new(false),
         }
     }
 
     pub fn is_active(&self) -> bool {
-        self.active.load(Ordering::Acquire)
+        self.status.facts().is_rebuilding
     }
 
     /// Begins the rebuild whose marker has just been written.
     pub fn activate(&self) {
         self.all_open.store(false, Ordering::Release);
-        self.active.store(true, Ordering::Release);
+        self.status.update(|facts| facts.is_rebuilding = true);
     }
 
     pub fn set_all_open(&self) {
@@ -78,9 +80,14 @@ impl Rebuild {
         if let Some(dir) = self.marker.parent() {
             File::open(dir)?.sync_all()?;
         }
-        self.active.store(false, Ordering::Release);
+        self.status.update(|facts| facts.is_rebuilding = false);
         Ok(())
     }
+}
+
+/// Whether `data_dir` has the marker.
+pub fn exists(data_dir: &Path) -> bool {
+    data_dir.join(MARKER).exists()
 }
 
 /// Writes the marker durably. `cause` is one or more sentences for an operator who finds the file.
@@ -216,23 +223,23 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (journal, log) = open(dir.path());
         journal.close();
-        assert!(!Rebuild::of(dir.path()).is_active());
+        assert!(!exists(dir.path()));
         begin(dir.path(), None, "file 1 at byte 7").expect("set aside");
         assert!(!dir.path().join("journal").exists());
-        let rebuild = Rebuild::of(dir.path());
+        let rebuild = Rebuild::of(dir.path(), Arc::default());
         let phase = |members| rebuild.phase(METADATA_GROUP, ME, &members, &log);
         assert_eq!(phase(members(&[1], &[1])), Phase::Member);
         assert_eq!(phase(members(&[1, 2, 3], &[1, 2, 3])), Phase::Lost);
         // A broker that joined through a single seed.
         assert_eq!(phase(members(&[2], &[])), Phase::Lost);
         rebuild.end().expect("removed");
-        assert!(!Rebuild::of(dir.path()).is_active());
+        assert!(!exists(dir.path()));
     }
 
     #[test]
     fn the_floor_survives_restarts_and_checkpoints() {
         let dir = tempfile::tempdir().expect("a directory");
-        let rebuild = Rebuild::of(dir.path());
+        let rebuild = Rebuild::of(dir.path(), Arc::default());
         let added = members(&[1, 2, 3], &[]);
         let (journal, log) = open(dir.path());
         assert_eq!(rebuild.phase(PARTITION, ME, &added, &log), Phase::New);

@@ -1,10 +1,11 @@
-//! The peers whose history conflicts with this broker's, and whether this broker has halted.
+//! The peers whose history conflicts with this broker's, and why this broker has halted.
 
 use crate::ids::BrokerId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// A conflict that no handshake has confirmed for this long has ended. A running broker repeats its
@@ -44,7 +45,8 @@ pub struct Conflicts {
     on_rival: Notify,
     /// The peers that have seen a later state of this directory.
     witnesses: Mutex<BTreeSet<BrokerId>>,
-    halt: watch::Sender<Option<Halt>>,
+    /// The first cause for which this broker has halted.
+    pub halt: OnceLock<Halt>,
 }
 
 impl Conflicts {
@@ -110,22 +112,5 @@ impl Conflicts {
 
     pub fn witnesses(&self) -> Vec<BrokerId> {
         self.witnesses.lock().iter().copied().collect()
-    }
-
-    /// Returns false if the broker has halted already, for which the first reason stays.
-    pub(super) fn set_halt(&self, halt: Halt) -> bool {
-        self.halt.send_if_modified(|current| {
-            let is_first = current.is_none();
-            current.get_or_insert(halt);
-            is_first
-        })
-    }
-
-    pub fn halt(&self) -> Option<Halt> {
-        self.halt.borrow().clone()
-    }
-
-    pub fn watch_halt(&self) -> watch::Receiver<Option<Halt>> {
-        self.halt.subscribe()
     }
 }

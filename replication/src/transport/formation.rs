@@ -5,13 +5,14 @@
 //! know. Only if no seed broker has met a cluster can there be no such promises.
 
 use crate::ids::BrokerId;
+use crate::status::StatusCell;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use tokio::sync::watch;
+use std::sync::Arc;
 
 /// The standing of this broker's data directory.
 pub struct Formation {
-    is_new: watch::Sender<bool>,
+    status: Arc<StatusCell>,
     state: Mutex<State>,
 }
 
@@ -39,9 +40,9 @@ pub enum PeerStanding {
 
 impl Formation {
     /// The standing of a directory that is not new.
-    pub fn new() -> Formation {
+    pub fn new(status: Arc<StatusCell>) -> Formation {
         Formation {
-            is_new: watch::Sender::new(false),
+            status,
             state: Mutex::default(),
         }
     }
@@ -49,23 +50,23 @@ impl Formation {
     /// Marks the directory as new. Call before any connection is made. `other_seeds` is `None` if
     /// this broker may not help to form a cluster.
     pub fn begin(&self, other_seeds: Option<BTreeSet<BrokerId>>) {
-        self.state.lock().other_seeds = other_seeds;
-        self.is_new.send_replace(true);
+        let mut state = self.state.lock();
+        state.other_seeds = other_seeds;
+        let may_form = state.missing_seeds().is_some();
+        self.status
+            .update(|facts| (facts.is_new, facts.may_form) = (true, may_form));
     }
 
     /// The directory has been admitted.
     pub fn end(&self) {
-        self.is_new.send_replace(false);
+        self.status.update(|facts| facts.is_new = false);
     }
 
-    pub fn is_new(&self) -> bool {
-        *self.is_new.borrow()
+    fn is_new(&self) -> bool {
+        self.status.facts().is_new
     }
 
-    pub fn watch_is_new(&self) -> watch::Receiver<bool> {
-        self.is_new.subscribe()
-    }
-
+    /// Records that an earlier run has met a cluster. Call before [`Formation::begin`].
     pub fn record_cluster(&self) {
         self.state.lock().has_met_cluster = true;
     }
@@ -89,6 +90,7 @@ impl Formation {
             PeerStanding::Unwilling => {}
             PeerStanding::Member { handles_admission } => {
                 state.has_met_cluster = true;
+                self.status.update(|facts| facts.may_form = false);
                 state.sponsors.extend(handles_admission.then_some(peer));
             }
         }
@@ -131,7 +133,7 @@ mod tests {
     use super::*;
 
     fn new_seed() -> Formation {
-        let formation = Formation::new();
+        let formation = Formation::new(Arc::default());
         formation.begin(Some([BrokerId(2), BrokerId(3)].into()));
         formation.record_peer(BrokerId(2), PeerStanding::Willing);
         formation

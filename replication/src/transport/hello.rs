@@ -60,7 +60,7 @@ fn not_admitted(id: BrokerId) -> HelloRejection {
 impl Transport {
     pub(crate) fn hello(&self) -> wire::Hello {
         // Read first, because an admission sets the other fields before it clears this one.
-        let is_new = self.formation.is_new();
+        let is_new = self.status.facts().is_new;
         wire::Hello {
             broker: self.identity.broker.0,
             incarnation: self.identity.incarnation.to_be_bytes().to_vec().into(),
@@ -210,7 +210,7 @@ impl Transport {
             return Err(not_admitted(id));
         }
         let handles_admission = true;
-        if self.formation.is_new() && standing == (PeerStanding::Member { handles_admission }) {
+        if self.status.facts().is_new && standing == (PeerStanding::Member { handles_admission }) {
             return Err(not_admitted(self.identity.broker));
         }
         let last_generation = self.unregistered.read().get(&id).copied();

@@ -8,6 +8,7 @@
 use super::roster::write_json;
 use crate::ids::BrokerId;
 use crate::raft::forced::ForcedStart;
+use crate::status::StatusCell;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -15,7 +16,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tidelog_proto_peer::peer::{Member, PendingRecovery};
 
 pub const FILE_NAME: &str = "recoveries.json";
@@ -72,8 +74,9 @@ pub enum Lineage {
 /// This broker's part in forced recoveries.
 #[derive(Default)]
 pub struct History {
+    status: Arc<StatusCell>,
     recoveries: Mutex<Vec<MetadataRecovery>>,
-    /// While this is set, the broker accepts no peer.
+    last_restore: AtomicU64,
     pending: Mutex<Option<PendingRecovery>>,
     /// The peer addresses of the survivors that have asked this broker meanwhile.
     askers: Mutex<BTreeMap<i32, String>>,
@@ -82,11 +85,26 @@ pub struct History {
 }
 
 impl History {
+    pub fn new(status: Arc<StatusCell>) -> History {
+        History {
+            status,
+            ..History::default()
+        }
+    }
+
+    /// The position of the latest restore among the recoveries, from 1; 0 if there has been none.
+    pub fn last_restore(&self) -> u64 {
+        self.last_restore.load(Ordering::Acquire)
+    }
+
     pub fn recoveries(&self) -> Vec<MetadataRecovery> {
         self.recoveries.lock().clone()
     }
 
     pub fn set_recoveries(&self, recoveries: Vec<MetadataRecovery>) {
+        let restore = recoveries.iter().rposition(|recovery| recovery.is_restored);
+        let number = restore.map_or(0, |position| position as u64 + 1);
+        self.last_restore.store(number, Ordering::Release);
         *self.recoveries.lock() = recoveries;
     }
 
@@ -100,6 +118,8 @@ impl History {
     }
 
     pub fn set_pending(&self, pending: Option<PendingRecovery>) {
+        self.status
+            .update(|facts| facts.awaits_survivors = pending.is_some());
         *self.pending.lock() = pending;
     }
 

@@ -9,7 +9,6 @@ use super::history::{Lineage, MetadataRecovery};
 use crate::copies::{self, Claim, Contest, Verdict};
 use crate::ids::BrokerId;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tidelog_proto_peer::peer::refused::Kind;
 use tidelog_proto_peer::peer::{Hello, Timeline};
 
@@ -36,7 +35,7 @@ impl Transport {
                 format!("broker {me} is waiting for the other survivors of a forced recovery");
             return Err(HelloRejection::new(Kind::Other, reason));
         }
-        if !hello.is_new && !self.formation.is_new() {
+        if !hello.is_new && !self.status.facts().is_new {
             self.check_recoveries(hello, direction).await?;
             self.check_timelines(hello, direction)?;
         }
@@ -54,7 +53,7 @@ impl Transport {
     }
 
     pub(super) fn halt_reason(&self) -> Option<String> {
-        self.conflicts.halt().map(|halt| self.describe(&halt))
+        self.conflicts.halt.get().map(|halt| self.describe(halt))
     }
 
     fn describe(&self, halt: &Halt) -> String {
@@ -230,21 +229,16 @@ impl Transport {
 
     /// Ends this broker's part in the cluster until it is restarted. It changes nothing on the disk.
     pub fn halt(&self, halt: Halt) {
-        let reason = self.describe(&halt);
-        self.is_halted.store(true, Ordering::SeqCst);
-        if self.conflicts.set_halt(halt) {
+        let halt = self.conflicts.halt.get_or_init(|| halt);
+        let is_first = self.status.update(|facts| match halt {
+            Halt::OlderCopy => facts.is_older_copy = true,
+            Halt::Conflict(_) => facts.has_conflict = true,
+        });
+        if is_first {
+            let reason = self.describe(halt);
             tracing::error!("{reason}; this broker serves nothing; see docs/guides/copies.md");
             self.disconnect(|_| true);
         }
-    }
-
-    pub fn is_halted(&self) -> bool {
-        self.is_halted.load(Ordering::SeqCst)
-    }
-
-    /// Whether this broker's replicas may handle Raft messages and campaign.
-    pub fn may_take_part(&self) -> bool {
-        self.timelines.is_cleared() && !self.is_halted()
     }
 }
 

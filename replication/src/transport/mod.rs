@@ -54,6 +54,7 @@ pub use tls::{PeerKeys, PeerTls};
 use crate::copies::Timelines;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::status::StatusCell;
 use arc_swap::ArcSwap;
 use broker_lease::BrokerLeases;
 use conflicts::Conflicts;
@@ -64,7 +65,7 @@ use interruptions::Interruptions;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 use throttle::Throttle;
 use tidelog_proto_peer::peer::message::Body;
@@ -130,8 +131,7 @@ pub struct Transport {
     pub history: History,
     pub timelines: Arc<Timelines>,
     pub conflicts: Conflicts,
-    /// Whether `conflicts` has a halt, for the path of each message.
-    is_halted: AtomicBool,
+    pub status: Arc<StatusCell>,
     /// Brokers that were unregistered, each with its last generation.
     unregistered: RwLock<BTreeMap<BrokerId, u64>>,
     /// The cluster that this broker's data belongs to; empty until it has joined one.
@@ -162,17 +162,18 @@ impl Transport {
         tls: Option<PeerTls>,
     ) -> Arc<Transport> {
         let started_at = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let status = Arc::<StatusCell>::default();
         Arc::new(Transport {
             leases: BrokerLeases::new(started_at.as_nanos() as u64),
             interruptions: Interruptions::new(&host, timing.heartbeat),
             rejections: Rejections::new(&identity),
             security: PeerSecurity::new(tls),
             fence: Fence::new(identity.incarnation),
-            formation: Formation::new(),
-            history: History::default(),
+            formation: Formation::new(status.clone()),
+            history: History::new(status.clone()),
             timelines: Arc::default(),
             conflicts: Conflicts::default(),
-            is_halted: AtomicBool::new(false),
+            status,
             identity,
             cluster: RwLock::default(),
             required_version: AtomicU32::new(0),

@@ -2,6 +2,7 @@
 //! its own.
 
 use crate::ids::BrokerId;
+use crate::status::Facts;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -112,6 +113,15 @@ impl Roster {
     pub fn clear_marks(&mut self) -> bool {
         let was_older_copy = !std::mem::take(&mut self.witnesses).is_empty();
         std::mem::take(&mut self.is_replaced) || was_older_copy
+    }
+
+    /// What the marks say about the directory before its broker has started.
+    pub fn facts(&self) -> Facts {
+        Facts {
+            is_replaced: self.is_replaced,
+            is_older_copy: !self.witnesses.is_empty(),
+            ..Facts::default()
+        }
     }
 
     pub fn peer(&self, broker: BrokerId) -> Option<Incarnation> {

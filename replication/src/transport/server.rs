@@ -377,7 +377,7 @@ impl Session {
         let accepted = transport.accept_hello(hello, Direction::Incoming).await;
         if accepted.is_ok() {
             transport.learn_addresses(hello, &self.handler);
-        } else if transport.formation.is_new() && transport.formation.sponsors().contains(&id) {
+        } else if transport.status.facts().is_new && transport.formation.sponsors().contains(&id) {
             // A new data directory needs the address of a member that can admit it.
             let address = (AddressSource::Announced, hello.address.as_str());
             transport.add_address(id, address, &self.handler);
@@ -398,7 +398,7 @@ impl Session {
         // Every broker that joins is not admitted at first, and conflicts are logged when found.
         let is_quiet = matches!(kind, Kind::NotAdmitted | Kind::Conflict | Kind::IdInUse);
         // The survivors of a forced recovery begin its history at different moments.
-        let is_recovering = self.transport.history.pending().is_some();
+        let is_recovering = self.transport.status.facts().awaits_survivors;
         if !is_quiet && !is_recovering && rejections.should_log(hello.broker, &reason) {
             match kind {
                 // A running broker may learn of its removal in this way.

@@ -146,7 +146,7 @@ impl Transport {
         handshake.map_err(|reason| {
             let generation = self.fence.read(|roster| roster.own.generation);
             let unregistered = unregistered_notice(self.identity.broker, generation);
-            if reason.contains(&unregistered) && !self.formation.is_new() {
+            if reason.contains(&unregistered) && !self.status.facts().is_new {
                 self.rejections
                     .fail_as_unregistered(&format!("{unregistered} ({address} reports that)"));
             }

@@ -468,7 +468,7 @@ impl Member {
 
     /// Whether a peer has seen a later state of this node's directory.
     pub fn is_older_copy(&self) -> bool {
-        self.node.halt() == Some(tidelog_replication::Halt::OlderCopy)
+        self.node.halt_cause() == Some(tidelog_replication::Halt::OlderCopy)
     }
 
     /// Whether the replica has stopped because its leader has another history.

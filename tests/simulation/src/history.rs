@@ -183,7 +183,7 @@ impl History {
         };
         let (broker, diverged) = (node.broker(), node.diverged_groups());
         let is_expected = |halt: &Halt| *halt == Halt::OlderCopy && copy == Some(broker);
-        let halt = node.halt().filter(|halt| !is_expected(halt));
+        let halt = node.halt_cause().filter(|halt| !is_expected(halt));
         let mut conflicts = node.conflicts();
         conflicts.retain(|conflict| Some(conflict.broker) != copy);
         if halt.is_some() || !conflicts.is_empty() || !diverged.is_empty() {

@@ -36,7 +36,8 @@ impl StartupCatchUp {
     /// The partitions that are still catching up, by name; `None` until the broker has registered and
     /// opened its replicas.
     pub fn pending(&self, cluster: &Cluster) -> Option<Vec<String>> {
-        if !*cluster.registered.borrow() || cluster.opened_index.load(Ordering::Acquire) == 0 {
+        if !cluster.node.facts().is_registered || cluster.opened_index.load(Ordering::Acquire) == 0
+        {
             return None;
         }
         let mut pending = self.pending.lock();

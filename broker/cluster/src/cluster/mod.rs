@@ -24,7 +24,7 @@ use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::downtimes::Downtimes;
 use tidelog_messaging::catalog::BrokerSessionId;
-use tidelog_replication::{BrokerId, Node};
+use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, Node};
 use tidelog_storage::log::RecentCache;
 use tokio::sync::watch;
 
@@ -54,7 +54,6 @@ pub struct Cluster {
     pub downtimes: parking_lot::Mutex<Option<Downtimes>>,
     /// The broker session that this process has started, if any. The cluster may have ended it.
     pub broker_session: tokio::sync::Mutex<Option<BrokerSessionId>>,
-    pub registered: watch::Sender<bool>,
     /// Why the cluster has not admitted this broker's new data directory. It may name topics.
     pub admission_refusal: parking_lot::Mutex<Option<String>>,
     pub recovery: RecoveryProgress,
@@ -67,6 +66,16 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    pub fn status(&self) -> BrokerStatus {
+        self.node
+            .status(self.metadata.load().recoveries.ordered_count())
+    }
+
+    /// Whether the status of this broker permits the action.
+    pub fn permits(&self, action: BrokerAction) -> bool {
+        self.status().permits(action)
+    }
+
     /// The current dynamic settings of this broker and of topics. Load them once per request, after
     /// the metadata.
     pub fn settings(&self) -> Arc<Settings> {
@@ -115,8 +124,7 @@ impl Cluster {
     /// that the metadata group had committed before. Until then, a topic may appear to be missing.
     /// Returns `false` after `limit`; without a quorum, the broker serves the metadata that it has.
     pub async fn wait_for_metadata(&self, limit: Duration) -> bool {
-        let mut registered = self.registered.subscribe();
-        let registered = tokio::time::timeout(limit, registered.wait_for(|r| *r)).await;
-        matches!(registered, Ok(Ok(_)))
+        let registered = self.node.wait_until(|facts| facts.is_registered);
+        tokio::time::timeout(limit, registered).await.is_ok()
     }
 }

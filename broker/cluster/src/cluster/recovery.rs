@@ -19,9 +19,7 @@ pub struct RecoveryProgress {
 /// Whether the data directories were restored from copies, and `image` has not frozen the partitions
 /// yet. Their replicas must not run until then, or they would reuse terms.
 pub(crate) fn awaits_restore(node: &Node, image: &MetadataImage) -> bool {
-    let agreed = node.metadata_recoveries().into_iter();
-    let mut missing = agreed.skip(image.recoveries.ordered_count() as usize);
-    missing.any(|recovery| recovery.is_restored)
+    node.last_restore() > image.recoveries.ordered_count()
 }
 
 /// Whether the address that `broker` has in `image` may be that of the cluster which this one was
@@ -31,10 +29,9 @@ pub(crate) fn has_address_of_original(
     image: &MetadataImage,
     broker: BrokerId,
 ) -> bool {
-    let was_restored = || node.metadata_recoveries().iter().any(|r| r.is_restored);
     awaits_restore(node, image)
         || image.recoveries.running().is_some_and(|r| r.is_restored)
-        || image.replacements.is_absent(broker) && was_restored()
+        || image.replacements.is_absent(broker) && node.last_restore() > 0
 }
 
 impl Cluster {

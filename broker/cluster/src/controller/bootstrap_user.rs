@@ -90,9 +90,8 @@ pub async fn create_with_retries(
     mut changed: watch::Receiver<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut registered = cluster.registered.subscribe();
     tokio::select! {
-        known = registered.wait_for(|registered| *registered) => if known.is_err() { return },
+        () = cluster.node.wait_until(|facts| facts.is_registered) => {}
         _ = stop.wait_for(|s| *s) => return,
     }
     let mut has_warned = false;

@@ -20,7 +20,7 @@ const LOST: &str = "lost";
 /// Marks the replicas as lost that `image` does not show as such yet, and returns their groups. They
 /// must not be opened. `image` must be current.
 pub async fn mark(cluster: &Cluster, image: &MetadataImage) -> HashSet<GroupId> {
-    if !cluster.node.is_rebuilding() || image.metadata_version() < FIRST_WITH_LOST_JOURNALS {
+    if !cluster.node.facts().is_rebuilding || image.metadata_version() < FIRST_WITH_LOST_JOURNALS {
         return HashSet::new();
     }
     let is_unmarked = |partition: &PartitionMeta| {

@@ -28,22 +28,22 @@ pub async fn run(
             .load()
             .replacements
             .is_rebuilding(cluster.id);
-        let is_rebuilding = cluster.node.is_rebuilding();
+        let is_rebuilding = cluster.node.facts().is_rebuilding;
         if is_rebuilding && reported.elapsed() >= REPORT_INTERVAL {
             reported = Instant::now();
             if let Some(progress) = cluster.rebuild_progress() {
                 tracing::info!("rebuilding this broker: {progress}");
             }
         }
-        if is_recorded && !is_rebuilding && *cluster.registered.borrow() {
+        if is_recorded && !is_rebuilding && cluster.node.facts().is_registered {
             finish(&cluster).await;
         }
         let has_lost_replicas = cluster.metadata.load().replacements.lost_count(cluster.id) > 0;
-        if has_lost_replicas && *cluster.registered.borrow() {
+        if has_lost_replicas && cluster.node.facts().is_registered {
             restore_replicas(&cluster).await;
         }
-        let is_new = cluster.node.new_directory().is_some();
-        let is_polling = is_new || is_recorded || cluster.node.is_rebuilding();
+        let is_new = cluster.node.facts().is_new;
+        let is_polling = is_new || is_recorded || cluster.node.facts().is_rebuilding;
         tokio::select! {
             () = tokio::time::sleep(CHECK_INTERVAL), if is_polling => {}
             result = changed.changed(), if !is_polling => if result.is_err() { return },

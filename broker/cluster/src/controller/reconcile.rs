@@ -105,7 +105,7 @@ pub async fn run(
                 // would bootstrap a second Raft group beside the real one. A rebuild relies on the
                 // replica list to be current, even for a replica that it has already begun to copy.
                 // So does a forced recovery on its choice.
-                let needs_current = cluster.node.is_rebuilding() || spec.forced.is_some();
+                let needs_current = cluster.node.facts().is_rebuilding || spec.forced.is_some();
                 if may_open && (current || cluster.node.has_group(spec.group) && !needs_current) {
                     missing.push((spec, config.clone()));
                 } else {
@@ -124,7 +124,7 @@ pub async fn run(
             if removal::dropped(&cluster, &image).next().is_none() {
                 cluster.node.mark_all_replicas_open();
             }
-            reconciled = (!cluster.node.is_rebuilding()).then(|| Reconciled {
+            reconciled = (!cluster.node.facts().is_rebuilding).then(|| Reconciled {
                 topics: image.topics.clone(),
                 broker_settings: settings.broker.clone(),
                 recovery,
@@ -152,7 +152,7 @@ pub async fn run(
             Duration::from_secs(1)
         };
         let retry = async {
-            if failed || !leftover_dirs.is_empty() || cluster.node.is_rebuilding() {
+            if failed || !leftover_dirs.is_empty() || cluster.node.facts().is_rebuilding {
                 tokio::time::sleep(backoff).await;
             } else {
                 std::future::pending::<()>().await;

@@ -191,8 +191,7 @@ fn joined(cluster: &Cluster, reply: &Reply) -> Result<(), String> {
         .data_dir
         .join_cluster(&reply.cluster_id)
         .map_err(|e| e.to_string())?;
-    cluster.node.set_cluster(&reply.cluster_id);
-    if !cluster.registered.send_replace(true) {
+    if cluster.node.record_registration(&reply.cluster_id) {
         tracing::info!(
             "registered as broker {} of cluster {}",
             cluster.id,

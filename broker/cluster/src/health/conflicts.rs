@@ -4,32 +4,8 @@ use super::{Detail, format_names};
 use crate::cluster::Cluster;
 use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_replication::Halt;
 
-const GUIDE: &str = "see docs/guides/copies.md";
-
-/// Why this broker serves nothing; empty unless it has halted.
-pub fn halt_reasons(cluster: &Cluster, detail: Detail) -> Vec<String> {
-    match cluster.node.halt() {
-        None => Vec::new(),
-        Some(Halt::OlderCopy) => {
-            let refusal = cluster.admission_refusal.lock().clone();
-            let refusal = refusal.filter(|_| detail == Detail::Names);
-            vec![
-                format!("the data directory is an older copy, so this broker has halted; {GUIDE}"),
-                format!(
-                    "the cluster has not agreed to rebuild this broker yet: {}",
-                    refusal.as_deref().unwrap_or("see the broker log")
-                ),
-            ]
-        }
-        Some(Halt::Conflict(how)) => vec![format!(
-            "this broker has halted because of conflicting histories, and keeps its data: {}; \
-             {GUIDE}",
-            printable(&how)
-        )],
-    }
-}
+pub const GUIDE: &str = "see docs/guides/copies.md";
 
 /// The replicas of this broker whose committed entries differ from their leaders'.
 pub fn diverged_reason(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> Option<String> {

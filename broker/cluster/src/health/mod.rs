@@ -13,6 +13,7 @@
 
 mod conflicts;
 mod partitions;
+mod status;
 
 pub use partitions::Partitions;
 
@@ -23,7 +24,7 @@ use std::sync::atomic::Ordering;
 use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_proto_recovery::MetadataOutcome;
-use tidelog_replication::{BrokerId, METADATA_GROUP, NewDirectory, WriteFault};
+use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, METADATA_GROUP, WriteFault};
 
 /// The most partitions listed by name in one line.
 const MAX_LISTED: usize = 5;
@@ -36,8 +37,9 @@ pub enum Detail {
 }
 
 /// The problems of one broker, one line each.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Health {
+    pub status: BrokerStatus,
     /// Why the broker is not ready. Empty if it is ready.
     pub reasons: Vec<String>,
     /// Problems that do not affect readiness.
@@ -54,29 +56,26 @@ impl Health {
     /// As [`Health::of`], with `detail` in the reasons and notes.
     pub fn with_detail(cluster: &Cluster, detail: Detail) -> Health {
         let image = cluster.metadata.load();
-        let halt = conflicts::halt_reasons(cluster, detail);
-        if !halt.is_empty() {
+        let status = cluster.status();
+        let mut reasons = status::reasons(cluster, status, detail);
+        if !status.permits(BrokerAction::UseData) {
             return Health {
-                reasons: halt,
+                status,
+                reasons,
                 notes: conflicts::notes(cluster),
                 partitions: Partitions::of(cluster, &image),
             };
         }
-        let mut reasons = new_directory_problems(cluster, detail);
-        if let Some(progress) = cluster.rebuild_progress() {
-            reasons.push(format!("this broker is being rebuilt: {progress}"));
-        }
         // Such a broker has no members of the metadata group to report on.
-        let knows_no_voters = cluster.has_lost_metadata() && !reasons.is_empty();
+        let lacks_metadata = matches!(
+            status,
+            BrokerStatus::Joining | BrokerStatus::CopyingMetadata
+        );
+        let knows_no_voters = lacks_metadata && !reasons.is_empty();
         if !knows_no_voters {
             reasons.extend(metadata_problems(cluster));
         }
-        if cluster.node.is_metadata_frozen() {
-            let message = "the metadata of this broker is outdated, because its disk cannot store the \
-                           election of the current controller";
-            reasons.push(message.to_owned());
-        }
-        if reasons.is_empty() && !*cluster.registered.borrow() {
+        if reasons.is_empty() && !status.permits(BrokerAction::ReportReady) {
             let message = "waiting for the leader of the metadata group to register this broker";
             reasons.push(message.to_owned());
         }
@@ -139,6 +138,7 @@ impl Health {
         notes.extend(remote_storage_notes(cluster, &image, detail));
         notes.extend(relay_notes(cluster, detail));
         Health {
+            status,
             reasons,
             notes,
             partitions,
@@ -149,12 +149,15 @@ impl Health {
         self.reasons.is_empty()
     }
 
-    /// Formats one line for the readiness, and one for each reason and note.
+    /// Formats one line for the readiness, one for each reason and note, and one for an unusual status.
     pub fn text(&self) -> String {
         let not = if self.is_ready() { "" } else { "not " };
         let mut text = format!("{not}ready\n");
         for reason in &self.reasons {
             text += &format!("{reason}\n");
+        }
+        if self.status != BrokerStatus::Serving {
+            text += &format!("status: {}\n", self.status.name());
         }
         for note in &self.notes {
             text += &format!("note: {note}\n");
@@ -163,46 +166,11 @@ impl Health {
     }
 
     pub fn json(&self) -> String {
-        let (reasons, notes) = (&self.reasons, &self.notes);
-        let object = json!({"ready": self.is_ready(), "reasons": reasons, "notes": notes});
+        let (reasons, notes, status) = (&self.reasons, &self.notes, self.status.name());
+        let object =
+            json!({"ready": self.is_ready(), "reasons": reasons, "notes": notes, "status": status});
         format!("{object}\n")
     }
-}
-
-/// Explains why a new data directory that does not help to form a cluster belongs to none yet.
-fn new_directory_problems(cluster: &Cluster, detail: Detail) -> Vec<String> {
-    let is_reachable = |seed: &BrokerId| cluster.node.peer_error(*seed).is_none();
-    let reason = match cluster.node.new_directory() {
-        None => return Vec::new(),
-        Some(NewDirectory::AwaitsSeeds(mut seeds)) => {
-            seeds.retain(is_reachable);
-            if seeds.is_empty() {
-                return Vec::new();
-            }
-            format!(
-                "no cluster is formed, because {} has met an existing cluster or has \
-                 cluster.formation.enable=false",
-                format_brokers(&seeds[..1])
-            )
-        }
-        Some(NewDirectory::AwaitsCluster) if cluster.config.fixed.cluster_formation_enable => {
-            // This broker is no seed broker.
-            return Vec::new();
-        }
-        Some(NewDirectory::AwaitsCluster) => "the data directory is empty, and \
-            cluster.formation.enable is false: waiting for a broker of the existing cluster"
-            .to_owned(),
-        Some(NewDirectory::AwaitsAdmission(id)) => {
-            let refusal = cluster.admission_refusal.lock().clone();
-            let refusal = refusal.filter(|_| detail == Detail::Names);
-            format!(
-                "the data directory is empty, and cluster {} has not admitted it yet: {}",
-                printable(&id),
-                refusal.as_deref().unwrap_or("see the broker log")
-            )
-        }
-    };
-    vec![reason]
 }
 
 /// Explains why this broker knows no metadata leader that is backed by a majority, one line per
@@ -496,6 +464,7 @@ mod tests {
     #[test]
     fn notes_do_not_affect_readiness() {
         let mut health = Health {
+            status: BrokerStatus::Serving,
             reasons: Vec::new(),
             notes: vec!["the disk".to_owned()],
             partitions: Partitions::default(),
@@ -505,5 +474,7 @@ mod tests {
         health.reasons.push("alone".to_owned());
         assert_eq!(health.text(), "not ready\nalone\nnote: the disk\n");
         assert!(health.json().contains(r#""ready":false"#));
+        health.status = BrokerStatus::Registering;
+        assert!(health.text().contains("alone\nstatus: registering\n"));
     }
 }

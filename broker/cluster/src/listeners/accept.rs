@@ -17,6 +17,7 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::config::connections::caps_for;
 use tidelog_budget::{Account, Budget, Charge, Owner, Terms};
 use tidelog_net::Stream;
+use tidelog_replication::BrokerAction;
 use tidelog_replication::tasks;
 use tokio::sync::watch;
 
@@ -55,7 +56,7 @@ pub async fn serve<S, C>(
     // Metadata can be stale at startup: it may contain deleted topics, whose equally stale replicas
     // can elect a leader. Like Kafka, the broker serves no clients until it has caught up.
     tokio::select! {
-        known = cluster.wait_for_metadata(START_WAIT) => if !known && cluster.serves_clients() {
+        known = cluster.wait_for_metadata(START_WAIT) => if !known && cluster.permits(BrokerAction::AcceptClients) {
             tracing::warn!(
                 "no majority of brokers responded within {START_WAIT:?}; serving clients with \
                  possibly stale metadata, and only super users if ACLs are enabled; SASL \
@@ -70,11 +71,11 @@ pub async fn serve<S, C>(
         accept(listener, &cluster, &admitter, signals, &serve)
     };
     let accepting = join_all(listeners.into_iter().map(accept));
-    let (mut stopped, mut halt) = (stop.clone(), cluster.node.watch_halt());
+    let mut stopped = stop.clone();
     let closing = async {
         tokio::select! {
             _ = stopped.wait_for(|s| *s) => {}
-            _ = halt.wait_for(Option::is_some) => {}
+            () = cluster.node.halted() => {}
         }
         close.send_replace(true);
     };
@@ -183,7 +184,7 @@ async fn accept<S, C>(
         };
         match accepted {
             // The client tries another broker.
-            Ok((_, peer)) if !cluster.serves_clients() => {
+            Ok((_, peer)) if !cluster.permits(BrokerAction::AcceptClients) => {
                 log_refusal(peer, "the broker does not serve clients at present")
             }
             Ok((stream, peer)) => {

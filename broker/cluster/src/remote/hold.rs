@@ -37,10 +37,5 @@ impl Hold {
 }
 
 pub(crate) fn unreleased_restore(node: &Node, image: &MetadataImage) -> Option<u64> {
-    let recoveries = node.metadata_recoveries();
-    let number = recoveries
-        .iter()
-        .rposition(|recovery| recovery.is_restored)? as u64
-        + 1;
-    (number > image.releases.number()).then_some(number)
+    Some(node.last_restore()).filter(|number| *number > image.releases.number())
 }

@@ -16,6 +16,7 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::state_machine::{Hooks, StateMachine};
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_FORCED_RECOVERY;
 use tidelog_proto_recovery::{Recovery, RecoveryResponse};
+use tidelog_replication::BrokerStatus;
 use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
 use tokio::sync::watch;
 
@@ -113,18 +114,18 @@ impl Survivor {
             });
         }
         ensure!(
-            request.is_restored || !stored.is_older_copy(),
+            request.is_restored || BrokerStatus::of(stored.facts) != BrokerStatus::OlderCopy,
             "the data directory of broker {me} is an older copy, so any of its partitions may lack \
              records: repeat the command with --restored; see docs/guides/volume-snapshots.md"
         );
         // A copy of a cluster that was recovered earlier needs a recovery of its own.
-        let is_new = request.is_restored || stored.is_replaced();
+        let is_new = request.is_restored || stored.facts.is_replaced;
         if let Some(latest) = repeated(&image, lost, &[]).filter(|_| !is_new) {
             return Ok(LocalPlan::report(latest));
         }
         let version = self.identity.format_version;
         ensure!(
-            version >= FIRST_WITH_FORCED_RECOVERY || stored.is_rebuilding,
+            version >= FIRST_WITH_FORCED_RECOVERY || stored.facts.is_rebuilding,
             "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
              directory is at {version}; see docs/guides/recovery.md"
         );
@@ -135,7 +136,8 @@ impl Survivor {
             addresses: self.addresses(&stored, &image, request),
             awaited: request.awaited.keys().copied().collect(),
             is_restored: request.is_restored,
-            was_replaced: stored.is_replaced() || earlier.is_some_and(|order| order.was_replaced),
+            was_replaced: stored.facts.is_replaced
+                || earlier.is_some_and(|order| order.was_replaced),
             ..RecoveryOrder::of_current_user()
         };
         if !order.is_restored {

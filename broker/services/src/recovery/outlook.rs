@@ -71,7 +71,7 @@ impl Outlook<'_> {
 
     /// Whether the directory may lack what its broker has acknowledged.
     fn is_set_back(&self) -> bool {
-        self.order.is_restored || self.order.was_replaced || self.stored.is_rebuilding
+        self.order.is_restored || self.order.was_replaced || self.stored.facts.is_rebuilding
     }
 
     /// Whether the local replica has every entry that its group has committed.

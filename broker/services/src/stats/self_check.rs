@@ -152,7 +152,7 @@ fn outdated_seeds(cluster: &Cluster) -> Option<BrokerFinding> {
     let image = cluster.metadata.load();
     let seeds = Vec::from_iter(cluster.config.seeds().iter().map(|seed| seed.broker));
     let is_member = |id| image.brokers.contains_key(id) && !image.replacements.is_absent(*id);
-    if seeds.is_empty() || seeds.iter().any(is_member) || !*cluster.registered.borrow() {
+    if seeds.is_empty() || seeds.iter().any(is_member) || !cluster.node.facts().is_registered {
         return None;
     }
     let members = cluster.node.members(METADATA_GROUP)?;

@@ -79,7 +79,7 @@ fn wait_for_original(cluster: &Cluster) -> Duration {
 /// Checks the store's owner. Call it before each upload and deletion.
 pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> {
     // Read before loading the image, so that it holds for that image.
-    let is_current = *cluster.registered.borrow();
+    let is_current = cluster.node.facts().is_registered;
     let image = cluster.metadata.load_full();
     let may_claim = may_claim(&image);
     let stale = || {

@@ -508,7 +508,7 @@ impl run::Cluster for Cluster {
             if copies.outvoted == Some(broker) {
                 continue;
             }
-            if node.new_directory().is_none() {
+            if !node.facts().is_new {
                 self.wipes.lock().record_admitted(broker);
                 let is_replaced = |copy: &mut usize| {
                     *copy == broker && copies::is_set_aside(&self.data_dir(broker))

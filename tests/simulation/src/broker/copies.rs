@@ -163,12 +163,12 @@ impl Run<'_, Cluster> {
             true => self.start(WITNESS),
             false => self.hosts.links.heal(|_, _| true),
         }
-        let halt_of = |cluster: &Cluster, broker| cluster.nodes().get(&broker)?.halt();
+        let halt_of = |cluster: &Cluster, broker| cluster.nodes().get(&broker)?.halt_cause();
         self.until("the witness has halted", RECOVERY_TIMEOUT, |cluster| {
             matches!(halt_of(cluster, WITNESS), Some(Halt::Conflict(_)))
         })?;
         self.write()?;
-        let is_new = self.cluster.nodes()[&WITNESS].new_directory().is_some();
+        let is_new = self.cluster.nodes()[&WITNESS].facts().is_new;
         let halts = [UNAWARE, COPIED].map(|broker| halt_of(&self.cluster, broker));
         if is_new || halts != [None, None] {
             return Err(format!(

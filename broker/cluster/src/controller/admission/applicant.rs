@@ -29,14 +29,13 @@ pub async fn await_admission(
     cluster: &Cluster,
     registration: &RegisterBroker,
 ) -> Result<(), String> {
-    let mut is_new = cluster.node.watch_is_new();
     let mut refusals = Refusals::new(
         cluster,
         "the data directory is empty, and is not admitted yet",
     );
     for attempt in 0_usize.. {
         let sponsors = cluster.node.sponsors();
-        if !*is_new.borrow_and_update() {
+        if !cluster.node.facts().is_new {
             break;
         }
         let admission = match sponsors.get(attempt % sponsors.len().max(1)) {
@@ -45,7 +44,8 @@ pub async fn await_admission(
         };
         match admission {
             None => {
-                let _ = tokio::time::timeout(POLL_INTERVAL, is_new.changed()).await;
+                let formed = cluster.node.wait_until(|facts| !facts.is_new);
+                let _ = tokio::time::timeout(POLL_INTERVAL, formed).await;
                 continue;
             }
             Some(Admission::Admitted { generation }) => {

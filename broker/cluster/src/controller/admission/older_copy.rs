@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::sync::Arc;
 use tidelog_broker_metadata::metadata::command::RegisterBroker;
-use tidelog_replication::{Admission, Halt};
+use tidelog_replication::Admission;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -18,14 +18,11 @@ pub async fn run(
     fail: watch::Sender<Option<String>>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut halt = cluster.node.watch_halt();
     let replace = async {
-        let is_copy = halt.wait_for(|halt| *halt == Some(Halt::OlderCopy)).await;
-        if is_copy.map(drop).is_ok() {
-            cluster.node.mark_older_copy().await;
-            let (Ok(reason) | Err(reason)) = set_aside(&cluster, registration).await;
-            let _ = fail.send(Some(reason));
-        }
+        cluster.node.wait_until(|facts| facts.is_older_copy).await;
+        cluster.node.mark_older_copy().await;
+        let (Ok(reason) | Err(reason)) = set_aside(&cluster, registration).await;
+        let _ = fail.send(Some(reason));
     };
     tokio::select! {
         () = replace => {}

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This broker's response.
 pub fn handle(cluster: &Cluster) -> ProbeReply {
-    let is_new = cluster.node.new_directory().is_some();
+    let is_new = cluster.node.facts().is_new;
     let awaited = is_new.then(|| "the new data directory is not admitted yet".to_owned());
     let conflicts = cluster.node.conflicts().into_iter();
     ProbeReply {

@@ -75,7 +75,7 @@ fn earlier_session(cluster: &Cluster) -> Option<BrokerSessionId> {
     // A session that is being started ends the earlier one itself.
     let own = cluster.broker_session.try_lock().ok()?;
     let registered = cluster.metadata.load().catalog.session_of(cluster.id);
-    registered.filter(|_| registered != *own && *cluster.registered.borrow())
+    registered.filter(|_| registered != *own && cluster.node.facts().is_registered)
 }
 
 /// Returns the broker sessions that have timed out. `unreachable` has, for each session, the time

@@ -10,6 +10,7 @@ use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_LINKS};
 use tidelog_proto_link::{Action, LinkRequest, LinkResponse, REQUEST_BYTES_MAX, TAG};
+use tidelog_replication::BrokerAction;
 
 /// Returns the response's tagged field, if the request has one. `is_read` is set if the API only
 /// reads.
@@ -56,7 +57,7 @@ async fn respond(
         )));
     }
     let cluster = &context.broker.cluster;
-    if !context.broker.has_caught_up() {
+    if !context.broker.cluster.permits(BrokerAction::TrustMetadata) {
         return Err(ApiError::new(
             ResponseError::NotController,
             "the broker is starting",

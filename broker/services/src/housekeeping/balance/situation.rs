@@ -95,7 +95,12 @@ impl Balancer {
             unwritable: node.unwritable_brokers().into_keys().collect(),
             is_normal: disturbance(&image, &alive, &leaving).is_none(),
             // Until then the metadata changes because it is being replayed.
-            topics: self.cluster.registered.borrow().then_some(&image.topics),
+            topics: self
+                .cluster
+                .node
+                .facts()
+                .is_registered
+                .then_some(&image.topics),
         };
         let mut history = self.history.lock();
         history.observe(observation, self.periods(), Instant::now());

@@ -1,0 +1,65 @@
+//! Explains a status in which the broker is not ready.
+
+use super::conflicts::GUIDE;
+use super::{Detail, format_brokers};
+use crate::cluster::Cluster;
+use tidelog_broker_metadata::escape::printable;
+use tidelog_replication::{BrokerStatus, Halt};
+
+/// One line for each reason. Empty if the state of the metadata group explains the status.
+pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<String> {
+    use BrokerStatus::*;
+    let node = &cluster.node;
+    let refusal = cluster.admission_refusal.lock().clone();
+    let refusal = refusal.filter(|_| detail == Detail::Names);
+    let refusal = refusal.as_deref().unwrap_or("see the broker log");
+    match status {
+        OlderCopy | Conflict => match node.halt_cause() {
+            Some(Halt::Conflict(how)) => vec![format!(
+                "this broker has halted because of conflicting histories, and keeps its data: {}; \
+                 {GUIDE}",
+                printable(&how)
+            )],
+            _ => vec![
+                format!("the data directory is an older copy, so this broker has halted; {GUIDE}"),
+                format!("the cluster has not agreed to rebuild this broker yet: {refusal}"),
+            ],
+        },
+        Replaced | Refused => {
+            vec!["the cluster rejects this broker; see the broker log".to_owned()]
+        }
+        AwaitingSurvivors | Restoring => {
+            vec!["a forced recovery is in progress, and has not reached the partitions".to_owned()]
+        }
+        Joining if !node.met_cluster().is_empty() => vec![format!(
+            "the data directory is empty, and cluster {} has not admitted it yet: {refusal}",
+            printable(&node.met_cluster())
+        )],
+        Joining if !cluster.config.fixed.cluster_formation_enable => vec![
+            "the data directory is empty, and cluster.formation.enable is false: waiting for a \
+             broker of the existing cluster"
+                .to_owned(),
+        ],
+        Forming => {
+            let mut seeds = node.missing_seeds().into_iter();
+            let unwilling = seeds.find(|seed| node.peer_error(*seed).is_none());
+            Vec::from_iter(unwilling.map(|seed| {
+                format!(
+                    "no cluster is formed, because {} has met an existing cluster or has \
+                     cluster.formation.enable=false",
+                    format_brokers(&[seed])
+                )
+            }))
+        }
+        MetadataFrozen => vec![
+            "the metadata of this broker is outdated, because its disk cannot store the election \
+             of the current controller"
+                .to_owned(),
+        ],
+        Checking | CopyingMetadata | Rebuilding => {
+            let reason = |progress| format!("this broker is being rebuilt: {progress}");
+            Vec::from_iter(cluster.rebuild_progress().map(reason))
+        }
+        Joining | Registering | Serving => Vec::new(),
+    }
+}
