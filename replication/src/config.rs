@@ -2,8 +2,8 @@
 
 use crate::ids::BrokerId;
 use crate::journal_volume::JournalVolume;
+use crate::lineage::history::MetadataRecovery;
 use crate::transport::PeerTls;
-use crate::transport::history::MetadataRecovery;
 use bytes::Bytes;
 use std::path::PathBuf;
 use std::sync::Arc;

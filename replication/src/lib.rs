@@ -9,6 +9,7 @@
 //! | [`status`] | derives the broker's status, and says what that permits |
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |
 //! | `copies` | detects that a broker runs on a copy of its data directory |
+//! | `lineage` | decides which data directories may work together |
 //! | `transport` | the connections to each peer, shared by all groups |
 //! | [`journal_volume`] | checks, moves and gives up a journal outside the data directory |
 //! | `catch_up` | copies records from another replica after a snapshot |
@@ -31,6 +32,7 @@ pub mod host;
 pub mod ids;
 pub mod journal_volume;
 mod leadership;
+mod lineage;
 pub mod node;
 mod open_files;
 pub mod partition;
@@ -54,6 +56,8 @@ pub use file_lock::FileLock;
 pub use group::leaders::LeaderInfo;
 pub use ids::BrokerId;
 pub use ids::METADATA_GROUP;
+pub use lineage::conflicts::{Conflict, Halt};
+pub use lineage::roster::{Incarnation, Roster, write_json};
 pub use node::leader_transfer::LeaderTransferError;
 pub use node::membership::{Members, TargetMembers};
 pub use node::quorum::{Quorum, QuorumReplica};
@@ -66,8 +70,7 @@ pub use slices::detach_if_small;
 pub use status::{BrokerAction, BrokerStatus};
 pub use tidelog_storage::ids::GroupId;
 pub use transport::relay::{RelayConfig, RelayMetrics, RelayStore};
-pub use transport::roster::{Incarnation, Roster, write_json};
 pub use transport::throttle::Throttle as RateLimiter;
-pub use transport::{Admission, Application, Conflict, Halt, RpcHandler};
+pub use transport::{Admission, Application, RpcHandler};
 pub use transport::{PeerKeys, PeerTls};
 pub use waiters::Waiters;

@@ -169,19 +169,19 @@ FAULTS = [
     ),
     Fault(
         "no-fence",
-        "transport/roster.rs",
+        "lineage/roster.rs",
         "Ordering::Less => Relation::Replaced,",
         "Ordering::Less => Relation::Accepted,",
     ),
     Fault(
         "fence-only-in-memory",
-        "transport/hello.rs",
+        "transport/handshake/mod.rs",
         "if incarnation.generation > 0\n            && let Err(error)",
         "if incarnation.generation == u64::MAX\n            && let Err(error)",
     ),
     Fault(
         "fence-leaves-connections-open",
-        "transport/fence.rs",
+        "lineage/fence.rs",
         "*accepted = Some(incarnation.id);",
         "*accepted = None;",
     ),

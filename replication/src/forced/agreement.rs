@@ -7,11 +7,11 @@ use super::conflicts::{self, list};
 use super::order::RecoveryOrder;
 use crate::copies::are_compatible;
 use crate::ids::BrokerId;
+use crate::lineage::history::MetadataRecovery;
+use crate::lineage::roster::{Relation, Roster};
 use crate::raft::forced::*;
 use crate::raft::types::{LogId, end_of};
-use crate::transport::history::MetadataRecovery;
 use crate::transport::incarnation_from_wire;
-use crate::transport::roster::{Relation, Roster};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_proto_peer::peer::{Hello, PendingRecovery, RecoveryReply};
 
@@ -282,8 +282,8 @@ impl Facts<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lineage::roster::Incarnation;
     use crate::raft::forced::tests::report;
-    use crate::transport::roster::Incarnation;
     use proptest::prelude::*;
     use tidelog_proto_peer::peer::{Run, Timeline};
 

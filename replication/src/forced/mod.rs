@@ -13,8 +13,8 @@ mod order;
 pub(crate) mod start;
 mod stored;
 
+pub use crate::lineage::history::MetadataRecovery;
 pub use crate::raft::forced::{Choice, ForcedStart, ReplicaReport, forced_term};
-pub use crate::transport::history::MetadataRecovery;
 pub use conflicts::conflict_among;
 pub use order::RecoveryOrder;
 pub use stored::{Responder, StoredReplicas};

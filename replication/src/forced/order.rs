@@ -1,7 +1,7 @@
 //! `force-recover.json`: an operator's order to recover the metadata group at the next start.
 
-use crate::transport::history::MetadataRecovery;
-use crate::transport::roster::{Roster, write_json};
+use crate::lineage::history::MetadataRecovery;
+use crate::lineage::roster::{Roster, write_json};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;

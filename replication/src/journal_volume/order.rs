@@ -9,7 +9,7 @@ use super::error::{JournalDirError, JournalId};
 use super::layout::{Layout, locate, progress_of};
 use super::stamp::StampFile;
 use super::{JOURNAL, OWNER, Stamps, files, stamp};
-use crate::transport::roster::Roster;
+use crate::lineage::roster::Roster;
 use std::path::{Path, PathBuf};
 
 /// The outcome of an order to rebuild.

@@ -9,7 +9,7 @@
 //! 1. It asks every other member for its term and the end of its log (`survey`). The candidate that
 //!    it voted for may be any of them, and has that term. From then on it rejects leaders of
 //!    earlier terms. A member that responds has also fenced the process that had the lost state,
-//!    in case that still runs (`transport/fence.rs`).
+//!    in case that still runs (`lineage/fence.rs`).
 //! 2. It follows the leader like an empty replica. If there is no leader, because a majority needs
 //!    this replica's vote, it votes for a candidate of a later term whose log is at least as long
 //!    as the longest that was reported. Every entry that it helped to commit is on another voter,

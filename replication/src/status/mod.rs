@@ -6,7 +6,7 @@
 
 mod cell;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use cell::StatusCell;
 

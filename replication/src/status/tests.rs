@@ -22,6 +22,10 @@ fn all_facts() -> impl Iterator<Item = Facts> {
     })
 }
 
+pub fn all_statuses() -> BTreeSet<BrokerStatus> {
+    all_facts().map(BrokerStatus::of).collect()
+}
+
 /// Whether a running broker can have these facts.
 fn is_possible(facts: &Facts) -> bool {
     let contradictions = [
@@ -101,7 +105,7 @@ fn the_reference_has_the_same_table() {
         TrustMetadata,
         ReportReady,
     ];
-    for status in BTreeSet::from_iter(all_facts().map(BrokerStatus::of)) {
+    for status in all_statuses() {
         let cells = columns.map(|column| {
             if status.permits(column) {
                 " yes |"

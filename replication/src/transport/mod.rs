@@ -7,12 +7,10 @@
 //! wire protocol is replaceable. `outbox` coalesces the messages of a connection, and `direct` writes
 //! a lone reply without waking its task. The [`relay`] carries batches through an object store.
 //!
-//! Every connection begins with a [`hello`]. [`fence`] keeps out the replaced data directories that
-//! the [`roster`] records, and [`rejections`] detects that the cluster rejects this broker. A new data
-//! directory takes part in a [`formation`], or asks for its admission with a [`single_request`].
-//! `lineage` keeps brokers apart whose timelines have forked, or that do not have the same [`history`]
-//! of forced recoveries, and `conflicts` records those brokers. `discovery` learns and stores where the
-//! peers are.
+//! Every connection begins with a [`hello`]. `handshake` gathers the evidence for a
+//! [verdict](crate::lineage::verdict) and acts on it, and [`rejections`] detects that the cluster
+//! rejects this broker. A new data directory takes part in a [`formation`], or asks for its admission
+//! with a [`single_request`]. `discovery` learns and stores where the peers are.
 //!
 //! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
 //! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
@@ -20,29 +18,25 @@
 
 pub mod broker_lease;
 mod bulk;
-mod conflicts;
 mod direct;
 mod discovery;
-mod fence;
 mod formation;
+mod handshake;
 mod hello;
-pub mod history;
 pub mod interruptions;
-mod lineage;
 mod outbox;
 mod peer;
 mod rejections;
 pub mod relay;
 mod reply;
-pub mod roster;
 mod rpc;
 pub mod server;
 pub mod single_request;
 pub mod throttle;
 mod tls;
 
-pub use conflicts::{Conflict, Halt};
-pub use hello::{incarnation_from_wire, replaced_message};
+pub use handshake::replaced_message;
+pub use hello::incarnation_from_wire;
 pub use peer::{AddressSource, Peer, RequestError};
 use rejections::Rejections;
 pub use reply::ReplyTo;
@@ -54,13 +48,13 @@ pub use tls::{PeerKeys, PeerTls};
 use crate::copies::Timelines;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::lineage::conflicts::Conflicts;
+use crate::lineage::fence::Fence;
+use crate::lineage::history::History;
 use crate::status::StatusCell;
 use arc_swap::ArcSwap;
 use broker_lease::BrokerLeases;
-use conflicts::Conflicts;
-use fence::Fence;
 use formation::Formation;
-use history::History;
 use interruptions::Interruptions;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -2,8 +2,7 @@
 //! The messages of each are handled in order, and replies are coalesced.
 
 use super::direct::SharedWriter;
-use super::fence::Pass;
-use super::hello::{Direction, HelloRejection};
+use super::hello::HelloRejection;
 use super::outbox::Outbox;
 use super::relay::Preloads;
 use super::{
@@ -12,6 +11,8 @@ use super::{
 use crate::error::ReplicationError;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::lineage::fence::Pass;
+use crate::lineage::verdict::Direction;
 use crate::tasks;
 use futures_util::StreamExt;
 use prost::Message as _;

@@ -7,7 +7,7 @@ use super::action::Set;
 use super::copies::Seen;
 use super::world::{Replica, World};
 use crate::ids::BrokerId;
-use crate::transport::roster::{Incarnation, Relation};
+use crate::lineage::roster::{Incarnation, Relation};
 use tokio::time::Instant;
 
 /// The roster of a data directory. A crash does not change it.

@@ -1,9 +1,9 @@
 //! Opens and maintains the connections to one peer.
 
 use super::{AddressSource, Connection, HELLO_RESPONSE_TIMEOUT, Peer};
+use crate::lineage::fence::Pass;
+use crate::lineage::verdict::Direction;
 use crate::tasks;
-use crate::transport::fence::Pass;
-use crate::transport::hello::Direction;
 use crate::transport::outbox::Outbox;
 use crate::transport::{Handler, MESSAGE_BYTES_MAX, Transport, WINDOW_BYTES, bulk};
 use futures_util::StreamExt;

@@ -7,10 +7,10 @@ mod connect;
 
 pub use addresses::AddressSource;
 
-use super::fence::Pass;
 use super::outbox::Outbox;
 use super::{Handler, Transport};
 use crate::ids::BrokerId;
+use crate::lineage::fence::Pass;
 use crate::raft::SendResult;
 use crate::tasks;
 use addresses::Addresses;
@@ -467,7 +467,7 @@ mod tests {
     async fn heartbeats_use_the_bulk_connection_only_while_it_is_idle() {
         let claim = crate::copies::Timelines::default().claim((BrokerId(2), ""), None, false);
         let claim = claim.ok().expect("the only process");
-        let pass = crate::transport::fence::Fence::new(1).pass(BrokerId(2), 2, claim);
+        let pass = crate::lineage::fence::Fence::new(1).pass(BrokerId(2), 2, claim);
         let mut connection = Connection::new(Outbox::new(), Outbox::new(), pass);
         let (grpc, bulk) = (connection.outbox.clone(), connection.bulk.clone());
         let count_grpc = |times: u64, connection: &mut Connection| {
