@@ -31,6 +31,13 @@ groups:
           summary: "A broker runs on a copy of a data directory, or has another history"
           description: "Keep all data directories, and see docs/guides/copies.md. /readyz names the broker."
 
+      - alert: TidelogTaskPanicked
+        expr: tidelog_tasks_failing > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "A background task of {{ $labels.instance }} has panicked"
+          description: "/readyz names the task, which starts again by itself. Report the panic in the broker's log as a bug."
+
       - alert: TidelogPartitionsWithoutLeader
         expr: max by (job) (tidelog_leaderless_partitions) > 0
         for: 1m

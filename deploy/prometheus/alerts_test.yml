@@ -22,6 +22,22 @@ tests:
               summary: A broker runs on a copy of a data directory, or has another history
               description: Keep all data directories, and see docs/guides/copies.md. /readyz names the broker.
 
+  - name: a background task panics once
+    interval: 1m
+    input_series:
+      - series: 'tidelog_tasks_failing{job="tidelog", instance="a"}'
+        values: '0 1x9 0 0'
+    alert_rule_test:
+      - alertname: TidelogTaskPanicked
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: tidelog, instance: a}
+            exp_annotations:
+              summary: A background task of a has panicked
+              description: /readyz names the task, which starts again by itself. Report the panic in the broker's log as a bug.
+      - alertname: TidelogTaskPanicked
+        eval_time: 12m
+
   - name: syncs hang, and a partition without another replica rejects writes
     interval: 1m
     input_series:

@@ -4,7 +4,7 @@
 //!
 //! | Module | Role |
 //! |---|---|
-//! | [`tasks`] | starts tasks |
+//! | [`tasks`] | starts tasks, and supervises those in the background |
 //! | [`host`] | the real or simulated machine |
 //! | [`status`] | derives the broker's status, and says what that permits |
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |

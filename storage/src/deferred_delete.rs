@@ -104,8 +104,7 @@ fn free_if_unlinked(file: &File) {
     }
     queue.files.push_back(file);
     if !queue.has_worker {
-        let thread = std::thread::Builder::new().name("freed-blocks".to_owned());
-        queue.has_worker = thread.spawn(run_worker).is_ok();
+        queue.has_worker = crate::threads::spawn("freed-blocks", run_worker).is_ok();
         if !queue.has_worker {
             queue.files.clear();
         }

@@ -3,6 +3,7 @@
 //! [`journal`] makes the Raft logs of all groups durable with one sync. [`log`] holds the committed
 //! record batches of one partition in Kafka's file formats. [`volume`] measures the disks and
 //! shares them between the two. [`deferred_delete`] frees the disk space of deleted files.
+//! [`threads`] starts the threads whose panic aborts the process.
 //! [`batch`] and [`compression`] are re-exported from `tidelog-records`.
 //!
 //! It may depend only on `proto`. It is the only library with `unsafe` code, which maps files and
@@ -14,6 +15,7 @@ pub mod error;
 pub mod ids;
 pub mod journal;
 pub mod log;
+pub mod threads;
 pub mod volume;
 
 pub use tidelog_records::{self as compression, batch, partitioning};

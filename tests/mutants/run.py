@@ -24,7 +24,7 @@ SUITES = [
         "raft::model::scripts",
         "raft::model::wipe_scripts",
         "raft::model::forced_scripts",
-        "transport::hello::",
+        "transport::handshake::",
         "raft::tests::leases",
         "raft::tests::campaigning",
     ],

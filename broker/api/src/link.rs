@@ -61,6 +61,9 @@ pub struct TopicShape {
 /// The broker, as the link service sees it. A change that names an outdated version fails with a
 /// retriable error.
 pub trait LinkHost: StandbyHost + Send + Sync + 'static {
+    /// Reports that a task of a link has panicked.
+    fn record_panic(&self);
+
     fn broker_id(&self) -> i32;
     fn live_brokers(&self) -> Vec<i32>;
     fn broker_count(&self) -> usize;

@@ -279,12 +279,9 @@ impl<S: Shard> Coordinator<S> {
         (self.new_shard)(partition)
     }
 
-    /// Runs a task for every local replica of the topic until `stop`.
-    pub async fn run(
-        self: Arc<Self>,
-        mut changed: watch::Receiver<u64>,
-        mut stop: watch::Receiver<bool>,
-    ) {
+    /// Runs a task for every local replica of the topic.
+    pub async fn run(self: Arc<Self>) {
+        let mut changed = self.cluster.metadata_changes.clone();
         // Dropping the set with this task aborts all shard tasks.
         let mut tasks = JoinSet::new();
         loop {
@@ -301,12 +298,7 @@ impl<S: Shard> Coordinator<S> {
             tokio::select! {
                 result = changed.changed() => if result.is_err() { return },
                 () = poll_again => {}
-                Some(ended) = tasks.join_next() => {
-                    if let Err(error) = ended && error.is_panic() {
-                        tracing::error!(topic = self.topic, "coordinator task panicked: {error}");
-                    }
-                }
-                _ = stop.wait_for(|s| *s) => return,
+                Some(ended) = tasks.join_next() => tasks::propagate_panic(ended).unwrap_or(()),
             }
         }
     }
@@ -364,12 +356,15 @@ async fn supervise<S: Shard>(
     slot: Arc<Slot<S>>,
     images: watch::Receiver<u64>,
 ) {
-    use futures_util::FutureExt as _;
     const RESTART_DELAY: Duration = Duration::from_secs(1);
     let partition = &slot.partition;
     loop {
         let task = task::run(&coordinator, partition, &slot, images.clone());
-        let Err(_) = std::panic::AssertUnwindSafe(task).catch_unwind().await;
+        let Err(_) = coordinator
+            .cluster
+            .tasks
+            .catch("coordinator-shard", task)
+            .await;
         slot.not_leading();
         let spec = partition.spec();
         tracing::error!(

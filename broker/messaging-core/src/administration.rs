@@ -18,7 +18,6 @@ use tidelog_messaging::{
     AclScope, Administration, Client, ClusterSummary, Error, Grant, Messaging, Names, Permission,
     Resource, Result, User,
 };
-use tidelog_replication::tasks;
 
 const API: &str = "ImportDefinitions";
 
@@ -101,9 +100,8 @@ impl Core {
     pub fn share_until_stopped(&self) {
         let core: Arc<dyn Messaging> = Arc::new(self.clone());
         self.broker.messaging.get_or_init(|| Arc::downgrade(&core));
-        let mut stop = self.stop.clone();
-        tasks::spawn(async move {
-            let _ = stop.wait_for(|stopped| *stopped).await;
+        self.tasks().essential("messaging", async move {
+            std::future::pending::<()>().await;
             drop(core);
         });
     }

@@ -56,7 +56,7 @@ impl Core {
                 .saturating_sub(RECHECK_MAX)
                 .min(self.delivery_delay(client));
         }
-        self.spawn(async move {
+        self.tasks().on_demand("delivery-quota", async move {
             if !turn.is_zero() {
                 sleep(*turn).await;
             }

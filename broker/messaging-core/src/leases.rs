@@ -61,7 +61,9 @@ impl Drop for Attempt<'_> {
             // The reply is ignored, because the leases expire if the call is lost.
             let leader = self.core.leader_of(&self.queue, partition);
             let reply = self.core.send(leader, (&self.queue, partition), call);
-            self.core.spawn(async move { drop(reply.await) });
+            self.core
+                .tasks()
+                .on_demand("lease", async move { drop(reply.await) });
         }
     }
 }

@@ -63,14 +63,13 @@ use tidelog_broker_metadata::metadata::version::{
     FIRST_WITH_ATOMIC_TRANSACTIONS, FIRST_WITH_QUEUE_OUTCOMES,
 };
 use tidelog_broker_services::broker::Broker;
-use tidelog_replication::tasks;
-use tokio::sync::watch;
+use tidelog_messaging::{Supervisor, TaskAttempt};
+use tidelog_replication::tasks::Tasks;
 
 /// The messaging core of one broker. It is cheap to clone.
 #[derive(Clone)]
 pub struct Core {
     pub broker: Arc<Broker>,
-    stop: watch::Receiver<bool>,
     feature_topics: Arc<FeatureTopics>,
     publishers: Arc<publisher::Publishers>,
     definitions: Arc<definitions::State>,
@@ -80,11 +79,10 @@ pub struct Core {
 }
 
 impl Core {
-    pub fn new(broker: Arc<Broker>, stop: watch::Receiver<bool>) -> Core {
+    pub fn new(broker: Arc<Broker>) -> Core {
         Core {
             feature_topics: Arc::new(FeatureTopics::of(&broker.cluster.config)),
             broker,
-            stop,
             publishers: Arc::default(),
             definitions: Arc::default(),
             forwarders: Arc::default(),
@@ -102,11 +100,17 @@ impl Core {
         self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
     }
 
-    /// Runs `task` until it ends or the broker stops.
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tasks::spawn(tidelog_broker_queues::until_stopped(
-            self.stop.clone(),
-            task,
-        ));
+    fn tasks(&self) -> &Tasks {
+        &self.broker.cluster.tasks
+    }
+}
+
+impl Supervisor for Core {
+    fn repeat(
+        &self,
+        name: &'static str,
+        attempt: Box<dyn FnMut() -> TaskAttempt + Send>,
+    ) -> TaskAttempt {
+        self.tasks().repeat(name, attempt)
     }
 }

@@ -72,7 +72,7 @@ pub async fn start(
     let (grants, requests) = mpsc::unbounded_channel();
     let _ = grants.send(Some(options.credit));
     let (own, client) = (core.clone(), client.clone());
-    core.spawn(async move {
+    core.tasks().on_demand("stream-consumer", async move {
         let emit = |event| drop(events.send((options.token, event)));
         let reason = match read(&own, (&client, &queue), (offsets, filter), requests, &emit).await {
             Ok(()) => EndReason::Cancelled,

@@ -26,7 +26,7 @@ impl Core {
     /// controller.
     pub fn follow_subscribers(&self) {
         if self.broker.access.is_enabled() {
-            self.spawn(run(self.clone()));
+            self.tasks().periodic("subscribers", self, run);
         }
     }
 }

@@ -96,6 +96,20 @@ pub use users::*;
 pub use value::{Table, Value, abridged, table_bytes};
 pub use vault::*;
 
+/// One attempt of a background task.
+pub type TaskAttempt = futures_util::future::BoxFuture<'static, ()>;
+
+/// Supervises the background tasks that the connections of an adapter share.
+pub trait Supervisor {
+    /// Repeats `attempt` until it ends without a panic. Each panic is reported under `name`, and is
+    /// followed by a delay.
+    fn repeat(
+        &self,
+        name: &'static str,
+        attempt: Box<dyn FnMut() -> TaskAttempt + Send>,
+    ) -> TaskAttempt;
+}
+
 /// A broker, as an adapter sees it.
 pub trait Messaging:
     Definitions
@@ -110,6 +124,7 @@ pub trait Messaging:
     + Connections
     + Administration
     + Users
+    + Supervisor
 {
 }
 
@@ -125,7 +140,8 @@ impl<
         + Forwarders
         + Connections
         + Administration
-        + Users,
+        + Users
+        + Supervisor,
 > Messaging for T
 {
 }

@@ -74,8 +74,7 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_budget::Account;
 use tidelog_messaging::Discards;
 use tidelog_messaging::catalog::{Queue, QueueId, Storage};
-use tidelog_replication::tasks;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot};
 use uuid::Uuid;
 
 /// A queue, and a partition of its topic.
@@ -103,7 +102,6 @@ pub struct QueueManager {
     count_discards: CountDiscards,
     /// The account that pays for the pushes to other brokers.
     account: Account,
-    stop: watch::Receiver<bool>,
     actors: Mutex<BTreeMap<QueuePartition, mpsc::UnboundedSender<Command>>>,
     /// One lock for each partition of the pool. The actor that may write to the partition holds it.
     pool_locks: Mutex<HashMap<i32, Arc<tokio::sync::Mutex<()>>>>,
@@ -116,15 +114,14 @@ pub struct QueueManager {
 impl QueueManager {
     pub fn new(
         cluster: &Arc<Cluster>,
-        (count_discards, account): (CountDiscards, Account),
-        stop: watch::Receiver<bool>,
+        count_discards: CountDiscards,
+        account: Account,
     ) -> (Arc<QueueManager>, mpsc::UnboundedReceiver<RepublishJob>) {
         let (republish_jobs, jobs) = mpsc::unbounded_channel();
         let queues = QueueManager {
             cluster: cluster.clone(),
             count_discards,
             account,
-            stop,
             actors: Mutex::default(),
             streams: streams::StreamManager::default(),
             pool_locks: Mutex::default(),
@@ -205,7 +202,7 @@ impl QueueManager {
         let _ = sender.send(command);
         actors.insert(key, sender);
         let actor = actor::run(self.clone(), queue.clone(), replica, commands);
-        tasks::spawn(until_stopped(self.stop.clone(), actor));
+        self.cluster.tasks.on_demand("queue", actor);
         true
     }
 }
@@ -249,12 +246,4 @@ fn is_passive(image: &MetadataImage, queue: &Queue) -> bool {
     image.passive_mirror(queue.topic()).is_some()
 }
 
-/// Runs `task` until it ends or `stop` is set.
-pub async fn until_stopped(mut stop: watch::Receiver<bool>, task: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = task => {}
-        _ = stop.wait_for(|stopped| *stopped) => {}
-    }
-}
 pub mod topic_logs;

@@ -3,7 +3,7 @@
 
 use super::actor::Command;
 use super::open::{group_of, remove_leftovers};
-use super::{QueueManager, led_replica, partitions_of, until_stopped};
+use super::{QueueManager, led_replica, partitions_of};
 use async_recursion::async_recursion as boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,19 +25,21 @@ const LEFTOVER_SWEEPS: u64 = 12;
 /// Supervises the queues and consumers of this broker until it stops.
 #[boxed]
 pub async fn supervise(queues: Arc<QueueManager>) {
-    let all = async {
-        tokio::join!(
-            follow_catalog(&queues),
-            follow_leaders(&queues),
-            sweep(&queues)
-        );
-    };
-    until_stopped(queues.stop.clone(), all).await;
+    tokio::join!(
+        follow_catalog(&queues),
+        follow_leaders(&queues),
+        sweep(&queues)
+    );
 }
 
 async fn follow_catalog(queues: &QueueManager) {
     let mut changes = queues.cluster.metadata_changes.clone();
     let mut earlier = queues.cluster.metadata.load().catalog.clone();
+    // After a panic, this task may have missed changes.
+    for actor in queues.actors.lock().values() {
+        let _ = actor.send(Command::Check);
+        let _ = actor.send(Command::CheckBrokerSessions);
+    }
     while changes.changed().await.is_ok() {
         let catalog = queues.cluster.metadata.load().catalog.clone();
         for id in catalog.queues_changed_since(&earlier) {
@@ -56,6 +58,7 @@ async fn follow_catalog(queues: &QueueManager) {
 
 async fn follow_leaders(queues: &QueueManager) {
     let mut leaders = queues.cluster.node.watch_leaders();
+    leaders.mark_changed();
     while leaders.changed().await.is_ok() {
         queues.inboxes.check_leaders(&queues.cluster.node);
         sleep(CONSUMERS_PAUSE).await;
@@ -70,6 +73,8 @@ async fn sweep(queues: &Arc<QueueManager>) {
             Ok(()) = leaders.changed() => sleep(SWEEP_PAUSE).await,
             () = sleep_until(cluster.node.next_tick(SWEEP_INTERVAL)) => {}
         }
+        // An actor that has panicked has not removed itself.
+        queues.actors.lock().retain(|_, actor| !actor.is_closed());
         let image = cluster.metadata.load_full();
         if round % LEFTOVER_SWEEPS == 0 {
             for topic in image.topics.values() {

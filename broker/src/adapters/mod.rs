@@ -19,7 +19,6 @@ use tidelog_broker_services::broker::Broker;
 use tidelog_messaging::{Accepted, Session};
 use tidelog_net::Stream;
 use tidelog_replication::BrokerAction;
-use tidelog_replication::tasks;
 use tokio::sync::watch;
 
 /// How long shutdown waits for connections to close.
@@ -42,7 +41,11 @@ impl Adapters {
         let stop = watch::Sender::new(false);
         if !listeners.is_empty() {
             let connections = broker.adapter_connections.clone();
-            tasks::spawn(connections.run(broker.cluster.clone(), stop.subscribe()));
+            let run = move |cluster| connections.clone().run(cluster);
+            broker
+                .cluster
+                .tasks
+                .periodic("adapter-connections", &broker.cluster, run);
         }
         Adapters {
             broker,
@@ -120,7 +123,7 @@ impl Adapters {
             return;
         }
         let (broker, serve) = (self.broker.clone(), Arc::new(serve));
-        tasks::spawn(accept::serve(
+        let accepting = accept::serve(
             listeners,
             broker.cluster.clone(),
             Admitter {
@@ -156,7 +159,8 @@ impl Adapters {
                     }
                 }
             },
-        ));
+        );
+        self.broker.cluster.tasks.graceful("listeners", accepting);
     }
 
     /// Closes all connections, while the broker can still return their messages.

@@ -22,25 +22,22 @@ use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_link::{Coverage, Link, Mirror, Seal};
 use tidelog_replication::BrokerAction;
 use tidelog_replication::Role;
-use tidelog_replication::tasks;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
 impl FrontEnd {
     /// Passes link requests to `service`, and runs its `task` until the broker stops. The task copies
     /// records, so it runs on the worker threads.
-    pub fn run_link_service(&self, service: Arc<dyn LinkService>, task: BoxFuture<'static, ()>) {
-        self.own_cluster()
-            .link_service
-            .get_or_init(|| Arc::downgrade(&service));
-        let mut stop = self.stop.clone();
-        tasks::spawn(async move {
-            tokio::select! {
-                () = task => {}
-                _ = stop.wait_for(|stopped| *stopped) => {}
-            }
-            drop(service);
-        });
+    pub fn run_link_service<S: LinkService + 'static>(
+        &self,
+        service: Arc<S>,
+        task: fn(&S) -> BoxFuture<'static, ()>,
+    ) {
+        let (cluster, weak) = (self.own_cluster(), Arc::downgrade(&service));
+        cluster.link_service.get_or_init(|| weak);
+        cluster
+            .tasks
+            .periodic("links", &service, move |service| task(&service));
     }
 
     pub(super) fn own_cluster(&self) -> &Arc<Cluster> {
@@ -66,6 +63,10 @@ impl FrontEnd {
 }
 
 impl LinkHost for FrontEnd {
+    fn record_panic(&self) {
+        self.own_cluster().tasks.record_panic("link-job");
+    }
+
     fn broker_id(&self) -> i32 {
         self.own_cluster().id.0
     }

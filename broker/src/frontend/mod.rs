@@ -44,7 +44,6 @@ use tidelog_replication::BrokerAction;
 use tidelog_replication::BrokerId;
 use tidelog_replication::tasks;
 use tokio::io::{DuplexStream, duplex};
-use tokio::sync::watch;
 
 /// The buffer size of an in-process connection, per direction.
 const CONNECTION_BUFFER_BYTES: usize = 256 << 10;
@@ -53,7 +52,6 @@ const CONNECTION_BUFFER_BYTES: usize = 256 << 10;
 #[derive(Clone)]
 pub struct FrontEnd {
     clients: Clients,
-    stop: watch::Receiver<bool>,
     login_throttle: Arc<LoginThrottle>,
     /// The listener that the audit log names for requests to a front end's own API.
     http_listener: Arc<Listener>,
@@ -64,7 +62,7 @@ pub struct FrontEnd {
 }
 
 impl FrontEnd {
-    pub fn new(clients: Clients, stop: watch::Receiver<bool>) -> FrontEnd {
+    pub fn new(clients: Clients) -> FrontEnd {
         let config = &clients.broker.cluster.config;
         let allows = |from: Ipv4Addr| config.allows_anonymous_http(from.into());
         let hosts = config.fixed.console_hosts.split(',');
@@ -74,7 +72,6 @@ impl FrontEnd {
             http_listener: Arc::new(Listener::of(config, HTTP)),
             allows_anonymous: (allows(Ipv4Addr::LOCALHOST), allows(Ipv4Addr::UNSPECIFIED)),
             clients,
-            stop,
             login_throttle: Arc::default(),
         }
     }
@@ -113,15 +110,17 @@ impl FrontEnd {
         slot.get_or_init(|| Arc::downgrade(&api));
     }
 
-    /// Runs a front end's task on the background threads until the broker stops.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut stop = self.stop.clone();
-        background::threads().spawn(tasks::erased(async move {
-            tokio::select! {
-                () = task => {}
-                _ = stop.wait_for(|stopped| *stopped) => {}
-            }
-        }));
+    /// Runs a front end's periodic task on the background threads until the broker stops.
+    pub fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &'static str,
+        run: impl Fn() -> F + Send + 'static,
+    ) {
+        let threads = background::threads();
+        let _entered = threads.enter();
+        self.own_cluster()
+            .tasks
+            .periodic(name, &(), move |()| run());
     }
 
     fn broker(&self) -> &Arc<Broker> {
@@ -186,7 +185,7 @@ impl FrontEnd {
                 ..Session::new(principal, peer, Arc::new(listener))
             };
             let halves = loopback::stream(broker_end).into_split();
-            let (clients, stop) = (self.clients.clone(), self.stop.clone());
+            let (clients, stop) = (self.clients.clone(), self.own_cluster().tasks.stop_signal());
             // The front end checks its own logins, so the connection has no credentials.
             let connection = Arc::new(Connection::new(account, None));
             tasks::spawn(connection::serve_authenticated(

@@ -248,7 +248,7 @@ impl StandbyHost for FrontEnd {
     }
 
     fn import_keyed(&self, records: Vec<KeyedRecord>) -> Change<'_> {
-        let core = Core::new(self.broker().clone(), self.stop.clone());
+        let core = Core::new(self.broker().clone());
         Box::pin(async move { core.import_keyed(records).await.map_err(transient) })
     }
 }

@@ -1,4 +1,5 @@
-//! Tests of the messaging core on brokers that run in this process, without a client protocol.
+//! Tests of brokers that run in this process, without a client protocol.
 
 mod definitions;
 mod messaging;
+mod tasks;

@@ -34,5 +34,5 @@ pub fn start(broker: &FrontEnd) {
     // The settings were checked before the broker started, but a keystore may have changed since.
     let sources = sources(broker.config()).inspect_err(|error| tracing::error!("{error:#}"));
     let service = Service::new(Arc::new(broker.clone()), sources.unwrap_or_default());
-    broker.run_link_service(service.clone(), service.run());
+    broker.run_link_service(service, Service::run);
 }

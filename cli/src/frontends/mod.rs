@@ -104,7 +104,8 @@ fn with_registry(broker: &FrontEnd, console: Option<Router>) -> Router {
         broker.state_topic(TOPIC),
     ));
     broker.set_schema_registry(registry.clone());
-    broker.spawn(registry.clone().follow());
+    let follower = registry.clone();
+    broker.spawn("schema-registry", move || follower.clone().follow());
     tidelog_registry::routes(registry, console)
 }
 

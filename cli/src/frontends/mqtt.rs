@@ -24,11 +24,12 @@ pub fn serve(running: &mut RunningBroker) {
         subscriptions_max: config.fixed.mqtt_subscriptions_max,
     };
     let server = Server::new(Arc::new(running.messaging.clone()), routes, settings);
-    tokio::spawn(tidelog_mqtt::reap_sessions(server.clone()));
+    let tasks = &running.broker.cluster.tasks;
+    tasks.periodic("mqtt-sessions", &server, tidelog_mqtt::reap_sessions);
     if config.fixed.mqtt_listeners.is_empty() && config.fixed.mqtt_websocket_listeners.is_empty() {
         return;
     }
-    tokio::spawn(server.clone().maintain());
+    tasks.periodic("mqtt-maintenance", &server, Server::maintain);
     let (adapters, other) = (&mut running.adapters, server.clone());
     adapters.serve(Service::Mqtt, move |accepted| {
         tidelog_mqtt::serve(server.clone(), accepted)

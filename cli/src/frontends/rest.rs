@@ -17,6 +17,7 @@ pub fn routes(broker: &FrontEnd) -> Router {
     let streams_max = config.fixed.http_max_connections.div_ceil(2);
     let server = Server::new(Arc::new(broker.clone()), core, sender, streams_max);
     broker.set_rest_api(server.clone());
-    broker.spawn(server.clone().expire());
+    let expiring = server.clone();
+    broker.spawn("rest-expiry", move || expiring.clone().expire());
     server.routes()
 }

@@ -132,7 +132,8 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<Endin
         _ = interrupt.recv(), if may_wait => return Ok(Ending::Stopped),
     };
     let mut running = started.map_err(|error| remedy::explain(&error))?;
-    tokio::spawn(freed_memory::watch(running.broker.budget.clone()));
+    let tasks = &running.broker.cluster.tasks;
+    tasks.periodic("freed-memory", &running.broker.budget, freed_memory::watch);
     frontends::serve_adapters(&mut running);
     tracing::info!(
         "broker {} listens for clients on {listener}",

@@ -79,7 +79,11 @@ async fn supervise(context: Arc<Context>) {
                     _ => tasks.spawn(repeat(context.clone(), link.clone(), *job)),
                 });
         }
-        while tasks.try_join_next().is_some() {}
+        while let Some(ended) = tasks.try_join_next() {
+            if ended.is_err_and(|error| error.is_panic()) {
+                context.host.record_panic();
+            }
+        }
         context.prune(&view);
         let is_idle = view.links.is_empty() && view.mirrors.is_empty();
         drop(view);

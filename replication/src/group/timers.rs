@@ -5,12 +5,12 @@
 
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
-use crate::tasks;
+use crate::tasks::Tasks;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 /// The available delays.
@@ -61,16 +61,12 @@ impl Timers {
         }
     }
 
-    /// Spawns the tasks that deliver expired timers to their groups, until `stop`.
-    pub fn start(self: &Arc<Self>, stop: &watch::Receiver<bool>) {
+    /// Starts the tasks that deliver expired timers to their groups.
+    pub fn start(self: &Arc<Self>, tasks: &Tasks) {
         for delay in Delay::ALL {
-            let (timers, mut stop) = (self.clone(), stop.clone());
-            tasks::spawn(async move {
-                tokio::select! {
-                    () = timers.0[delay as usize].run(delay) => {}
-                    _ = stop.wait_for(|stopped| *stopped) => {}
-                }
-            });
+            let timers = self.clone();
+            let run = async move { timers.0[delay as usize].run(delay).await };
+            tasks.essential("raft-timers", run);
         }
     }
 }

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::ids::GroupId;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 const BALANCE_INTERVAL: Duration = Duration::from_millis(1000);
@@ -28,18 +27,14 @@ const COMMIT_REQUEST_DELAY: Duration = Duration::from_secs(5);
 /// Timeout for the leader to confirm its leadership.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs until `stop`. Transfers leadership to preferred replicas that have caught up (if
+/// Transfers leadership to preferred replicas that have caught up (if
 /// `rebalance` is set) and off this broker while it is in maintenance or cannot write, retries
 /// stalled transfers, and refreshes the commit index of lagging followers.
 ///
 /// Leadership moves back only after the set of live, writable brokers has been stable for `rebalance`:
 /// consumer groups move with their coordinators, and should not move again before they have
 /// settled.
-pub async fn balance(
-    shared: Arc<NodeShared>,
-    rebalance: Option<Duration>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
     let mut live_brokers: HashSet<BrokerId> = HashSet::new();
     let mut stable_since = Instant::now();
     let mut was_stable = false;
@@ -53,7 +48,6 @@ pub async fn balance(
             () = sleep_until(shared.transport.next_tick(BALANCE_INTERVAL)) => false,
             Ok(()) = maintenance.changed() => true,
             () = shared.disks.fault_changed.notified() => true,
-            _ = stop.wait_for(|s| *s) => return,
         };
         let now = Instant::now();
         let is_draining = shared.fitness(me) < Fitness::Fit;

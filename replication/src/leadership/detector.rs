@@ -8,7 +8,6 @@ use crate::registry::NodeShared;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer as wire;
-use tokio::sync::watch;
 use tokio::time::sleep_until;
 
 /// After this long without a write, the peers learn of the next one at once. Under load, they learn of
@@ -17,8 +16,8 @@ const IDLE_JOURNAL_MS: u64 = 1_000;
 /// The builds that support this `metadata.version` know the write faults of their peers.
 const FIRST_VERSION_WITH_WRITE_FAULTS: u32 = 9;
 
-/// Sends heartbeats and marks unresponsive peers as suspected, until `stop`.
-pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+/// Sends heartbeats and marks unresponsive peers as suspected.
+pub async fn heartbeats(shared: Arc<NodeShared>) {
     let timing = shared.transport.timing;
     // This process may have been suspended or starved of CPU. That time must not count against its
     // peers.
@@ -30,7 +29,6 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
         let is_tick = tokio::select! {
             () = sleep_until(shared.transport.next_tick(timing.heartbeat)) => true,
             () = timelines.written_after_idle() => false,
-            _ = stop.wait_for(|s| *s) => return,
         };
         if !is_tick {
             send_heartbeats(&shared).await;

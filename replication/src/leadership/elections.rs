@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -61,8 +61,8 @@ impl Leaderless {
     }
 }
 
-/// Starts elections in groups whose leader is dead or unknown, until `stop`.
-pub async fn elections(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+/// Starts elections in groups whose leader is dead or unknown.
+pub async fn elections(shared: Arc<NodeShared>) {
     let mut leaderless: HashMap<GroupId, Leaderless> = HashMap::new();
     let mut leaders = shared.leaders.watch();
     let mut last_scan = Instant::now();
@@ -81,7 +81,6 @@ pub async fn elections(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>)
         let woken = tokio::select! {
             () = sleep_until(next) => false,
             () = shared.election_wakeup.notified() => true,
-            _ = stop.wait_for(|s| *s) => return,
         };
         let changed = busy || woken || leaders.has_changed().unwrap_or(true);
         if all_led && !changed && last_scan.elapsed() < FULL_SCAN_INTERVAL {

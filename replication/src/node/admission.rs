@@ -225,7 +225,7 @@ impl Node {
             transport.set_cluster(&reply.cluster);
         }
         transport.formation.end();
-        rebuild::start(&self.shared, &self.metadata, &self.stop.subscribe());
+        rebuild::start(&self.shared, &self.metadata);
         Ok(())
     }
 

@@ -10,7 +10,6 @@ use crate::ids::BrokerId;
 use crate::lineage::conflicts::{Conflict, Halt};
 use crate::registry::NodeShared;
 use crate::status::BrokerAction;
-use crate::tasks;
 use crate::transport::Transport;
 use std::collections::BTreeSet;
 use std::io;
@@ -18,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::Journal;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 /// A peer that has not responded this long after the start counts as unreachable.
@@ -71,19 +69,18 @@ fn unusable(config: &NodeConfig, source: io::Error) -> ReplicationError {
     ReplicationError::Io { context, source }
 }
 
-/// Starts the tasks, which run until `stop`. The peers that this broker knows must have been set.
-pub(super) fn start(
-    shared: &Arc<NodeShared>,
-    metadata: &Arc<RaftGroup>,
-    stop: &watch::Receiver<bool>,
-) {
+/// Starts the tasks. The peers that this broker knows must have been set.
+pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
     let transport = &shared.transport;
     for witness in transport.fence.read(|roster| roster.witnesses.clone()) {
         transport.conflicts.add_witness(BrokerId(witness));
         transport.halt(Halt::OlderCopy);
     }
-    let (shared, metadata, mut stop) = (shared.clone(), metadata.clone(), stop.clone());
-    tasks::spawn(async move {
+    transport
+        .tasks
+        .periodic("timelines", transport, store_timelines);
+    let (shared, metadata) = (shared.clone(), metadata.clone());
+    transport.tasks.essential("directory-check", async move {
         let transport = &shared.transport;
         let take_part = async {
             await_check(transport).await;
@@ -92,18 +89,11 @@ pub(super) fn start(
             shared.request_election_check();
             record_taking_part(transport, &metadata).await;
         };
-        let all = async {
-            tokio::join!(
-                take_part,
-                store_timelines(transport),
-                halt_if_outvoted(transport, &metadata),
-                go_offline_after_halt(&shared),
-            )
-        };
-        tokio::select! {
-            _ = all => {}
-            _ = stop.wait_for(|s| *s) => {}
-        }
+        tokio::join!(
+            take_part,
+            halt_if_outvoted(transport, &metadata),
+            go_offline_after_halt(&shared)
+        );
     });
 }
 
@@ -151,7 +141,7 @@ async fn set_duplicate(transport: &Transport, is_duplicate: bool) {
     }
 }
 
-async fn store_timelines(transport: &Transport) {
+async fn store_timelines(transport: Arc<Transport>) {
     // When the first write that is not durable must be.
     let mut sync_at: Option<Instant> = None;
     let mut has_failed = false;

@@ -6,7 +6,6 @@ use crate::group::guard::Phase;
 use crate::registry::NodeShared;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(30);
@@ -23,12 +22,7 @@ pub fn try_found(shared: &NodeShared, metadata: &RaftGroup) -> bool {
 }
 
 /// The seed broker with the lowest id forms the cluster, once all seed brokers are up and agree.
-pub async fn form_cluster(
-    shared: Arc<NodeShared>,
-    metadata: Arc<RaftGroup>,
-    config: NodeConfig,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn form_cluster(shared: Arc<NodeShared>, metadata: Arc<RaftGroup>, config: NodeConfig) {
     let (transport, Some(delay_ms)) = (&shared.transport, config.formation_delay_ms) else {
         return;
     };
@@ -47,9 +41,6 @@ pub async fn form_cluster(
             metadata.bootstrap();
             return tracing::info!("cluster formed");
         }
-        tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Interval between rounds of checks, per [`PARTITIONS_PER_INTERVAL`] partitions in a round.
@@ -43,23 +42,19 @@ struct Check {
     is_stable: bool,
 }
 
-/// Checks partitions when they are due and reports changes, until `stop`.
-pub async fn report_changes(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+/// Checks partitions when they are due and reports changes.
+pub async fn report_changes(shared: Arc<NodeShared>) {
     let queue = &shared.leaders.in_sync_checks;
+    // After a panic, the partitions that were being watched are unknown.
+    queue.add_all();
     let mut watched: BTreeSet<GroupId> = BTreeSet::new();
     loop {
-        let pause = async {
-            if watched.is_empty() {
-                queue.filled().await;
-            }
-            let rounds = 1 + (watched.len() / PARTITIONS_PER_INTERVAL) as u32;
-            let interval = (CHECK_INTERVAL * rounds).min(CHECK_INTERVAL_MAX);
-            tokio::time::sleep_until(shared.transport.next_tick(interval)).await;
-        };
-        tokio::select! {
-            () = pause => {}
-            _ = stop.wait_for(|s| *s) => return,
+        if watched.is_empty() {
+            queue.filled().await;
         }
+        let rounds = 1 + (watched.len() / PARTITIONS_PER_INTERVAL) as u32;
+        let interval = (CHECK_INTERVAL * rounds).min(CHECK_INTERVAL_MAX);
+        tokio::time::sleep_until(shared.transport.next_tick(interval)).await;
         let due = queue.take();
         if due.all {
             let led = shared.filter_groups(RaftGroup::is_leader);

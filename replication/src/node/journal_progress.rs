@@ -9,7 +9,6 @@ use crate::registry::NodeShared;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::journal::Journal;
-use tokio::sync::watch;
 
 /// After a crash, a copy of the journal from this last stretch of the run passes for the original.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -31,17 +30,10 @@ pub async fn begin_run(
     recorded.map_err(|e| ReplicationError::Rejected(e.to_string()))
 }
 
-/// Records the progress whenever the journal has advanced, until `stop`.
-pub async fn run(
-    shared: Arc<NodeShared>,
-    volume: Arc<JournalVolume>,
-    mut stop: watch::Receiver<bool>,
-) {
+/// Records the progress whenever the journal has advanced.
+pub async fn run(shared: Arc<NodeShared>, volume: Arc<JournalVolume>) {
     loop {
-        tokio::select! {
-            () = tokio::time::sleep_until(shared.transport.next_tick(INTERVAL)) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep_until(shared.transport.next_tick(INTERVAL)).await;
         if volume.is_behind(&shared.journal) {
             let work = {
                 let (shared, volume) = (shared.clone(), volume.clone());

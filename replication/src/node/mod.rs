@@ -37,6 +37,7 @@ mod write_faults;
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
 use crate::registry::NodeShared;
+use crate::tasks::{CancelOnDrop, Tasks};
 pub use metrics::{NodeMetrics, RebuildProgress};
 pub(crate) use replicas::{malformed, start_group, take_recovered};
 
@@ -64,7 +65,7 @@ pub struct Node {
     handler: Arc<dyn Handler>,
     metadata: Arc<RaftGroup>,
     quorum: Arc<Mutex<QuorumTimes>>,
-    stop: watch::Sender<bool>,
+    tasks: CancelOnDrop,
     /// Whether metadata committed during this process's lifetime has been applied locally.
     pub(crate) metadata_seen: AtomicBool,
     disk: Arc<DiskSpace>,
@@ -75,6 +76,11 @@ impl Node {
     /// they share a wake-up.
     pub fn next_tick(&self, period: std::time::Duration) -> tokio::time::Instant {
         self.shared.transport.next_tick(period)
+    }
+
+    /// The background tasks of the node. They also fail if the cluster rejects this broker for good.
+    pub fn tasks(&self) -> &Tasks {
+        &self.tasks.0
     }
 
     /// The host that this broker runs on.
@@ -157,12 +163,6 @@ impl Node {
     /// Sets the id of the cluster that this broker's data belongs to.
     pub fn set_cluster(&self, cluster: &str) {
         self.shared.transport.set_cluster(cluster);
-    }
-
-    /// Set to the reason once the cluster has permanently rejected this broker, which must then
-    /// stop.
-    pub fn watch_rejection(&self) -> watch::Receiver<Option<String>> {
-        self.shared.transport.watch_rejection()
     }
 
     /// Sets the address of a peer, from the metadata image.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_values::clock::now_ms;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// One replica of the metadata group.
@@ -78,20 +78,13 @@ struct Acknowledged {
     at: Option<Instant>,
 }
 
-/// Records the responses of the group's replicas, until `stop`.
-pub async fn track_responses(
-    group: Arc<RaftGroup>,
-    times: Arc<Mutex<QuorumTimes>>,
-    mut stop: watch::Receiver<bool>,
-) {
+/// Records the responses of the group's replicas.
+pub async fn track_responses(group: Arc<RaftGroup>, times: Arc<Mutex<QuorumTimes>>) {
     let responded = Arc::new(Notify::new());
     loop {
         group.response_waiters.register(&responded);
         record_progress(&group, &times);
-        tokio::select! {
-            () = responded.notified() => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        responded.notified().await;
     }
 }
 

@@ -13,13 +13,11 @@ use crate::raft::types::{Payload, RaftEntry, end_of};
 use crate::registry::NodeShared;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Weak;
+use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, RecoveryReply, message::Body};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::ids::GroupId;
-use tokio::sync::watch;
-use tokio::time::timeout;
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,22 +36,10 @@ pub(super) async fn reply(shared: &NodeShared) -> RecoveryReply {
 
 /// Cancels an order that was stored while this broker was running, once the cluster has a controller
 /// again. At a later start the order would give up all that the cluster has acknowledged since.
-pub(super) async fn cancel_needless_orders(
-    shared: Weak<NodeShared>,
-    data_dir: PathBuf,
-    mut stopped: watch::Receiver<bool>,
-) {
+pub(super) async fn cancel_needless_orders(shared: Arc<NodeShared>, data_dir: PathBuf) {
     let path = RecoveryOrder::path(&data_dir);
-    while timeout(
-        ORDER_CHECK_INTERVAL,
-        stopped.wait_for(|is_stopped| *is_stopped),
-    )
-    .await
-    .is_err()
-    {
-        let Some(shared) = shared.upgrade() else {
-            return;
-        };
+    loop {
+        tokio::time::sleep(ORDER_CHECK_INTERVAL).await;
         if path.exists() && has_controller(&shared).await {
             let data_dir = data_dir.clone();
             let cancel =

@@ -3,7 +3,6 @@
 use super::Node;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
-use crate::tasks;
 use crate::transport::relay::{Relay, RelayConfig, RelayStore};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +12,8 @@ impl Node {
     pub fn start_relay(&self, store: Arc<dyn RelayStore>, config: RelayConfig) {
         let (transport, relay) = (&self.shared.transport, Relay::new(store, config));
         if transport.relay.set(relay.clone()).is_ok() {
-            tasks::spawn(relay.run(transport.clone(), self.stop.subscribe()));
+            self.tasks()
+                .essential("relay", relay.run(transport.clone()));
         }
     }
 

@@ -16,7 +16,6 @@ use crate::raft::types::*;
 use crate::rebuild;
 use crate::registry::NodeShared;
 use crate::status::BrokerAction;
-use crate::tasks;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -173,8 +172,7 @@ impl Node {
             .insert(group.id, partition.clone());
         partition.queue_in_sync_check();
         if group.guard.phase().needs_survey() {
-            let stop = self.stop.subscribe();
-            tasks::spawn(rebuild::run(self.shared.clone(), group, stop));
+            rebuild::start_replica(&self.shared, group);
         } else if is_first {
             // Idempotent, because a crash may have come between opening and bootstrapping.
             group.bootstrap();

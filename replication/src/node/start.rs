@@ -10,7 +10,8 @@ use super::incoming::Incoming;
 use super::journal_progress;
 use super::metadata_group::open_metadata;
 use super::quorum;
-use super::write_faults;
+use super::recovery;
+use super::write_faults::Monitor;
 use crate::boxed;
 use crate::catch_up::PeerCatchUp;
 use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
@@ -29,14 +30,13 @@ use crate::registry::NodeShared;
 use crate::registry::idle;
 use crate::registry::log_purge;
 use crate::registry::rebuild_marker::Rebuild;
-use crate::tasks;
+use crate::tasks::CancelOnDrop;
 use crate::transport::{AddressSource, Handler, Identity, Timing, Transport, server};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tidelog_storage::journal::Checkpointer;
-use tokio::sync::watch;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(30);
 
@@ -109,17 +109,13 @@ impl Node {
             timers: Arc::default(),
         };
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
-        let (stop, stopped) = watch::channel(false);
-        let serving = server::serve(
-            listener,
-            transport.clone(),
-            handler.clone(),
-            stopped.clone(),
-        );
+        let tasks = CancelOnDrop(transport.tasks.clone());
+        let serving = server::serve(listener, transport.clone(), handler.clone());
+        let serve = |serving| transport.tasks.graceful("peer-listener", serving);
         // The survivors of a forced recovery agree over the peer port, before the group is opened.
         let mut serving = Some(Box::pin(serving));
         if let Some(mut survivor) = Survivor::load(&shared, &config)? {
-            serving.take().map(tasks::spawn);
+            serving.take().into_iter().for_each(serve);
             if let Some(choice) = survivor.agree().await? {
                 let command = metadata.recovery_command(survivor.number(), &choice);
                 conflicts::forget_peers(&transport, &config).await?;
@@ -129,14 +125,8 @@ impl Node {
         let metadata = open_metadata(&shared, &context, &config, metadata)?;
         metadata.start().await?;
 
-        context.timers.start(&stopped);
-        serving.map(tasks::spawn);
-        let (weak, data_dir) = (Arc::downgrade(&shared), config.data_dir.clone());
-        tasks::spawn(super::recovery::cancel_needless_orders(
-            weak,
-            data_dir,
-            stopped.clone(),
-        ));
+        context.timers.start(&transport.tasks);
+        serving.into_iter().for_each(serve);
         for seed in &config.seeds {
             let address = (AddressSource::Configured, seed.address.as_str());
             transport.add_address(seed.broker, address, &handler);
@@ -147,57 +137,56 @@ impl Node {
         for (voter, address) in &admission_voters {
             transport.set_peer(BrokerId(*voter), address, &handler);
         }
-        conflicts::start(&shared, &metadata, &stopped);
+        conflicts::start(&shared, &metadata);
         journal.start_checkpoints(shared.clone());
-        if let Some(volume) = config.journal_volume.clone() {
-            let recording = journal_progress::run(shared.clone(), volume, stopped.clone());
-            tasks::spawn(recording);
-        }
-        if shared.rebuild.is_active() {
-            rebuild::start(&shared, &metadata, &stopped);
-        }
-        let disk = Arc::new(DiskSpace::new(&config, &journal));
-        tasks::spawn(write_faults::Monitor::new(&shared, &disk).run(stopped.clone()));
-        tasks::spawn(detector::heartbeats(shared.clone(), stopped.clone()));
-        tasks::spawn(elections::elections(shared.clone(), stopped.clone()));
-        tasks::spawn(balance::balance(
-            shared.clone(),
-            config.rebalance_after_ms.map(Duration::from_millis),
-            stopped.clone(),
-        ));
-        tasks::spawn(in_sync::report_changes(shared.clone(), stopped.clone()));
-        tasks::spawn(log_purge::run_purger(shared.clone(), stopped.clone()));
-        let idle_after = config
-            .idle_after_ms
-            .map_or(Duration::MAX, Duration::from_millis);
-        tasks::spawn(idle::release_idle_replicas(
-            shared.clone(),
-            idle_after,
-            stopped.clone(),
-        ));
-        let quorum = Arc::default();
-        tasks::spawn(quorum::track_responses(
-            metadata.clone(),
-            Arc::clone(&quorum),
-            stopped.clone(),
-        ));
-        tasks::spawn(form_cluster(
-            shared.clone(),
-            metadata.clone(),
-            config.clone(),
-            stopped,
-        ));
-        Ok(Arc::new(Node {
+        let node = Arc::new(Node {
+            disk: Arc::new(DiskSpace::new(&config, &journal)),
             config,
             shared,
             context,
             handler,
             metadata,
-            quorum,
-            stop,
+            quorum: Arc::default(),
+            tasks,
             metadata_seen: AtomicBool::new(false),
-            disk,
-        }))
+        });
+        node.start_tasks();
+        Ok(node)
+    }
+
+    fn start_tasks(&self) {
+        let (tasks, shared, config) = (self.tasks(), &self.shared, &self.config);
+        if let Some(volume) = config.journal_volume.clone() {
+            let record = move |shared| journal_progress::run(shared, volume.clone());
+            tasks.periodic("journal-progress", shared, record);
+        }
+        if shared.rebuild.is_active() {
+            rebuild::start(shared, &self.metadata);
+        }
+        tasks.periodic(
+            "disk-monitor",
+            &Monitor::new(shared, &self.disk),
+            Monitor::run,
+        );
+        tasks.periodic("heartbeats", shared, detector::heartbeats);
+        tasks.periodic("elections", shared, elections::elections);
+        tasks.periodic("in-sync-replicas", shared, in_sync::report_changes);
+        tasks.periodic("log-purge", shared, log_purge::run_purger);
+        let rebalance_after = config.rebalance_after_ms.map(Duration::from_millis);
+        let balance = move |shared| balance::balance(shared, rebalance_after);
+        tasks.periodic("leader-balance", shared, balance);
+        let idle_after = config
+            .idle_after_ms
+            .map_or(Duration::MAX, Duration::from_millis);
+        let release = move |shared| idle::release_idle_replicas(shared, idle_after);
+        tasks.periodic("idle-replicas", shared, release);
+        let (data_dir, times) = (config.data_dir.clone(), self.quorum.clone());
+        let cancel = move |shared| recovery::cancel_needless_orders(shared, data_dir.clone());
+        tasks.periodic("recovery-orders", shared, cancel);
+        let track = move |group| quorum::track_responses(group, times.clone());
+        tasks.periodic("quorum-progress", &self.metadata, track);
+        let formation = form_cluster(shared.clone(), self.metadata.clone(), config.clone());
+        tasks.essential("formation", formation);
     }
 
     /// Transfers the leadership of every group to another replica, giving up after `limit_ms`.
@@ -228,8 +217,9 @@ impl Node {
     #[boxed]
     pub async fn shutdown(&self) {
         self.shared.stopping.store(true, Ordering::Release);
-        let _ = self.stop.send(true);
+        self.tasks().cancel();
         self.cancel_disk_waits();
+        self.tasks().stop().await;
         for group in self.shared.groups() {
             group.stop().await;
         }

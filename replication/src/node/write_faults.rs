@@ -14,7 +14,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::SyncDelays;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,6 +38,7 @@ fn hangs(delays: SyncDelays, waiting_bytes: u64) -> bool {
             && waiting_bytes >= BUSY_WAITING_BYTES
 }
 
+#[derive(Clone)]
 pub struct Monitor {
     shared: Arc<NodeShared>,
     disk: Arc<DiskSpace>,
@@ -60,13 +60,10 @@ impl Monitor {
         monitor
     }
 
-    /// Checks the disk until `stop`.
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
+    /// Checks the disk periodically.
+    pub async fn run(mut self) {
         loop {
-            tokio::select! {
-                () = sleep_until(self.shared.transport.next_tick(CHECK_INTERVAL)) => {}
-                _ = stop.wait_for(|s| *s) => return,
-            }
+            sleep_until(self.shared.transport.next_tick(CHECK_INTERVAL)).await;
             self.check();
         }
     }

@@ -36,11 +36,9 @@ use crate::group::survey::{Bounds, Conclusion, ReplicaSource, Survey};
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::leadership::detector::is_leader_alive;
 use crate::registry::{NodeShared, rebuild_marker};
-use crate::tasks;
 use requests::{Reporter, find_leader, request_state};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 const SURVEY_PAUSE: Duration = Duration::from_millis(20);
@@ -51,24 +49,24 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the rebuild of a broker whose marker has been written, with its `metadata` replica. The
 /// other replicas follow when they are opened.
-pub fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>, stop: &watch::Receiver<bool>) {
-    tasks::spawn(run(shared.clone(), metadata.clone(), stop.clone()));
-    tasks::spawn(rebuild_marker::watch_end(shared.clone(), stop.clone()));
+pub fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
+    start_replica(shared, metadata.clone());
+    let tasks = &shared.transport.tasks;
+    tasks.periodic("rebuild-marker", shared, rebuild_marker::watch_end);
 }
 
 /// Takes a new or lost replica through the steps that make it an ordinary member.
-pub async fn run(shared: Arc<NodeShared>, group: Arc<RaftGroup>, mut stop: watch::Receiver<bool>) {
-    let steps = async {
-        if group.guard.phase() == Phase::New {
-            join::learn_floor(&shared, &group).await;
-        }
-        if group.guard.is_lost() {
-            Rebuilding::new(&shared, &group).run().await;
-        }
-    };
-    tokio::select! {
-        () = steps => {}
-        _ = stop.wait_for(|s| *s) => {}
+pub fn start_replica(shared: &Arc<NodeShared>, group: Arc<RaftGroup>) {
+    let steps = run(shared.clone(), group);
+    shared.transport.tasks.essential("replica-rebuild", steps);
+}
+
+async fn run(shared: Arc<NodeShared>, group: Arc<RaftGroup>) {
+    if group.guard.phase() == Phase::New {
+        join::learn_floor(&shared, &group).await;
+    }
+    if group.guard.is_lost() {
+        Rebuilding::new(&shared, &group).run().await;
     }
 }
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::with_batched_writeback;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Interval between scans of all replicas.
@@ -20,19 +19,12 @@ const FILES_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// When file descriptors are scarce, replicas unused for this long close their files.
 const IDLE_WHEN_SCARCE: Duration = Duration::from_millis(500);
 
-/// Releases the resources of replicas that have been unused for `after`, until `stop`.
-pub async fn release_idle_replicas(
-    shared: Arc<NodeShared>,
-    after: Duration,
-    mut stop: watch::Receiver<bool>,
-) {
+/// Releases the resources of replicas that have been unused for `after`.
+pub async fn release_idle_replicas(shared: Arc<NodeShared>, after: Duration) {
     let pause = after.clamp(FILES_INTERVAL_MIN, FILES_INTERVAL);
     let mut last_scan = Instant::now();
     loop {
-        tokio::select! {
-            () = tokio::time::sleep_until(shared.transport.next_tick(pause)) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep_until(shared.transport.next_tick(pause)).await;
         if open_files::are_scarce() {
             let work = {
                 let shared = shared.clone();

@@ -10,7 +10,6 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
-use tokio::sync::watch;
 use tokio::task::{JoinHandle, consume_budget};
 use tokio::time::Instant;
 
@@ -34,8 +33,8 @@ const UNMAP_INTERVAL: Duration = Duration::from_secs(5);
 /// The unmap interval is extended once per this many replicas, since most of them have no mapping.
 const REPLICAS_PER_UNMAP_INTERVAL: usize = 2_000;
 
-/// Purges and unmaps until `stop`.
-pub async fn run_purger(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+/// Purges and unmaps.
+pub async fn run_purger(shared: Arc<NodeShared>) {
     let mut seen: HashMap<GroupId, (u64, Instant)> = HashMap::new();
     // As of the last scan.
     let mut target = TARGET_BYTES;
@@ -52,7 +51,6 @@ pub async fn run_purger(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
         tokio::select! {
             () = tokio::time::sleep_until(shared.transport.next_tick(pause)) => {}
             () = shared.log_bytes.over_target.notified() => {}
-            _ = stop.wait_for(|s| *s) => return,
         }
         let factor = 1 + (shared.replica_count() / REPLICAS_PER_UNMAP_INTERVAL) as u32;
         if unmapped.elapsed() >= UNMAP_INTERVAL * factor {

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
-use tokio::sync::watch;
 
 const MARKER: &str = "journal.rebuild";
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -141,12 +140,9 @@ pub fn begin(
 }
 
 /// Removes the marker when every replica has been rebuilt.
-pub async fn watch_end(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+pub async fn watch_end(shared: Arc<NodeShared>) {
     while shared.rebuild.is_active() {
-        tokio::select! {
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let all_open = shared.rebuild.all_open.load(Ordering::Acquire);
         if !all_open || shared.groups().iter().any(|g| g.guard.is_lost()) {
             continue;

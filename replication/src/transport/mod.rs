@@ -52,6 +52,7 @@ use crate::lineage::conflicts::Conflicts;
 use crate::lineage::fence::Fence;
 use crate::lineage::history::History;
 use crate::status::StatusCell;
+use crate::tasks::Tasks;
 use arc_swap::ArcSwap;
 use broker_lease::BrokerLeases;
 use formation::Formation;
@@ -63,7 +64,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 use throttle::Throttle;
 use tidelog_proto_peer::peer::message::Body;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Version of the peer protocol that this build uses.
@@ -126,6 +126,8 @@ pub struct Transport {
     pub timelines: Arc<Timelines>,
     pub conflicts: Conflicts,
     pub status: Arc<StatusCell>,
+    /// The background tasks of the node.
+    pub tasks: Tasks,
     /// Brokers that were unregistered, each with its last generation.
     unregistered: RwLock<BTreeMap<BrokerId, u64>>,
     /// The cluster that this broker's data belongs to; empty until it has joined one.
@@ -157,10 +159,11 @@ impl Transport {
     ) -> Arc<Transport> {
         let started_at = UNIX_EPOCH.elapsed().unwrap_or_default();
         let status = Arc::<StatusCell>::default();
+        let tasks = Tasks::default();
         Arc::new(Transport {
             leases: BrokerLeases::new(started_at.as_nanos() as u64),
             interruptions: Interruptions::new(&host, timing.heartbeat),
-            rejections: Rejections::new(&identity),
+            rejections: Rejections::new(&identity, status.clone(), tasks.clone()),
             security: PeerSecurity::new(tls),
             fence: Fence::new(identity.incarnation),
             formation: Formation::new(status.clone()),
@@ -168,6 +171,7 @@ impl Transport {
             timelines: Arc::default(),
             conflicts: Conflicts::default(),
             status,
+            tasks,
             identity,
             cluster: RwLock::default(),
             required_version: AtomicU32::new(0),
@@ -255,11 +259,6 @@ impl Transport {
     /// Whether this broker has not joined a cluster yet.
     pub fn has_no_cluster(&self) -> bool {
         self.cluster.read().is_empty()
-    }
-
-    /// Set once so many peers reject this broker that the fault must be its own.
-    pub fn watch_rejection(&self) -> watch::Receiver<Option<String>> {
-        self.rejections.fatal_error()
     }
 
     /// The next tick of a task that runs every `period`. Aligned ticks wake the process only once,

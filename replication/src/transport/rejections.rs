@@ -5,11 +5,13 @@
 
 use super::Identity;
 use crate::ids::BrokerId;
+use crate::status::StatusCell;
+use crate::tasks::Tasks;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tidelog_proto_peer::peer::refused::Kind;
-use tokio::sync::watch;
 
 const UNREGISTERED_REMEDY: &str =
     "the cluster continues without it; to add the machine again, start it with an empty data.dir";
@@ -21,28 +23,26 @@ pub struct Rejections {
     logged: Mutex<HashMap<i32, String>>,
     /// Whether this process has met another member of its own cluster.
     has_met_member: AtomicBool,
-    fatal_error: watch::Sender<Option<String>>,
+    status: Arc<StatusCell>,
+    tasks: Tasks,
     /// The number of brokers, including this one. Until the metadata is read, that of the seeds.
     brokers: AtomicUsize,
 }
 
 impl Rejections {
-    pub fn new(identity: &Identity) -> Rejections {
+    pub fn new(identity: &Identity, status: Arc<StatusCell>, tasks: Tasks) -> Rejections {
         Rejections {
             rejected_by: Mutex::default(),
             logged: Mutex::default(),
             has_met_member: AtomicBool::new(false),
-            fatal_error: watch::Sender::new(None),
+            status,
+            tasks,
             brokers: AtomicUsize::new(identity.seeds.split(',').count()),
         }
     }
 
     pub fn set_cluster_size(&self, brokers: usize) {
         self.brokers.store(brokers.max(1), Ordering::Relaxed);
-    }
-
-    pub fn fatal_error(&self) -> watch::Receiver<Option<String>> {
-        self.fatal_error.subscribe()
     }
 
     /// Records that both sides accepted a connection with `peer`.
@@ -115,7 +115,8 @@ impl Rejections {
 
     /// Makes the broker exit with this message.
     pub fn fail(&self, message: String) {
-        self.fatal_error.send_replace(Some(message));
+        self.status.update(|facts| facts.is_refused = true);
+        self.tasks.fail(message);
     }
 
     /// Whether rejecting `peer` for this reason should be logged. The peer retries several times
@@ -135,13 +136,14 @@ mod tests {
     use super::*;
 
     fn rejections_with_seeds(seeds: &str) -> Rejections {
-        Rejections::new(&Identity {
+        let identity = Identity {
             broker: BrokerId(2),
             incarnation: 0,
             seeds: seeds.to_owned(),
             address: String::new(),
             metadata_version: 1,
-        })
+        };
+        Rejections::new(&identity, Arc::default(), Tasks::default())
     }
 
     #[test]
@@ -150,14 +152,15 @@ mod tests {
             let rejections = rejections_with_seeds("1@a:1,2@b:1,3@c:1");
             rejections.record_rejected_by(BrokerId(1), kind, "so");
             rejections.record_rejected_by(BrokerId(1), kind, "so");
-            assert!(rejections.fatal_error().borrow().is_none());
+            assert!(rejections.tasks.failure().borrow().is_none());
             rejections.record_accepted(BrokerId(1));
             rejections.record_rejected_by(BrokerId(3), kind, "so");
-            assert!(rejections.fatal_error().borrow().is_none());
+            assert!(rejections.tasks.failure().borrow().is_none());
             rejections.record_rejected_by(BrokerId(1), kind, "so");
             assert!(
                 rejections
-                    .fatal_error()
+                    .tasks
+                    .failure()
                     .borrow()
                     .as_ref()
                     .is_some_and(|v| v.contains("1, 3"))
@@ -169,7 +172,7 @@ mod tests {
     fn one_peer_reports_an_unregistration() {
         let rejections = rejections_with_seeds("1@a:1,2@b:1,3@c:1,4@d:1,5@e:1");
         rejections.record_rejected_by(BrokerId(6), Kind::Unregistered, "so");
-        assert!(rejections.fatal_error().borrow().is_some());
+        assert!(rejections.tasks.failure().borrow().is_some());
     }
 
     #[test]
@@ -178,7 +181,7 @@ mod tests {
             let rejections = rejections_with_seeds(seeds);
             rejections.set_cluster_size(members);
             rejections.record_rejected_by(BrokerId(6), Kind::TooOld, "so");
-            assert_eq!(rejections.fatal_error().borrow().is_some(), is_fatal);
+            assert_eq!(rejections.tasks.failure().borrow().is_some(), is_fatal);
         }
     }
 
@@ -188,11 +191,11 @@ mod tests {
         for kind in [Kind::LostData, Kind::Unregistered, Kind::TooOld] {
             rejections.record_rejecting(BrokerId(1), kind, "so");
             rejections.record_rejecting(BrokerId(3), kind, "so");
-            assert!(rejections.fatal_error().borrow().is_none(), "{kind:?}");
+            assert!(rejections.tasks.failure().borrow().is_none(), "{kind:?}");
         }
         rejections.record_rejecting(BrokerId(1), Kind::OtherCluster, "so");
         rejections.record_rejecting(BrokerId(3), Kind::OtherCluster, "so");
-        assert!(rejections.fatal_error().borrow().is_some());
+        assert!(rejections.tasks.failure().borrow().is_some());
     }
 
     #[test]
@@ -200,8 +203,8 @@ mod tests {
         let rejections = rejections_with_seeds("1@a:1,2@b:1");
         rejections.record_rejected_by(BrokerId(1), Kind::OtherCluster, "so");
         rejections.record_rejected_by(BrokerId(1), Kind::Other, "so");
-        assert!(rejections.fatal_error().borrow().is_none());
+        assert!(rejections.tasks.failure().borrow().is_none());
         rejections.record_rejected_by(BrokerId(1), Kind::LostData, "so");
-        assert!(rejections.fatal_error().borrow().is_some());
+        assert!(rejections.tasks.failure().borrow().is_some());
     }
 }

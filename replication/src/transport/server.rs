@@ -63,20 +63,24 @@ pub(crate) async fn bind(host: &Host, address: &str) -> Result<Listener, Replica
         })
 }
 
-/// Serves peers until `stop` becomes true.
+/// Serves peers until the node stops.
 pub(crate) async fn serve(
     listener: Listener,
     transport: Arc<Transport>,
     handler: Arc<dyn Handler>,
-    mut stop: watch::Receiver<bool>,
 ) {
+    let mut stop = transport.tasks.stop_signal();
     let service = Service {
         transport,
         handler,
         stop: stop.clone(),
     };
     let (grpc, incoming) = mpsc::channel(ACCEPTED_MAX);
-    let accepting = tasks::spawn(accept(listener, service.clone(), grpc, stop.clone()));
+    let accepting = accept(listener, service.clone(), grpc);
+    service
+        .transport
+        .tasks
+        .essential("peer-listener", accepting);
     let server = tonic::transport::Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES * 2)
@@ -93,7 +97,6 @@ pub(crate) async fn serve(
     if let Err(error) = server.await {
         tracing::error!("peer listener: {error}");
     }
-    accepting.abort();
 }
 
 /// Accepts connections, within the limits.
@@ -101,15 +104,10 @@ async fn accept(
     listener: Listener,
     service: Service,
     grpc: mpsc::Sender<io::Result<LimitedStream>>,
-    mut stop: watch::Receiver<bool>,
 ) {
     let mut limiter = ConnectionLimiter::new("the limit of peer.listener", HELLO_TIMEOUT);
     loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = stop.wait_for(|stopped| *stopped) => return,
-        };
-        match accepted {
+        match listener.accept().await {
             Ok((stream, from)) => {
                 let peers = service.transport.peers().len();
                 let max = CONNECTIONS_BASE + CONNECTIONS_PER_PEER * peers;

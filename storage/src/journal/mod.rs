@@ -25,7 +25,6 @@ mod recovery;
 mod references;
 mod segment_sync;
 mod stepped;
-mod threads;
 mod volumes;
 mod writer;
 
@@ -488,7 +487,7 @@ impl Journal {
             return;
         }
         let journal = self.clone();
-        let thread = threads::spawn("journal-files", move || {
+        let thread = crate::threads::spawn("journal-files", move || {
             maintenance::run_checkpoint_thread(&journal, &*checkpointer)
         });
         match thread {

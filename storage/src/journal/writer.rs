@@ -41,7 +41,7 @@ pub struct Writer {
 
 /// Starts the thread.
 pub fn start(writer: Writer) -> JoinHandle<()> {
-    match super::threads::spawn("journal", move || writer.run()) {
+    match crate::threads::spawn("journal", move || writer.run()) {
         Ok(thread) => thread,
         Err(error) => {
             tracing::error!("cannot start the journal thread: {error}");

@@ -72,9 +72,8 @@ struct QueuedPart {
 /// partitions.
 static PARTS: LazyLock<SyncSender<QueuedPart>> = LazyLock::new(|| {
     let (parts, waiting) = sync_channel::<QueuedPart>(PARTS_MAX);
-    let thread = std::thread::Builder::new().name("write-back".to_owned());
     // If the thread cannot be spawned, everything is left to checkpoints.
-    let _ = thread.spawn(move || {
+    let _ = crate::threads::spawn("write-back", move || {
         while let Ok(first) = waiting.recv() {
             let mut step = WriteBackStep::new(first.volume.step_bytes());
             let (volume, queued) = (first.volume, first.queued);

@@ -363,8 +363,7 @@ impl Audit {
             return;
         }
         let writer = shared.clone();
-        let thread = std::thread::Builder::new().name("audit".to_owned());
-        match thread.spawn(move || writer.run()) {
+        match tidelog_storage::threads::spawn("audit", move || writer.run()) {
             Ok(_) => state.is_running = true,
             Err(error) => tracing::error!("cannot start the audit log writer thread: {error}"),
         }

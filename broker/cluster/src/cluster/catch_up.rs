@@ -11,7 +11,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_replication::GroupId;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,7 +55,7 @@ impl StartupCatchUp {
 }
 
 /// Keeps the list current until it is empty, so that it does not depend on when readiness is probed.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+pub async fn run(cluster: Arc<Cluster>) {
     let is_done = || {
         cluster
             .catch_up
@@ -64,10 +63,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
             .is_some_and(|p| p.is_empty())
     };
     while !tidelog_broker_metadata::blocking::blocking(is_done) {
-        tokio::select! {
-            () = tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)).await;
     }
 }
 

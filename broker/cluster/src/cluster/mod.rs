@@ -24,6 +24,7 @@ use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::downtimes::Downtimes;
 use tidelog_messaging::catalog::BrokerSessionId;
+use tidelog_replication::tasks::{TaskPanics, Tasks};
 use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, Node};
 use tidelog_storage::log::RecentCache;
 use tokio::sync::watch;
@@ -35,6 +36,8 @@ pub struct Cluster {
     pub config: Arc<BrokerConfig>,
     pub settings: Arc<LiveSettings>,
     pub node: Arc<Node>,
+    /// The background tasks of the broker. They stop before those of the node.
+    pub tasks: Tasks,
     /// The produced batches that are kept in memory for consumers at the end of the log.
     pub recent_batches: RecentCache,
     /// `None` unless tiered storage is enabled.
@@ -74,6 +77,11 @@ impl Cluster {
     /// Whether the status of this broker permits the action.
     pub fn permits(&self, action: BrokerAction) -> bool {
         self.status().permits(action)
+    }
+
+    /// The tasks of the broker and of its node that have panicked.
+    pub fn task_panics(&self) -> Vec<TaskPanics> {
+        [self.tasks.panics(), self.node.tasks().panics()].concat()
     }
 
     /// The current dynamic settings of this broker and of topics. Load them once per request, after

@@ -86,17 +86,14 @@ impl AdapterConnections {
         totals
     }
 
-    /// Follows the disk, and closes the connections of a session that has ended, until `stop`.
-    pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+    /// Follows the disk, and closes the connections of a session that has ended.
+    pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>) {
         loop {
             let is_full = !cluster.node.disk_has_free_space();
             self.disk_full
                 .send_if_modified(|was_full| std::mem::replace(was_full, is_full) != is_full);
             self.close_ended(&cluster);
-            tokio::select! {
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
-                _ = stop.wait_for(|s| *s) => return,
-            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 

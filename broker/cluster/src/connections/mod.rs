@@ -21,7 +21,6 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::access::Access;
 use tidelog_budget::Budget;
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How often expiry times and held memory are checked.
@@ -88,12 +87,11 @@ impl OpenConnections {
         }
     }
 
-    /// Checks all connections periodically, and reclaims memory, until `stop`.
+    /// Checks all connections periodically, and reclaims memory.
     pub async fn run(
         self: Arc<Self>,
         (frames, budget): (Arc<Pool>, Budget),
         unread_timeout: Duration,
-        mut stop: watch::Receiver<bool>,
     ) {
         let checks = async {
             loop {
@@ -109,7 +107,6 @@ impl OpenConnections {
         tokio::select! {
             () = checks => {}
             () = budget.reclaim(unread_timeout) => {}
-            _ = stop.wait_for(|s| *s) => {}
         }
     }
 

@@ -11,7 +11,6 @@ use tidelog_broker_metadata::metadata::access::users::{AlterUsers, CredentialRec
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::version;
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_ACCESS;
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 const RETRY: Duration = Duration::from_secs(5);
@@ -85,15 +84,9 @@ pub async fn create(cluster: &Cluster) -> bool {
 
 /// Retries until the user is created, for example until an older cluster reaches the
 /// `metadata.version` that supports users.
-pub async fn create_with_retries(
-    cluster: Arc<Cluster>,
-    mut changed: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
-    tokio::select! {
-        () = cluster.node.wait_until(|facts| facts.is_registered) => {}
-        _ = stop.wait_for(|s| *s) => return,
-    }
+pub async fn create_with_retries(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
+    cluster.node.wait_until(|facts| facts.is_registered).await;
     let mut has_warned = false;
     loop {
         changed.borrow_and_update();
@@ -112,7 +105,6 @@ pub async fn create_with_retries(
         tokio::select! {
             () = tokio::time::sleep(RETRY) => {}
             result = changed.changed() => if result.is_err() { return },
-            _ = stop.wait_for(|s| *s) => return,
         }
     }
 }

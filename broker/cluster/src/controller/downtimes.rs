@@ -11,7 +11,6 @@ use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::downtimes::{self, Downtimes, RecordDowntimes};
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_DOWNTIMES;
 use tidelog_replication::{BrokerId, METADATA_GROUP};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -21,14 +20,10 @@ const COUNTED_MAX: Duration = Duration::from_secs(2);
 const STEPS_PER_TIMEOUT: u64 = 10;
 const STEP_MS_MAX: u64 = 60_000;
 
-/// Runs until `stop` is set.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+pub async fn run(cluster: Arc<Cluster>) {
     let mut last_check = Instant::now();
     loop {
-        tokio::select! {
-            () = sleep_until(cluster.node.next_tick(CHECK_INTERVAL)) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        sleep_until(cluster.node.next_tick(CHECK_INTERVAL)).await;
         let elapsed = std::mem::replace(&mut last_check, Instant::now()).elapsed();
         check(&cluster, elapsed.min(COUNTED_MAX).as_millis() as u64).await;
     }

@@ -89,12 +89,9 @@ impl Scanner {
     }
 }
 
-/// Drives reassignments until `stop` is set.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    mut changed: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
+/// Drives reassignments.
+pub async fn run(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
     let mut leaders = cluster.node.watch_leaders();
     // A step without a majority takes seconds, so steps run concurrently.
     let mut steps: JoinSet<GroupId> = JoinSet::new();
@@ -110,9 +107,8 @@ pub async fn run(
         changed.borrow_and_update();
         scanner.needs_full_scan |= leaders.borrow_and_update().has_changed();
         while let Some(ended) = steps.try_join_next() {
-            match ended {
-                Ok(group) => drop(busy.remove(&group)),
-                Err(error) => tracing::error!("a reassignment step failed: {error}"),
+            if let Some(group) = tasks::propagate_panic(ended) {
+                busy.remove(&group);
             }
         }
         let began = Instant::now();
@@ -144,7 +140,6 @@ pub async fn run(
             () = again => {}
             result = next_change(&mut changed, began + scan_time * 10) => if result.is_err() { return },
             result = next_change(&mut new_leaders, next_scan) => if result.is_err() { return },
-            _ = stop.wait_for(|s| *s) => return,
         }
     }
 }

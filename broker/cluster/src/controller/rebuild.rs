@@ -6,7 +6,6 @@ use crate::cluster::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::{Command, FinishRebuild, RestoreReplicas};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -14,12 +13,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const LOST_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until `stop` is set.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    mut changed: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
     let mut reported = Instant::now();
     loop {
         changed.borrow_and_update();
@@ -48,7 +43,6 @@ pub async fn run(
             () = tokio::time::sleep(CHECK_INTERVAL), if is_polling => {}
             result = changed.changed(), if !is_polling => if result.is_err() { return },
             () = tokio::time::sleep(LOST_CHECK_INTERVAL), if has_lost_replicas => {}
-            _ = stop.wait_for(|s| *s) => return,
         }
     }
 }

@@ -16,7 +16,6 @@ use tidelog_broker_metadata::metadata::topics::Topics;
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_REFERENCES;
 use tidelog_proto_recovery::Stage;
 use tidelog_replication::{BrokerId, GroupId, PartitionSpec};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The longest delay between scans, and so before a new topic is opened, however many topics there
@@ -35,13 +34,10 @@ struct Reconciled {
 /// topics are unchanged.
 type RecoveryState = (Option<(u64, Stage)>, Vec<BrokerId>);
 
-/// Follows the image until `stop` is set. A replica is never removed just because the metadata
+/// Follows the image. A replica is never removed just because the metadata
 /// lacks it, only if the image lists its group as deleted.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    mut changed: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
     let mut opened: HashSet<GroupId> = HashSet::new();
     let mut removed = Deleted::default();
     let mut leftover_dirs = removal::list_replica_dirs(&cluster).await;
@@ -161,7 +157,6 @@ pub async fn run(
         tokio::select! {
             result = members::next_change(&mut changed, next_scan) => if result.is_err() { return },
             () = retry => {}
-            _ = stop.wait_for(|s| *s) => return,
         }
     }
 }

@@ -18,7 +18,6 @@ use tidelog_broker_metadata::metadata::version::{
 };
 use tidelog_broker_metadata::metadata::{MetadataImage, features};
 use tidelog_replication::BrokerId;
-use tokio::sync::watch;
 use uuid::Uuid;
 
 const RETRY: Duration = Duration::from_millis(50);
@@ -43,67 +42,47 @@ pub fn build(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) ->
 
 /// Registers the broker, retrying until the cluster is formed. Registers again when a higher
 /// `metadata.version` stores more about brokers: supported features and listener endpoints.
-pub async fn maintain(
-    cluster: Arc<Cluster>,
-    registration: RegisterBroker,
-    mut changed: watch::Receiver<u64>,
-    fail: watch::Sender<Option<String>>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let admitted = tokio::select! {
-        admitted = await_admission(&cluster, &registration) => admitted,
-        _ = stop.wait_for(|s| *s) => return,
-    };
-    if let Err(reason) = admitted {
-        let _ = fail.send(Some(reason));
-        return;
-    }
+///
+/// # Errors
+/// Says why the broker must exit.
+pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Result<(), String> {
+    await_admission(cluster, registration).await?;
+    let mut changed = cluster.metadata_changes.clone();
     let mut registered = false;
     loop {
         changed.borrow_and_update();
-        if registered && is_up_to_date(&cluster.metadata.load(), &registration) {
-            tokio::select! {
-                result = changed.changed() => if result.is_err() { return },
-                _ = stop.wait_for(|s| *s) => return,
+        if registered && is_up_to_date(&cluster.metadata.load(), registration) {
+            if changed.changed().await.is_err() {
+                return Ok(());
             }
             continue;
         }
-        let version = version(&cluster);
+        let version = version(cluster);
         if version > FIRST
             && let Err(reason) = bootstrap_user::check(&cluster.config)
         {
             // Once there is a leader, the other brokers have reported whether a cluster already
             // exists.
             if cluster.node.metadata_leader().is_some() {
-                let _ = fail.send(Some(reason));
-                return;
+                return Err(reason);
             }
-            tokio::select! {
-                () = tokio::time::sleep(RETRY) => {}
-                _ = stop.wait_for(|s| *s) => return,
-            }
+            tokio::time::sleep(RETRY).await;
             continue;
         }
-        let envelope = envelope(&cluster, &registration, version);
-        let proposed = propose_unchecked(&cluster, envelope).await;
+        let envelope = envelope(cluster, registration, version);
+        let proposed = propose_unchecked(cluster, envelope).await;
         if proposed.is_ok() && !registered {
             // Clients are served as soon as this broker has joined, and may need the user to
             // authenticate.
-            bootstrap_user::create(&cluster).await;
+            bootstrap_user::create(cluster).await;
         }
         match proposed {
-            Ok(reply) => match joined(&cluster, &reply) {
-                Ok(()) => {
-                    if !registered {
-                        warn_if_only_first_listener(&cluster.metadata.load(), &registration);
-                    }
-                    registered = true;
+            Ok(reply) => {
+                joined(cluster, &reply)?;
+                if !std::mem::replace(&mut registered, true) {
+                    warn_if_only_first_listener(&cluster.metadata.load(), registration);
                 }
-                Err(reason) => {
-                    let _ = fail.send(Some(reason));
-                    return;
-                }
-            },
+            }
             Err(ApiError {
                 // The id is registered with another data directory, or this build is too old for
                 // the cluster.
@@ -111,16 +90,31 @@ pub async fn maintain(
                     ResponseError::DuplicateBrokerRegistration | ResponseError::UnsupportedVersion,
                 message,
             }) => {
-                let _ = fail.send(Some(message));
-                return;
+                return Err(message);
             }
             Err(error) => {
                 tracing::debug!("not registered yet: {}", error.message);
-                tokio::select! {
-                    () = tokio::time::sleep(RETRY) => {}
-                    _ = stop.wait_for(|s| *s) => return,
-                }
+                tokio::time::sleep(RETRY).await;
             }
+        }
+    }
+}
+
+/// Stops a broker that has been unregistered, or whose data directory has been replaced.
+pub async fn fail_if_removed(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
+    changed.mark_changed();
+    while changed.changed().await.is_ok() {
+        let image = cluster.metadata.load_full();
+        if let Some(registered) = image.incarnation_of(cluster.id) {
+            cluster.node.check_own_registration(registered).await;
+        }
+        // The metadata that a broker replays may have unregistered an earlier directory of its id.
+        let is_current =
+            image.replacements.generation(cluster.id) >= cluster.node.incarnation().generation;
+        if is_current && image.retired.contains(&cluster.id) {
+            let reason = "this broker was unregistered and is no longer part of the cluster";
+            return cluster.tasks.fail(reason.to_owned());
         }
     }
 }

@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_replication::{BrokerId, METADATA_GROUP, Members, TargetMembers, WriteFault};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 /// The interval between the steps of a change.
@@ -17,12 +16,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between checks otherwise, because brokers die and return without a metadata change.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until `stop` is set.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    mut changed: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
     let mut leaders = cluster.node.watch_leaders();
     loop {
         changed.borrow_and_update();
@@ -41,7 +36,6 @@ pub async fn run(
             () = sleep_until(next_check) => {}
             result = changed.changed() => if result.is_err() { return },
             result = next_change(&mut leaders, next_step) => if result.is_err() { return },
-            _ = stop.wait_for(|s| *s) => return,
         }
     }
 }

@@ -100,6 +100,7 @@ impl Health {
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         notes.extend(journal_volume_note(cluster));
         notes.extend(hanging_syncs_note(cluster));
+        notes.extend(panic_notes(cluster));
         notes.extend(
             cluster
                 .is_held()
@@ -352,6 +353,21 @@ fn full_disk_note(cluster: &Cluster) -> Option<String> {
              retention",
             node.disk_free_bytes(),
             cluster.config.fixed.disk_reserve_bytes
+        )
+    })
+}
+
+/// One note for each background task that has panicked recently.
+fn panic_notes(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let recent = cluster
+        .task_panics()
+        .into_iter()
+        .filter(|panics| panics.is_recent());
+    recent.map(|panics| {
+        format!(
+            "the task {} has panicked, so its work may be delayed (panics since the start: {}); see \
+             the broker log",
+            panics.task, panics.count
         )
     })
 }

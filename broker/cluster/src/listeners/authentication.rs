@@ -14,6 +14,7 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::config::Mechanism;
 use tidelog_broker_metadata::config::sasl::SaslSettings;
 use tidelog_broker_metadata::config::{BrokerConfig, ConfigError};
+use tidelog_replication::tasks::Tasks;
 
 /// The minimum interval between re-authentications, as in Kafka.
 const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,10 +42,14 @@ impl SaslListener {
     ///
     /// # Errors
     /// Returns the first invalid setting.
-    pub fn of(config: &BrokerConfig, listener: &str) -> Result<SaslListener, ConfigError> {
+    pub fn of(
+        config: &BrokerConfig,
+        listener: &str,
+        tasks: &Tasks,
+    ) -> Result<SaslListener, ConfigError> {
         let settings = config.sasl_settings(listener)?;
         let accepts_tokens = settings.mechanisms.contains(&Mechanism::OAuthBearer);
-        let bearers = accepts_tokens.then(|| TokenValidator::of(config, listener));
+        let bearers = accepts_tokens.then(|| TokenValidator::of(config, listener, tasks));
         let kerberos = settings.mechanisms.contains(&Mechanism::Gssapi).then(|| {
             Acceptor::new(config.kerberos_settings(listener)?)
                 .map_err(|reason| config.invalid_keytab(listener, reason))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::config::{BrokerConfig, ClientListener, Endpoint, Service};
 use tidelog_net::Network;
+use tidelog_replication::tasks::Tasks;
 
 /// A named client listener.
 #[derive(Debug)]
@@ -57,12 +58,13 @@ impl Listener {
 /// Fails if a port is in use or the settings are invalid.
 pub async fn bind(
     network: &Network,
+    tasks: &Tasks,
     config: &BrokerConfig,
 ) -> Result<(Vec<Bound>, Vec<Endpoint>), StartError> {
     let (mut bound, mut endpoints) = (Vec::new(), Vec::new());
     let listeners = config.client_listeners();
     for listener in listeners.map_err(|(_, reason)| StartError::InvalidConfig(reason))? {
-        let one = bind_one(network, config, ("listeners", &listener), None).await?;
+        let one = bind_one(network, tasks, config, ("listeners", &listener), None).await?;
         endpoints.push(advertised_endpoint(config, &listener, one.socket.port()));
         bound.push(one);
     }
@@ -82,6 +84,7 @@ pub async fn bind(
 /// Fails if a port is in use or the settings are invalid.
 pub async fn bind_adapters(
     network: &Network,
+    tasks: &Tasks,
     config: &BrokerConfig,
     kafka: &[Bound],
 ) -> Result<Vec<(Service, Bound)>, StartError> {
@@ -92,8 +95,14 @@ pub async fn bind_adapters(
             let is_namesake = |other: &&Bound| other.listener.name == listener.name;
             let earlier = bound.iter().map(|(_, bound)| bound).find(is_namesake);
             let namesake = kafka.iter().find(is_namesake).or(earlier);
-            let mut one =
-                bind_one(network, config, (service.setting(), &listener), namesake).await?;
+            let mut one = bind_one(
+                network,
+                tasks,
+                config,
+                (service.setting(), &listener),
+                namesake,
+            )
+            .await?;
             if service == Service::PubSub {
                 one.protocols = &["h2", "http/1.1"];
             }
@@ -118,6 +127,7 @@ pub async fn bind_adapters(
 
 async fn bind_one(
     network: &Network,
+    tasks: &Tasks,
     config: &BrokerConfig,
     (setting, listener): (&'static str, &ClientListener),
     namesake: Option<&Bound>,
@@ -132,7 +142,7 @@ async fn bind_one(
             let sasl = listener
                 .protocol
                 .has_sasl
-                .then(|| SaslListener::of(config, name));
+                .then(|| SaslListener::of(config, name, tasks));
             let sasl = sasl.transpose();
             let sasl = sasl.map_err(|error| StartError::InvalidConfig(error.to_string()))?;
             let shared = Listener {
@@ -230,7 +240,9 @@ mod tests {
             "listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT",
             "advertised.listeners=OUT://kafka.example:0",
         ]);
-        let (bound, endpoints) = bind(&Network::System, &config).await.expect("free ports");
+        let (bound, endpoints) = bind(&Network::System, &Tasks::default(), &config)
+            .await
+            .expect("free ports");
         let ports = bound.iter().map(|b| b.socket.port().expect("a port"));
         let ports: Vec<u16> = ports.collect();
         let shown: Vec<_> = endpoints.iter().map(ToString::to_string).collect();

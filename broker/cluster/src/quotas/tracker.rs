@@ -18,7 +18,6 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::access::quotas::Quotas;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Interval between scans for unused entities.
@@ -296,12 +295,11 @@ impl QuotaTracker {
         self.window.burst_seconds()
     }
 
-    /// Periodically evicts entities without recent usage, until `stop`.
-    pub async fn evict_unused(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+    /// Periodically evicts entities without recent usage.
+    pub async fn evict_unused(self: Arc<Self>) {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(EVICTION_INTERVAL) => self.evict_at(self.now_ms()),
-                _ = stop.wait_for(|s| *s) => return,
             }
         }
     }

@@ -26,7 +26,6 @@ use tidelog_storage::batch::EndTxnMarker;
 use tidelog_storage::log::ProducerRejection;
 use tidelog_values::backoff::Backoff;
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,8 +50,8 @@ pub struct MarkerWriter {
     pub transactions: Arc<Coordinator<TransactionShard>>,
 }
 
-/// Sends the markers of the transactions that this broker coordinates, until `stop`.
-pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
+/// Sends the markers of the transactions that this broker coordinates.
+pub async fn run(writer: Arc<MarkerWriter>) {
     // Dropping the set with this task aborts all its tasks.
     let mut senders = JoinSet::new();
     let mut by_partition = HashMap::new();
@@ -66,8 +65,7 @@ pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
         }
         tokio::select! {
             () = writer.transactions.activated() => {}
-            Some(_) = senders.join_next() => {}
-            _ = stop.wait_for(|s| *s) => return,
+            Some(ended) = senders.join_next() => tasks::propagate_panic(ended).unwrap_or(()),
         }
     }
 }
@@ -91,7 +89,9 @@ async fn send_for_partition(writer: Arc<MarkerWriter>, partition: i32) {
             Err(_) => return,
         };
         for transaction in ended {
-            sending.spawn(tasks::erased(send(writer.clone(), partition, transaction)));
+            let sender = writer.clone();
+            let attempt = move || send(sender.clone(), partition, transaction.clone());
+            sending.spawn(writer.cluster.tasks.repeat("transaction-markers", attempt));
         }
         while sending.try_join_next().is_some() {}
     }

@@ -120,7 +120,8 @@ pub async fn start(
         holder: holder.to_string(),
         options,
     };
-    core.spawn(
+    core.tasks().on_demand(
+        "consumer",
         task::Task::new(core.clone(), identity, partitions, (events, started)).run(requests),
     );
     has_started.await.map_err(closed)??;

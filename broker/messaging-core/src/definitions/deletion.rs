@@ -170,7 +170,7 @@ pub async fn delete_owned(core: &Core, owner: ConnectionId) {
     let Some(lock) = core.definitions.owners.lock().remove(&owner) else {
         return;
     };
-    let (cluster, mut stop) = (core.broker.cluster.clone(), core.stop.clone());
+    let (cluster, mut stop) = (core.broker.cluster.clone(), core.tasks().stop_signal());
     let delete = async move {
         drop(lock.write().await);
         // The deletion is proposed even if this broker knows of no such queue, because the outcome

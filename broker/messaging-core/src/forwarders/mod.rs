@@ -92,7 +92,7 @@ impl Forwarders for Core {
     fn register_forwarder(&self, handler: &'static str, forwarder: Arc<dyn Forwarder>) {
         let mut handlers = self.forwarders.handlers.lock();
         if handlers.is_empty() {
-            self.spawn(supervise(self.clone()));
+            self.tasks().periodic("forwarders", self, supervise);
         }
         handlers.insert(handler, forwarder);
     }
@@ -184,7 +184,8 @@ fn start(core: &Core, id: QueueId) {
         if served_replica(cluster, &image, queue, partition).is_some()
             && core.forwarders.running.lock().insert(key)
         {
-            core.spawn(task::Task::new(core.clone(), key).run());
+            core.tasks()
+                .on_demand("forwarder", task::Task::new(core.clone(), key).run());
         }
     }
 }

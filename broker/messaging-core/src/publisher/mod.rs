@@ -310,12 +310,15 @@ impl Core {
                 filled: Notify::new(),
                 budget: Arc::new(Semaphore::new(PARTITION_BYTES)),
             });
-            self.spawn(sender::run(
-                self.clone(),
-                publisher.clone(),
-                Sink::clone(&sink),
-                partition,
-            ));
+            self.tasks().on_demand(
+                "publisher",
+                sender::run(
+                    self.clone(),
+                    publisher.clone(),
+                    Sink::clone(&sink),
+                    partition,
+                ),
+            );
             publisher
         });
         publisher.clone()

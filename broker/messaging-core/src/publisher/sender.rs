@@ -301,7 +301,7 @@ impl Sender {
             return self.complete(1, &Err(Error::Invalid(reason)));
         };
         let (halves, join) = split(&whole.bytes, whole.completion);
-        self.core.spawn(join);
+        self.core.tasks().on_demand("publisher", join);
         for (bytes, completion) in halves.into_iter().rev() {
             self.unconfirmed.push_front(Batch {
                 bytes,

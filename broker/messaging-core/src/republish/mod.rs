@@ -35,13 +35,10 @@ const METADATA_RETRY: Duration = Duration::from_millis(100);
 /// Runs the jobs of the queues that this broker leads, until it stops.
 #[boxed]
 pub async fn run(core: Core, mut jobs: mpsc::UnboundedReceiver<RepublishJob>) {
-    let stop = core.stop.clone();
-    let all = async move {
-        while let Some(job) = jobs.recv().await {
-            core.spawn(run_job(core.clone(), job));
-        }
-    };
-    tidelog_broker_queues::until_stopped(stop, all).await;
+    while let Some(job) = jobs.recv().await {
+        core.tasks()
+            .on_demand("republish", run_job(core.clone(), job));
+    }
 }
 
 /// A message's copy for one target, with its commit. The commit is `None` if the target is blocked.

@@ -59,14 +59,16 @@ impl Drop for Borrowed<'_> {
             return core.producers.idle.lock().push(producer);
         }
         // A new epoch aborts an open transaction at once.
-        self.0.spawn(async move {
-            let (timeout_ms, deadline) =
-                (timeout_ms(&core, 0), Instant::now() + COORDINATOR_TIMEOUT);
-            let identity =
-                coordinator::init(&core.broker, &producer.id, timeout_ms, deadline).await;
-            producer.identity = identity.ok().zip(Some(timeout_ms));
-            core.producers.idle.lock().push(producer);
-        });
+        self.0
+            .tasks()
+            .on_demand("transaction-producer", async move {
+                let (timeout_ms, deadline) =
+                    (timeout_ms(&core, 0), Instant::now() + COORDINATOR_TIMEOUT);
+                let identity =
+                    coordinator::init(&core.broker, &producer.id, timeout_ms, deadline).await;
+                producer.identity = identity.ok().zip(Some(timeout_ms));
+                core.producers.idle.lock().push(producer);
+            });
     }
 }
 

@@ -27,7 +27,6 @@ use tidelog_broker_cluster::remote::ReaderKind;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::table::GroupValues;
 use tidelog_broker_metadata::metadata::Topic;
-use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
@@ -50,14 +49,9 @@ const TARGET_BATCH_BYTES: usize = 1 << 20;
 /// Maximum number of batches being built or sent at a time. Each is held in memory.
 const MAX_BATCHES_IN_FLIGHT: usize = 32;
 
-/// Writes dead letters until `stop` is set. `changes` signals metadata changes, which may unblock a
-/// writer.
+/// Runs one writer for each share partition that has dead letters.
 #[boxed]
-pub async fn run(
-    appender: Arc<Appender>,
-    changes: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(appender: Arc<Appender>) {
     let sending = Arc::new(Semaphore::new(MAX_BATCHES_IN_FLIGHT));
     // Dropping the set with this task aborts all writers.
     let mut writers = JoinSet::new();
@@ -71,22 +65,24 @@ pub async fn run(
             woken = appender.shares.dead_letters.next_pending() => pending.extend(woken),
             _ = scan_timer.tick() => pending.extend(scan.inherited_sources(&appender.cluster)),
             Some(_) = writers.join_next() => {}
-            _ = stop.wait_for(|s| *s) => return,
         }
         busy.retain(|_, task| !task.is_finished());
         // A source that is woken while its task is finishing gets a new task afterwards.
         let free = pending.extract_if(.., |source| !busy.contains_key(source));
         for source in free.collect::<Vec<_>>() {
-            let writer = Writer {
-                appender: appender.clone(),
-                sending: sending.clone(),
-                source: source.clone(),
-                too_large: HashMap::new(),
+            let (owner, sending, key) = (appender.clone(), sending.clone(), source.clone());
+            let attempt = move || {
+                let writer = Writer {
+                    appender: owner.clone(),
+                    sending: sending.clone(),
+                    source: source.clone(),
+                    too_large: HashMap::new(),
+                };
+                // A change of the metadata may unblock the writer.
+                writer.run(owner.cluster.metadata_changes.clone())
             };
-            busy.insert(
-                source,
-                writers.spawn(tasks::erased(writer.run(changes.clone()))),
-            );
+            let writer = appender.cluster.tasks.repeat("dead-letters", attempt);
+            busy.insert(key, writers.spawn(writer));
         }
     }
 }

@@ -5,18 +5,17 @@
 
 use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, HashMap};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_replication::host::Host;
-use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition};
 use tidelog_storage::log::{CompactionReport, CompactionRun, OffsetSet, Throttle};
 use tidelog_values::clock::now_ms;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 
 /// Cleaner statistics for `/metrics`.
 #[derive(Default)]
@@ -125,8 +124,6 @@ impl Cleaner {
         cluster: &Arc<Cluster>,
         status: &Arc<CleanerStatus>,
         removals: Removals,
-        changed: watch::Receiver<u64>,
-        stop: watch::Receiver<bool>,
     ) -> std::io::Result<Cleaner> {
         let settings = Settings::of(cluster);
         let shared = Arc::new(Shared {
@@ -143,11 +140,15 @@ impl Cleaner {
         let host = cluster.node.host();
         if settings.threads > 0 {
             if matches!(host, Host::Simulated(_)) {
-                tasks::spawn(shared.clone().run_as_task(host.clone()));
+                cluster
+                    .tasks
+                    .essential("cleaner", shared.clone().run_as_task(host.clone()));
             } else {
                 shared.start_threads()?;
             }
-            tasks::spawn(shared.clone().follow_settings(changed, stop));
+            cluster
+                .tasks
+                .periodic("cleaner-settings", &shared, Shared::follow_settings);
         }
         Ok(Cleaner { shared })
     }
@@ -164,15 +165,11 @@ impl Cleaner {
 }
 
 impl Shared {
-    async fn follow_settings(
-        self: Arc<Self>,
-        mut changed: watch::Receiver<u64>,
-        mut stop: watch::Receiver<bool>,
-    ) {
+    async fn follow_settings(self: Arc<Self>) {
+        let mut changed = self.cluster.metadata_changes.clone();
         loop {
-            tokio::select! {
-                result = changed.changed() => if result.is_err() { return },
-                _ = stop.wait_for(|s| *s) => return,
+            if changed.changed().await.is_err() {
+                return;
             }
             let settings = Settings::of(&self.cluster);
             if std::mem::replace(&mut *self.settings.lock(), settings) == settings {
@@ -224,9 +221,22 @@ impl Shared {
 
     fn run(&self, number: usize) {
         while self.is_running() && self.is_needed(number) {
-            match self.next() {
-                Some(job) => self.compact(job),
+            let mut claimed = None;
+            let step = catch_unwind(AssertUnwindSafe(|| match self.next() {
+                Some(job) => {
+                    claimed = Some(job.0.spec().group);
+                    self.compact(job);
+                }
                 None => self.pause(),
+            }));
+            if step.is_err() {
+                let delay = self.cluster.tasks.record_panic("cleaner");
+                self.pause();
+                // The other replicas get their turn meanwhile.
+                let until = Instant::now() + delay;
+                self.ineligible_until
+                    .lock()
+                    .extend(claimed.map(|group| (group, until)));
             }
         }
     }

@@ -12,7 +12,6 @@ use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::log::ProducerExpiry;
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -21,8 +20,7 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// An active partition gets a small command at least this often, which advances its expiry clock.
 const MAX_TICK_MS: i64 = 600_000;
 
-/// Runs until `stop` is set.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+pub async fn run(cluster: Arc<Cluster>) {
     let keep_max = cluster.config.fixed.max_producer_ids_per_partition;
     let mut ticked: HashMap<GroupId, i64> = HashMap::new();
     // Each task ends with its proposal, within `request.timeout.ms`.
@@ -31,10 +29,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     loop {
         let (_, tick_ms) = times_ms(&cluster);
         let pause = MAX_CHECK_INTERVAL.min(Duration::from_millis(tick_ms.unsigned_abs()));
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(pause).await;
         let (expiration_ms, tick_ms) = times_ms(&cluster);
         let image = cluster.metadata.load_full();
         let now_ms = now_ms();

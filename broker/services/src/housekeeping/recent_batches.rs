@@ -3,20 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
-use tokio::sync::watch;
 
 /// The most memory that the batches may use. Raft logs hold many of the same bytes.
 pub const BYTES_MAX: usize = 32 << 20;
 /// A batch is kept for at most two of these intervals.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs until `stop` is set.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+pub async fn run(cluster: Arc<Cluster>) {
     loop {
-        tokio::select! {
-            () = tokio::time::sleep_until(cluster.node.next_tick(EXPIRY_INTERVAL)) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep_until(cluster.node.next_tick(EXPIRY_INTERVAL)).await;
         cluster.recent_batches.expire();
     }
 }

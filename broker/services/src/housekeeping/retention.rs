@@ -8,7 +8,6 @@ use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_replication::tasks;
 use tidelog_replication::{Partition, Role};
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -21,8 +20,7 @@ const PARTITIONS_PER_INTERVAL: usize = 2_000;
 /// `log.retention.check.interval.ms`.
 const NEARLY_FULL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs until `stop` is set.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+pub async fn run(cluster: Arc<Cluster>) {
     let interval = Duration::from_millis(cluster.config.fixed.log_retention_check_interval_ms);
     let mut pauses = super::pauses(interval).peekable();
     let mut checked = Instant::now();
@@ -31,10 +29,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let mut in_flight = JoinSet::new();
     let mut last_scan = Instant::now();
     loop {
-        tokio::select! {
-            () = tokio::time::sleep(interval.min(SCAN_INTERVAL)) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(interval.min(SCAN_INTERVAL)).await;
         let nearly_full = is_nearly_full(&cluster);
         if nearly_full && !std::mem::replace(&mut warned, nearly_full) {
             tracing::warn!("the data disk is nearly full; checking retention more often");

@@ -11,19 +11,14 @@ use tidelog_broker_metadata::metadata::access::tokens::{AlterTokens, Renewal, To
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Runs until `stop` is set.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+pub async fn run(cluster: Arc<Cluster>) {
     let fixed = &cluster.config.fixed;
     let interval = Duration::from_millis(fixed.delegation_token_expiry_check_interval_ms);
     let mut clock = SteadyClock::new(Instant::now(), now_ms());
     for pause in super::pauses(interval) {
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(pause).await;
         let now = now_ms();
         let image = cluster.metadata.load_full();
         let mut tokens = image.access.tokens.values();

@@ -16,54 +16,43 @@ use tidelog_broker_metadata::metadata::recoveries::commands::BeginRecovery;
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use tidelog_proto_recovery::{MetadataOutcome, Recovery, Stage};
 use tidelog_replication::BrokerId;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until `stop` is set.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    mut changed: watch::Receiver<u64>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let work = async {
-        let (mut next_report, mut logged) = (None, None);
-        loop {
-            changed.borrow_and_update();
-            let image = cluster.metadata.load_full();
-            if !cluster.is_recovering(&image) {
-                drop(image);
-                next_report = None;
-                match changed.changed().await {
-                    Ok(()) => continue,
-                    Err(_) => return,
-                }
+pub async fn run(cluster: Arc<Cluster>) {
+    let mut changed = cluster.metadata_changes.clone();
+    let (mut next_report, mut logged) = (None, None);
+    loop {
+        changed.borrow_and_update();
+        let image = cluster.metadata.load_full();
+        if !cluster.is_recovering(&image) {
+            drop(image);
+            next_report = None;
+            match changed.changed().await {
+                Ok(()) => continue,
+                Err(_) => return,
             }
-            let is_controller = cluster.node.metadata_leader() == Some(cluster.id)
-                && cluster.node.metadata_is_current();
-            let position = image.recoveries.running().and(image.recoveries.position());
-            if let Some((_, stage)) = position.filter(|_| is_controller && logged != position) {
-                logged = position;
-                log_stage(stage);
-            }
-            let waiting_for = match is_controller {
-                true => Box::pin(advance(&cluster, &image)).await.err(),
-                false => None,
-            };
-            let due = next_report.get_or_insert_with(|| Instant::now() + REPORT_INTERVAL);
-            if let Some(reason) = waiting_for.as_ref().filter(|_| Instant::now() >= *due) {
-                *due = Instant::now() + REPORT_INTERVAL;
-                tracing::warn!("the forced recovery is waiting: {reason}");
-            }
-            *cluster.recovery.waiting_for.lock() = waiting_for.unwrap_or_default();
-            tokio::time::sleep(RETRY_BACKOFF).await;
         }
-    };
-    tokio::select! {
-        () = work => {}
-        _ = stop.wait_for(|s| *s) => {}
+        let is_controller = cluster.node.metadata_leader() == Some(cluster.id)
+            && cluster.node.metadata_is_current();
+        let position = image.recoveries.running().and(image.recoveries.position());
+        if let Some((_, stage)) = position.filter(|_| is_controller && logged != position) {
+            logged = position;
+            log_stage(stage);
+        }
+        let waiting_for = match is_controller {
+            true => Box::pin(advance(&cluster, &image)).await.err(),
+            false => None,
+        };
+        let due = next_report.get_or_insert_with(|| Instant::now() + REPORT_INTERVAL);
+        if let Some(reason) = waiting_for.as_ref().filter(|_| Instant::now() >= *due) {
+            *due = Instant::now() + REPORT_INTERVAL;
+            tracing::warn!("the forced recovery is waiting: {reason}");
+        }
+        *cluster.recovery.waiting_for.lock() = waiting_for.unwrap_or_default();
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 

@@ -14,28 +14,21 @@ use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::{Partition, Role};
 use tidelog_storage::log::{INDEX_STEP_MAX, PartitionLog};
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use uuid::Uuid;
 
 /// How often to check at startup whether the replicas are open.
 const OPEN_POLL: Duration = Duration::from_millis(200);
 
-/// Samples until `stop` is set.
-pub async fn run(collector: Arc<Collector>, mut stop: watch::Receiver<bool>) {
+/// Takes a sample at every step of the history.
+pub async fn run(collector: Arc<Collector>) {
     // Replicas opened after this point count as new.
     while collector.cluster.opened_index.load(Ordering::Acquire) == 0 {
-        tokio::select! {
-            () = tokio::time::sleep(OPEN_POLL) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(OPEN_POLL).await;
     }
     let mut last = PreviousSample::capture(&collector);
     loop {
         let until_next = STEP_MS - now_ms().rem_euclid(STEP_MS);
-        tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(until_next.unsigned_abs())) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(Duration::from_millis(until_next.unsigned_abs())).await;
         sample(&collector, &mut last).await;
     }
 }

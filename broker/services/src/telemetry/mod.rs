@@ -33,7 +33,6 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_storage::compression::Compression;
-use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -162,13 +161,10 @@ impl Telemetry {
         series::render(&clients, text);
     }
 
-    /// Expires inactive clients until `stop` is set.
-    pub async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+    /// Expires inactive clients.
+    pub async fn run(self: Arc<Self>) {
         loop {
-            tokio::select! {
-                () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
-                _ = stop.wait_for(|s| *s) => return,
-            }
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
             self.clients.lock().expire(Instant::now());
         }
     }

@@ -8,9 +8,7 @@ use super::plan::{Intervals, LeaderState, Task, next_local_task};
 use super::replica::{Replica, TaskError};
 use super::{adopt, cut, delete, forced, local, ownership, relay_sweep, upload};
 use crate::housekeeping::retention::is_nearly_full;
-use futures_util::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +19,6 @@ use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, RateLimiter, Role};
 use tidelog_storage::log::RemoteRange;
 use tidelog_values::backoff::Backoff;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -90,8 +87,8 @@ struct Scheduler {
     running: [usize; 4],
 }
 
-/// Runs until `stop` is set. Returns at once on a broker without remote storage.
-pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
+/// Returns at once on a broker without remote storage.
+pub async fn run(cluster: Arc<Cluster>) {
     let Some(remote) = &cluster.remote else {
         return;
     };
@@ -128,11 +125,9 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     };
     tokio::select! {
         biased;
-        _ = stop.wait_for(|s| *s) => {}
         () = scans => {}
         () = relay_sweep::run(&cluster, &remote.bucket) => {}
     }
-    remote.cache.stop();
 }
 
 impl Scheduler {
@@ -325,9 +320,10 @@ impl Scheduler {
                 }
             }
         };
+        let supervisor = self.cluster.tasks.clone();
         self.tasks.spawn(tasks::erased(async move {
             let panicked = |_| Err(RemoteError::local("internal error (panic)").into()).into();
-            let finished = AssertUnwindSafe(work).catch_unwind().await;
+            let finished = supervisor.catch("tiering", work).await;
             (lane, pool, finished.unwrap_or_else(panicked))
         }));
     }

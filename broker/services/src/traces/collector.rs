@@ -11,7 +11,8 @@ use std::time::Duration;
 use tidelog_broker_metadata::config::collector::CollectorSettings;
 use tidelog_http_client::{Fetcher, HttpResponse};
 use tidelog_replication::BrokerId;
-use tokio::sync::{mpsc, watch};
+use tidelog_replication::tasks::Tasks;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 
@@ -74,16 +75,20 @@ impl Collector {
         }
     }
 
-    /// Exports spans until `stop` is set, then flushes the rest.
-    pub async fn run(
-        mut self,
-        mut spans: mpsc::Receiver<Span>,
-        traces: Arc<Traces>,
-        mut stop: watch::Receiver<bool>,
-    ) {
+    /// Exports spans until the broker stops, then flushes the rest.
+    pub async fn run(mut self, mut spans: mpsc::Receiver<Span>, traces: Arc<Traces>, tasks: Tasks) {
         let mut batch = Vec::new();
+        let mut stop = tasks.stop_signal();
+        let export = async {
+            while let Err(delay) = tasks
+                .catch("traces", self.send_all(&mut spans, &mut batch, &traces))
+                .await
+            {
+                tokio::time::sleep(delay).await;
+            }
+        };
         tokio::select! {
-            () = self.send_all(&mut spans, &mut batch, &traces) => {}
+            () = export => {}
             _ = stop.wait_for(|s| *s) => {}
         }
         while let Ok(span) = spans.try_recv() {

@@ -25,8 +25,8 @@ use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::collector::CollectorSettings;
 use tidelog_replication::BrokerId;
-use tidelog_replication::tasks;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tidelog_replication::tasks::Tasks;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// Limit on the batches awaiting inspection, in KiB. A single request may have 55 MiB of them.
 const MAX_QUEUED_KIB: usize = 64 * 1024;
@@ -66,12 +66,8 @@ struct CompletedRequest {
 }
 
 impl Traces {
-    /// Starts exporting traces until `stop` is set.
-    pub fn start(
-        settings: CollectorSettings,
-        broker: BrokerId,
-        stop: watch::Receiver<bool>,
-    ) -> Arc<Traces> {
+    /// Starts exporting traces.
+    pub fn start(settings: CollectorSettings, broker: BrokerId, tasks: &Tasks) -> Arc<Traces> {
         let (completed, to_inspect) = mpsc::unbounded_channel();
         let (span_sender, to_send) = mpsc::channel(MAX_QUEUED_SPANS);
         let traces = Arc::new(Traces {
@@ -80,13 +76,12 @@ impl Traces {
             counts: Counts::default(),
         });
         let collector = Collector::new(settings, broker);
-        tasks::spawn(build_spans(
-            to_inspect,
-            span_sender,
-            traces.clone(),
-            stop.clone(),
-        ));
-        tasks::spawn(collector.run(to_send, traces.clone(), stop));
+        let building = build_spans(to_inspect, span_sender, traces.clone(), tasks.clone());
+        tasks.essential("traces", building);
+        tasks.graceful(
+            "traces",
+            collector.run(to_send, traces.clone(), tasks.clone()),
+        );
         traces
     }
 
@@ -122,16 +117,12 @@ async fn build_spans(
     mut completed: mpsc::UnboundedReceiver<CompletedRequest>,
     span_sender: mpsc::Sender<Span>,
     traces: Arc<Traces>,
-    mut stop: watch::Receiver<bool>,
+    tasks: Tasks,
 ) {
-    loop {
-        let next = tokio::select! {
-            next = completed.recv() => next,
-            _ = stop.wait_for(|s| *s) => return,
-        };
-        let Some(done) = next else { return };
+    while let Some(done) = completed.recv().await {
         // Batches may have to be decompressed.
-        let spans = blocking(|| spans::of(&done.request, &done.steps, done.sent));
+        let build = async move { blocking(|| spans::of(&done.request, &done.steps, done.sent)) };
+        let spans = tasks.catch("traces", build).await.unwrap_or_default();
         let mut lost = 0;
         for span in spans {
             lost += usize::from(span_sender.try_send(span).is_err());

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tidelog_broker_metadata::metadata::Topic;
 use tidelog_http_client::TrustRoots;
 use tidelog_replication::ProposeError;
+use tidelog_replication::tasks::CancelOnDrop;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::batch::rebuild::recompressed;
 use tidelog_storage::compression::Compression;
@@ -215,7 +216,7 @@ async fn collect(
 }
 
 /// Starts exporting three spans to the returned listener, until the sender is dropped.
-async fn three_spans() -> (TcpListener, Arc<Traces>, watch::Sender<bool>) {
+async fn three_spans() -> (TcpListener, Arc<Traces>, CancelOnDrop) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let settings = CollectorSettings {
@@ -224,8 +225,8 @@ async fn three_spans() -> (TcpListener, Arc<Traces>, watch::Sender<bool>) {
         trust_roots: TrustRoots::System,
         service: "shop-log".to_owned(),
     };
-    let (stop, stopped) = watch::channel(false);
-    let traces = Traces::start(settings, BrokerId(2), stopped);
+    let stop = CancelOnDrop(Tasks::default());
+    let traces = Traces::start(settings, BrokerId(2), &stop.0);
     let request = Arc::new(request(1.0));
     request.record_write(&topic(), 0, batch(0, &[None]));
     request.record_read(&topic(), 1, &[batch(0, &[None]).into()], Duration::ZERO);

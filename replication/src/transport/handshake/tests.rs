@@ -1,4 +1,3 @@
-
 use super::*;
 use crate::host::Host;
 use crate::transport::{Identity, PROTOCOL_VERSION, Timing};
@@ -146,10 +145,7 @@ async fn a_restored_copy_cannot_unregister_a_broker_of_its_original() {
             ..Refused::default()
         };
         here.on_refused(BrokerId(2), &refused).await;
-        assert_eq!(
-            here.rejections.fatal_error().borrow().is_none(),
-            is_restored
-        );
+        assert_eq!(here.tasks.failure().borrow().is_none(), is_restored);
     }
 }
 

@@ -30,6 +30,8 @@ pub(super) async fn keep_connected(
     transport: Weak<Transport>,
     handler: Arc<dyn Handler>,
 ) {
+    // An attempt that has panicked leaves its connection behind.
+    peer.disconnect();
     let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
     while !peer.closed.load(Ordering::Acquire) {
         let Some(transport) = transport.upgrade() else {

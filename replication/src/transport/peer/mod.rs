@@ -160,11 +160,9 @@ impl Peer {
     ) -> Arc<Peer> {
         let peer = Arc::new(Peer::new(id));
         peer.set_address(source, address);
-        tasks::spawn(connect::keep_connected(
-            peer.clone(),
-            Arc::downgrade(transport),
-            handler.clone(),
-        ));
+        let (owner, weak, handler) = (peer.clone(), Arc::downgrade(transport), handler.clone());
+        let connect = move || connect::keep_connected(owner.clone(), weak.clone(), handler.clone());
+        tasks::spawn(transport.tasks.repeat("peer-connection", connect));
         peer
     }
 

@@ -9,20 +9,21 @@ use crate::transport::{RequestError, Transport};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use tidelog_proto_peer::peer::{Preload, message::Body};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 impl Relay {
-    /// Starts the transfer of each object when it is due, until `stop`. Transfers overlap.
-    pub async fn run(self: Arc<Self>, transport: Arc<Transport>, mut stop: watch::Receiver<bool>) {
+    /// Starts the transfer of each object when it is due. Transfers overlap.
+    pub async fn run(self: Arc<Self>, transport: Arc<Transport>) {
         let mut transfers = JoinSet::new();
         loop {
             let due = self.state.lock().objects.next_due(self.config.linger);
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stopped| *stopped) => return,
-                Some(_) = transfers.join_next() => continue,
+                Some(ended) = transfers.join_next() => {
+                    tasks::propagate_panic(ended);
+                    continue;
+                }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 () = self.objects_changed.notified() => continue,
             }

@@ -167,7 +167,7 @@ fn wake_worker(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
         drop(state);
         let thread_shared = shared.clone();
         if let Err(error) =
-            super::threads::spawn("segment-sync", move || run_worker(&thread_shared))
+            crate::threads::spawn("segment-sync", move || run_worker(&thread_shared))
         {
             let mut state = shared.segment_syncs.state.lock();
             state.threads -= 1;

@@ -113,7 +113,7 @@ impl Sites {
         let service = tidelog_link::Service::new(Arc::new(running.front_end()), sources.into());
         running
             .front_end()
-            .run_link_service(service.clone(), service.run());
+            .run_link_service(service, tidelog_link::Service::run);
         self.running.lock().insert(broker, running.broker.clone());
         Err(running.failed().await.into())
     }

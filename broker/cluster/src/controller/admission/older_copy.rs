@@ -8,26 +8,14 @@ use prost::Message as _;
 use std::sync::Arc;
 use tidelog_broker_metadata::metadata::command::RegisterBroker;
 use tidelog_replication::Admission;
-use tokio::sync::watch;
 use uuid::Uuid;
 
-/// Runs until `stop`, or until the broker must stop for the reason that it sends to `fail`.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    registration: RegisterBroker,
-    fail: watch::Sender<Option<String>>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let replace = async {
-        cluster.node.wait_until(|facts| facts.is_older_copy).await;
-        cluster.node.mark_older_copy().await;
-        let (Ok(reason) | Err(reason)) = set_aside(&cluster, registration).await;
-        let _ = fail.send(Some(reason));
-    };
-    tokio::select! {
-        () = replace => {}
-        _ = stop.wait_for(|s| *s) => {}
-    }
+/// Stops the broker if it runs on an older copy, once the cluster has responded to that.
+pub async fn run(cluster: Arc<Cluster>, registration: RegisterBroker) {
+    cluster.node.wait_until(|facts| facts.is_older_copy).await;
+    cluster.node.mark_older_copy().await;
+    let (Ok(reason) | Err(reason)) = set_aside(&cluster, registration).await;
+    cluster.tasks.fail(reason);
 }
 
 fn wait(reason: &str) -> Admission {

@@ -13,7 +13,6 @@ use std::time::Duration;
 use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, StartBrokerSession};
 use tidelog_messaging::Result;
 use tidelog_messaging::catalog::BrokerSessionId;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,30 +43,24 @@ pub async fn current(cluster: &Cluster) -> Result<BrokerSessionId> {
 }
 
 /// Ends the session of this broker's earlier process and, at the metadata leader, those of
-/// unreachable brokers, until `stop` is set.
-pub async fn end_stale(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let work = async {
-        let mut unreachable = BTreeMap::new();
-        loop {
-            tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)).await;
-            let timed_out = timed_out(&cluster, &mut unreachable);
-            for broker_session in earlier_session(&cluster).into_iter().chain(timed_out) {
-                // An error is only logged, because the next check retries.
-                if let Err(error) = change(
-                    &cluster,
-                    CatalogChange::EndBrokerSession(broker_session.0),
-                    None,
-                )
-                .await
-                {
-                    tracing::info!("cannot end the session of a broker; will retry: {error}");
-                }
+/// unreachable brokers.
+pub async fn end_stale(cluster: Arc<Cluster>) {
+    let mut unreachable = BTreeMap::new();
+    loop {
+        tokio::time::sleep_until(cluster.node.next_tick(CHECK_INTERVAL)).await;
+        let timed_out = timed_out(&cluster, &mut unreachable);
+        for broker_session in earlier_session(&cluster).into_iter().chain(timed_out) {
+            // An error is only logged, because the next check retries.
+            if let Err(error) = change(
+                &cluster,
+                CatalogChange::EndBrokerSession(broker_session.0),
+                None,
+            )
+            .await
+            {
+                tracing::info!("cannot end the session of a broker; will retry: {error}");
             }
         }
-    };
-    tokio::select! {
-        () = work => {}
-        _ = stop.wait_for(|stopped| *stopped) => {}
     }
 }
 

@@ -265,16 +265,13 @@ impl Tls {
     }
 }
 
-/// Watches the files of all listeners until `stop` is set.
-pub async fn watch_files(all: Vec<Arc<Tls>>, mut stop: watch::Receiver<bool>) {
+/// Watches the files of all listeners.
+pub async fn watch_files(all: Vec<Arc<Tls>>) {
     if all.is_empty() {
         return;
     }
     loop {
-        tokio::select! {
-            () = tokio::time::sleep(RELOAD_INTERVAL) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep(RELOAD_INTERVAL).await;
         let all = all.clone();
         let reload = |tls: &Arc<Tls>| {
             tls.reload(now());

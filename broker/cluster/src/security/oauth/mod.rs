@@ -14,6 +14,7 @@ use async_recursion::async_recursion as boxed;
 use source::KeySource;
 use tidelog_broker_metadata::config::oauth::ClaimSettings;
 use tidelog_broker_metadata::config::{BrokerConfig, ConfigError};
+use tidelog_replication::tasks::Tasks;
 use tidelog_values::clock::now_ms;
 use token::Token;
 
@@ -34,8 +35,7 @@ pub struct TokenValidator {
 
 impl TokenValidator {
     /// Creates the validator from a listener's settings, or returns `None` if no JWKS is
-    /// configured. Must be called within a tokio runtime, where it spawns the task that refreshes
-    /// the keys.
+    /// configured. Adds the task that refreshes the keys to `tasks`.
     ///
     /// # Errors
     /// Fails if the settings are invalid or name a file without keys. An unreachable server is not
@@ -43,11 +43,12 @@ impl TokenValidator {
     pub fn of(
         config: &BrokerConfig,
         listener: &str,
+        tasks: &Tasks,
     ) -> Result<Option<TokenValidator>, ConfigError> {
         let Some(settings) = config.oauth_settings(listener)? else {
             return Ok(None);
         };
-        let source = KeySource::open(settings.keys);
+        let source = KeySource::open(settings.keys, tasks);
         let source = source.map_err(|reason| config.unusable_keys(listener, reason))?;
         Ok(Some(TokenValidator {
             claims: settings.claims,

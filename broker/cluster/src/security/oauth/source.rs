@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::config::oauth::{KeyLocation, KeySettings};
 use tidelog_http_client::{FetchError, Fetcher, check};
-use tidelog_replication::tasks;
+use tidelog_replication::tasks::Tasks;
 use tidelog_values::backoff::Backoff;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// Maximum size of a JWKS. Keys are a few hundred bytes each.
@@ -28,8 +27,6 @@ pub struct KeySource {
     state: watch::Receiver<KeyState>,
     /// Signals that a client presented a token that no known key has signed.
     refresh_requested: Arc<Notify>,
-    /// The refresh task, which is aborted on drop.
-    _refresher: JoinSet<()>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -56,14 +53,15 @@ impl KeySource {
     ///
     /// # Errors
     /// Fails if the keys are in a file that has no usable key.
-    pub fn open(settings: KeySettings) -> Result<KeySource, String> {
-        KeySource::with_min_interval(settings, REFRESH_INTERVAL_MIN)
+    pub fn open(settings: KeySettings, tasks: &Tasks) -> Result<KeySource, String> {
+        KeySource::with_min_interval(settings, REFRESH_INTERVAL_MIN, tasks)
     }
 
     /// Like [`KeySource::open`], with another minimum interval between refreshes for unknown keys.
     pub fn with_min_interval(
         settings: KeySettings,
         refresh_interval_min: Duration,
+        tasks: &Tasks,
     ) -> Result<KeySource, String> {
         let keys = match &settings.source {
             KeyLocation::File(path) => {
@@ -90,12 +88,10 @@ impl KeySource {
             state: sender,
             refresh_requested: refresh_requested.clone(),
         };
-        let mut tasks = JoinSet::new();
-        tasks.spawn(tasks::erased(refresher.run()));
+        tasks.periodic("oauth-keys", &Arc::new(refresher), Refresher::run);
         Ok(KeySource {
             state,
             refresh_requested,
-            _refresher: tasks,
         })
     }
 
@@ -148,7 +144,7 @@ impl KeySource {
 }
 
 impl Refresher {
-    async fn run(self) {
+    async fn run(self: Arc<Self>) {
         let (first, longest) = self.settings.retry;
         let mut backoff = Backoff::new(first, longest);
         loop {

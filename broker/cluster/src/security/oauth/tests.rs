@@ -15,6 +15,7 @@ use std::time::Duration;
 use tidelog_broker_metadata::config::Source as From;
 use tidelog_broker_metadata::config::oauth::{KeyLocation, KeySettings};
 use tidelog_http_client::TrustRoots;
+use tidelog_replication::tasks::Tasks;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -216,13 +217,13 @@ async fn a_listener_validates_tokens_with_a_key_file() {
     let mut config = BrokerConfig::default();
     let listener = "PLAINTEXT";
     assert!(
-        TokenValidator::of(&config, listener)
+        TokenValidator::of(&config, listener, &Tasks::default())
             .expect("valid")
             .is_none()
     );
     let url = format!("file://{}", path.display());
     config.put(KEYS, &url, From::Set).expect("a setting");
-    let error = TokenValidator::of(&config, listener)
+    let error = TokenValidator::of(&config, listener, &Tasks::default())
         .expect_err("a missing key file")
         .to_string();
     assert!(
@@ -232,7 +233,7 @@ async fn a_listener_validates_tokens_with_a_key_file() {
 
     let issuer = Issuer::new("k");
     std::fs::write(&path, issuer.jwks()).expect("written");
-    let validator = TokenValidator::of(&config, listener)
+    let validator = TokenValidator::of(&config, listener, &Tasks::default())
         .expect("valid")
         .expect("some");
     let identity = validator
@@ -297,7 +298,8 @@ impl Server {
             refresh: Duration::from_millis(refresh_ms),
             retry: (Duration::from_millis(1), Duration::from_millis(5)),
         };
-        KeySource::with_min_interval(settings, Duration::from_millis(1)).expect("an address")
+        KeySource::with_min_interval(settings, Duration::from_millis(1), &Tasks::default())
+            .expect("an address")
     }
 }
 

@@ -33,7 +33,6 @@ use tidelog_broker_metadata::metadata::command::{
 };
 use tidelog_broker_metadata::metadata::placement::DiskLimit;
 use tidelog_replication::BrokerId;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Interval between checks, unless `balance.interval.ms` is shorter.
@@ -76,19 +75,15 @@ struct PlanInputs {
     situation: Situation,
 }
 
-/// Observes the cluster, and balances it while this broker is the metadata leader, until `stop` is
-/// set.
-pub async fn run(balancer: Arc<Balancer>, mut stop: watch::Receiver<bool>) {
+/// Observes the cluster, and balances it while this broker is the metadata leader.
+pub async fn run(balancer: Arc<Balancer>) {
     let (cluster, node) = (&balancer.cluster, &balancer.cluster.node);
     let mut state = LeaderState::default();
     let mut next_round = node.next_tick(balancer.periods().interval);
     loop {
         let interval = balancer.periods().interval;
         next_round = next_round.min(node.next_tick(interval));
-        tokio::select! {
-            () = tokio::time::sleep_until(next_round.min(node.next_tick(CHECK_INTERVAL))) => {}
-            _ = stop.wait_for(|s| *s) => return,
-        }
+        tokio::time::sleep_until(next_round.min(node.next_tick(CHECK_INTERVAL))).await;
         let is_round = Instant::now() >= next_round;
         if is_round {
             next_round = node.next_tick(interval);

@@ -25,7 +25,6 @@ use tidelog_replication::tasks;
 use tidelog_replication::{BrokerId, GroupId, Partition, Role};
 use tidelog_storage::log::{OffsetSet, PartitionLog};
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -52,37 +51,25 @@ struct Findings {
     gaps: Vec<(GroupId, OffsetSet)>,
 }
 
-/// Runs until `stop` is set.
-pub async fn run(
-    cluster: Arc<Cluster>,
-    groups: Arc<Coordinator<GroupShard>>,
-    removals: Removals,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(cluster: Arc<Cluster>, groups: Arc<Coordinator<GroupShard>>, removals: Removals) {
     let interval = Duration::from_millis(cluster.config.fixed.log_retention_check_interval_ms);
-    let work = async {
-        let mut history = History::default();
+    let mut history = History::default();
+    loop {
+        let due = Instant::now() + interval.min(CHECK_INTERVAL);
         loop {
-            let due = Instant::now() + interval.min(CHECK_INTERVAL);
-            loop {
-                sleep_until(due.min(cluster.node.next_tick(URGENT_INTERVAL))).await;
-                if Instant::now() >= due || !cluster.node.disk_has_free_space() {
-                    break;
-                }
-            }
-            let (scanned, now) = (cluster.clone(), Instant::now());
-            let host = cluster.node.host();
-            let found = host.spawn_blocking(move || scan(&scanned, history, now));
-            let findings;
-            (history, findings) = found.await.unwrap_or_default();
-            if !(findings.candidates.is_empty() && findings.gaps.is_empty()) {
-                delete(&cluster, &groups, &removals, findings).await;
+            sleep_until(due.min(cluster.node.next_tick(URGENT_INTERVAL))).await;
+            if Instant::now() >= due || !cluster.node.disk_has_free_space() {
+                break;
             }
         }
-    };
-    tokio::select! {
-        () = work => {}
-        _ = stop.wait_for(|stopped| *stopped) => {}
+        let (scanned, now) = (cluster.clone(), Instant::now());
+        let host = cluster.node.host();
+        let found = host.spawn_blocking(move || scan(&scanned, history, now));
+        let findings;
+        (history, findings) = found.await.unwrap_or_default();
+        if !(findings.candidates.is_empty() && findings.gaps.is_empty()) {
+            delete(&cluster, &groups, &removals, findings).await;
+        }
     }
 }
 

@@ -6,7 +6,6 @@ use super::state::{Moment, State};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tidelog_replication::tasks;
 use tidelog_storage::log::ShareStep;
 use tokio::sync::Notify;
 
@@ -18,7 +17,9 @@ const IDLE_MS: u64 = 5 * 60_000;
 
 /// Spawns the timer task, which ends with the share partition.
 pub fn start(queue: &Arc<SharePartition>) {
-    tasks::spawn(run(Arc::downgrade(queue), queue.timer_wakeup.clone()));
+    let (tasks, wakeup) = (&queue.context.cluster.tasks, queue.timer_wakeup.clone());
+    let timers = move |queue| run(queue, wakeup.clone());
+    tasks.periodic("share-timers", &Arc::downgrade(queue), timers);
 }
 
 async fn run(queue: Weak<SharePartition>, wakeup: Arc<Notify>) {

@@ -8,6 +8,7 @@ pub use fanout::{End, Next};
 use crate::layout::DOCUMENT;
 use crate::server::Core;
 use fanout::Fanout;
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicUsize;
@@ -64,8 +65,11 @@ impl Feeds {
                 fanout
                     .lock()
                     .set_layout(self.core.document_version(DOCUMENT));
-                let task = tokio::spawn(follow(self.core.clone(), topic.clone(), fanout.clone()))
-                    .abort_handle();
+                let (core, followed, shared) = (self.core.clone(), topic.clone(), fanout.clone());
+                let attempt =
+                    move || follow(core.clone(), followed.clone(), shared.clone()).boxed();
+                let task =
+                    tokio::spawn(self.core.repeat("mqtt-feed", Box::new(attempt))).abort_handle();
                 let feed = Arc::new(Feed {
                     topic,
                     fanout,
@@ -119,6 +123,11 @@ async fn follow(core: Arc<dyn Core>, topic: Arc<Topic>, fanout: Arc<Mutex<Fanout
             });
         }
         sleep(CHECK_INTERVAL).await;
+        if let Some(Err(error)) = tails.try_join_next()
+            && error.is_panic()
+        {
+            std::panic::resume_unwind(error.into_panic());
+        }
     }
     fanout.lock().close(End::TopicDeleted);
 }

@@ -1,11 +1,11 @@
-//! Starts the threads on which the journal depends.
+//! Starts the threads whose work cannot be repeated after a panic.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{Builder, JoinHandle};
 
 /// Starts a thread whose panic aborts the process. The broker would otherwise keep running while
-/// its writes wait for that thread forever.
+/// its work waits for that thread forever.
 pub fn spawn(
     name: &'static str,
     work: impl FnOnce() + Send + 'static,
@@ -39,7 +39,7 @@ mod tests {
             return;
         }
         let child = Command::new(std::env::current_exe().unwrap())
-            .arg("journal::threads::")
+            .arg("threads::tests::")
             .env(IS_CHILD, "1")
             .output();
         assert_eq!(child.unwrap().status.signal(), Some(libc::SIGABRT));

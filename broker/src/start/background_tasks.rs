@@ -1,0 +1,80 @@
+//! The tasks that run as long as the broker does.
+
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::cluster::catch_up;
+use tidelog_broker_cluster::controller::admission::older_copy;
+use tidelog_broker_cluster::controller::catalog::broker_sessions;
+use tidelog_broker_cluster::controller::{
+    bootstrap_user, downtimes, members, rebuild, reconcile, registration, voters,
+};
+use tidelog_broker_cluster::listeners::tls::watch_files;
+use tidelog_broker_cluster::quotas::QuotaTracker;
+use tidelog_broker_coordinator::transaction::markers;
+use tidelog_broker_queues::{self as queues};
+use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::dead_letters;
+use tidelog_broker_services::housekeeping::cleaner::Removals;
+use tidelog_broker_services::housekeeping::{
+    balance, consumed, producer_expiry, recent_batches, retention, token_expiry,
+};
+use tidelog_broker_services::recovery;
+use tidelog_broker_services::telemetry::Telemetry;
+use tidelog_broker_services::tiering;
+
+use tidelog_broker_metadata::config::Endpoint;
+
+/// `endpoints` has the advertised address of each client listener.
+pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) {
+    start_essential(broker, endpoints);
+    let (cluster, tasks) = (&broker.cluster, &broker.cluster.tasks);
+    tasks.periodic("queues", &broker.queues, queues::supervise);
+    tasks.periodic("dead-letters", &broker.appender, dead_letters::run);
+    let unread_timeout = Duration::from_millis(cluster.config.fixed.client_unread_timeout_ms);
+    tasks.periodic("connections", broker, move |broker| {
+        let memory = (broker.frames.clone(), broker.budget.clone());
+        broker.connections.clone().run(memory, unread_timeout)
+    });
+    tasks.periodic("certificates", &broker.tls, watch_files);
+    tasks.periodic("client-metrics", &broker.telemetry, Telemetry::run);
+    tasks.periodic("quotas", &broker.quotas, QuotaTracker::evict_unused);
+    tasks.periodic("reassignments", cluster, members::run);
+    tasks.periodic("voters", cluster, voters::run);
+    tasks.periodic("downtimes", cluster, downtimes::run);
+    tasks.periodic("balancer", &broker.balancer, balance::run);
+    tasks.periodic("catch-up", cluster, catch_up::run);
+    tasks.periodic("retention", cluster, retention::run);
+    let (groups, removals) = (broker.groups.clone(), removals.clone());
+    let consumed = move |cluster| consumed::run(cluster, groups.clone(), removals.clone());
+    tasks.periodic("consumed-records", cluster, consumed);
+    tasks.periodic("broker-sessions", cluster, broker_sessions::end_stale);
+    tasks.periodic("tiering", cluster, tiering::run);
+    tasks.periodic("producer-expiry", cluster, producer_expiry::run);
+    tasks.periodic("recent-batches", cluster, recent_batches::run);
+    tasks.periodic("token-expiry", cluster, token_expiry::run);
+    tasks.periodic("rebuild-progress", cluster, rebuild::run);
+    tasks.periodic("forced-recovery", cluster, recovery::controller::run);
+    tasks.periodic("removal", cluster, registration::fail_if_removed);
+    tasks.periodic("first-user", cluster, bootstrap_user::create_with_retries);
+}
+
+fn start_essential(broker: &Broker, endpoints: &[Endpoint]) {
+    let (cluster, tasks) = (broker.cluster.clone(), &broker.cluster.tasks);
+    // These only own the tasks of the shards and of the transactions, which are repeated.
+    tasks.essential("group-coordinator", broker.groups.clone().run());
+    tasks.essential("transaction-coordinator", broker.transactions.clone().run());
+    tasks.essential("keyed-coordinator", broker.keyed.shards.clone().run());
+    tasks.essential("transaction-markers", markers::run(broker.markers.clone()));
+    // A second attempt could open a log whose files the first one is still changing.
+    tasks.essential("replicas", reconcile::run(cluster.clone()));
+    let registration = registration::build(&cluster, endpoints, cluster.config.peer_address());
+    tasks.essential(
+        "older-copy",
+        older_copy::run(cluster.clone(), registration.clone()),
+    );
+    tasks.essential("registration", async move {
+        if let Err(reason) = registration::maintain(&cluster, &registration).await {
+            cluster.tasks.fail(reason);
+        }
+    });
+}
