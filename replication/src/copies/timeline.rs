@@ -5,6 +5,8 @@ use tidelog_proto_peer::peer::{Run, Timeline};
 
 /// The end of a run whose journal was lost afterwards. The rebuild honours all promises of that run.
 pub const UNKNOWN_END: u64 = u64::MAX;
+/// The end of a run that the broker has not announced, so that no peer has recorded it.
+pub const UNANNOUNCED: u64 = 0;
 /// How many runs of each directory are kept. A peer that has missed more of them recognizes a copy
 /// only by the number of its run.
 const RUNS_MAX: usize = 32;
@@ -37,6 +39,17 @@ pub fn begin_run(timeline: &mut Timeline, id: u64, found_end: u64) {
         is_first,
     });
     trim(timeline);
+}
+
+/// Lets the run `id` take the place of the last one, if that was never announced. Otherwise many refused
+/// starts would push the runs that reveal a copy out of the timeline. The end of the run before stays,
+/// because a refused start writes to the journal too.
+pub fn repeat_run(timeline: &mut Timeline, id: u64) -> bool {
+    let refused = timeline
+        .runs
+        .last_mut()
+        .filter(|_| timeline.journal_end == UNANNOUNCED);
+    refused.map(|run| run.id = id).is_some()
 }
 
 /// Drops the oldest runs beyond the limit.

@@ -1,7 +1,7 @@
 //! The timelines that one broker knows: its own, and what it has seen of each peer.
 
 use super::file::TimelineFile;
-use super::timeline::{self, UNKNOWN_END};
+use super::timeline::{self, UNANNOUNCED, UNKNOWN_END};
 use crate::ids::BrokerId;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -25,8 +25,8 @@ pub struct Timelines {
     file: Mutex<Option<TimelineFile>>,
     /// Set once this run is durable. A run that a crash could forget is not shown to any peer.
     journal: OnceLock<Journal>,
-    /// The peers have had the chance to check this directory.
-    is_cleared: AtomicBool,
+    /// The envelopes carry the journal's end, from which the peers record this run.
+    is_announced: AtomicBool,
     has_changed: AtomicBool,
     has_new_runs: AtomicBool,
     on_change: Notify,
@@ -149,9 +149,12 @@ impl Timelines {
             ..Timeline::default()
         });
         let found_end = origin.previous_end(journal.recovered_batch() + 1, own.journal_end);
-        own.journal_end = end_of(journal);
         let id = RandomState::new().hash_one(SystemTime::now());
-        timeline::begin_run(&mut own, id, found_end);
+        let is_repeated = timeline::repeat_run(&mut own, id);
+        own.journal_end = end_of(journal);
+        if !is_repeated {
+            timeline::begin_run(&mut own, id, found_end);
+        }
         let seen = |timeline: Timeline| (BrokerId(timeline.broker), Seen::new(timeline));
         *self.state.lock() = State {
             own: Some(own),
@@ -193,13 +196,21 @@ impl Timelines {
         let journal = self
             .journal
             .get()
-            .filter(|_| self.is_cleared.load(Ordering::Acquire));
-        journal.map_or(0, end_of)
+            .filter(|_| self.is_announced.load(Ordering::Acquire));
+        journal.map_or(UNANNOUNCED, end_of)
     }
 
-    /// Lets this broker take part, because no reachable peer has objected to its directory.
-    pub fn clear(&self) {
-        self.is_cleared.store(true, Ordering::Release);
+    /// Makes this run a later state of the directory: first on the disk, and then for the peers. Blocks
+    /// on the disk.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written. The run then stays unannounced.
+    pub fn announce(&self) -> io::Result<()> {
+        if let Some(file) = self.file.lock().as_mut() {
+            file.write(self.all(), true)?;
+            self.is_announced.store(true, Ordering::Release);
+        }
+        Ok(())
     }
 
     /// Records that the journal has not been written for a while.
@@ -280,7 +291,7 @@ impl Timelines {
 
     /// Records the position from an envelope that follows the handshake.
     pub fn observe(&self, claim: &Claim, journal_end: u64) {
-        if claim.seen.is_some() && journal_end == 0 {
+        if claim.seen.is_some() && journal_end == UNANNOUNCED {
             return;
         }
         if !claim.is_recorded.load(Ordering::Acquire) {
@@ -371,8 +382,14 @@ impl Timelines {
         let mut file = self.file.lock();
         self.has_changed.store(false, Ordering::SeqCst);
         let is_durable = self.has_new_runs.swap(false, Ordering::AcqRel) || is_durable;
+        let mut all = self.all();
+        if let Some(own) = all.first_mut()
+            && !self.is_announced.load(Ordering::Acquire)
+        {
+            own.journal_end = UNANNOUNCED;
+        }
         match file.as_mut() {
-            Some(file) => file.write(self.all(), is_durable),
+            Some(file) => file.write(all, is_durable),
             None => Ok(()),
         }
     }
@@ -417,6 +434,46 @@ mod tests {
         assert_eq!(JournalOrigin::Unknown.previous_end(5, 9), UNKNOWN_END);
         assert_eq!(JournalOrigin::Unknown.previous_end(9, 9), 9);
         assert_eq!(JournalOrigin::Same.previous_end(5, 9), 5);
+    }
+
+    /// Starts a broker on the directory, and returns its own timeline as a peer sees it.
+    fn start(dir: &Path, is_accepted: bool) -> Timeline {
+        let config = tidelog_storage::journal::JournalConfig {
+            dir: dir.join("journal"),
+            file_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let (journal, _) = crate::host::Host::System
+            .open_journal(config)
+            .expect("a journal");
+        let timelines = Timelines::default();
+        timelines
+            .begin_run(dir, (PEER, 7), &journal, JournalOrigin::Same)
+            .expect("a run");
+        if is_accepted {
+            timelines.announce().expect("stored");
+        }
+        assert_eq!(timelines.journal_end() != UNANNOUNCED, is_accepted);
+        journal.close();
+        timelines.to_wire().remove(0)
+    }
+
+    #[test]
+    fn refused_starts_neither_hide_a_copy_nor_turn_the_original_into_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (dir, file) = (dir.path(), dir.path().join(crate::copies::FILE_NAME));
+        start(dir, true);
+        let copy = std::fs::read(&file).expect("read");
+        let seen = [start(dir, true)];
+        let verdict = || timeline::compare(BrokerId(1), &seen, PEER, &[start(dir, false)]);
+        for _ in 0..3 {
+            assert_eq!(verdict(), timeline::Verdict::Compatible);
+        }
+        std::fs::write(&file, copy).expect("written");
+        // More starts than a timeline has runs.
+        for _ in 0..40 {
+            assert_eq!(verdict(), timeline::Verdict::OlderCopy(PEER));
+        }
     }
 
     #[tokio::test]

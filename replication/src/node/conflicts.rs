@@ -9,7 +9,7 @@ use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::lineage::conflicts::{Conflict, Halt};
 use crate::registry::NodeShared;
-use crate::status::BrokerAction;
+use crate::status::{BrokerAction, BrokerStatus};
 use crate::transport::Transport;
 use std::collections::BTreeSet;
 use std::io;
@@ -84,7 +84,7 @@ pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
         let transport = &shared.transport;
         let take_part = async {
             await_check(transport).await;
-            transport.timelines.clear();
+            announce_run(transport).await;
             transport.status.update(|facts| facts.is_checked = true);
             shared.request_election_check();
             record_taking_part(transport, &metadata).await;
@@ -97,14 +97,19 @@ pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
     });
 }
 
-/// Waits until every reachable peer has accepted this process. Never returns if the broker halts.
+/// Waits until every reachable peer has accepted this process. Never returns if the broker halts or
+/// is refused.
 async fn await_check(transport: &Transport) {
     let began = Instant::now();
-    while transport.status.permits(BrokerAction::UseData) {
+    loop {
         let peers = transport.peers();
         let is_checked = peers.iter().all(|peer| peer.has_been_tried())
             || began.elapsed() >= CHECK_LIMIT
             || transport.status.facts().is_new;
+        // Read last, because a handshake has its consequence before its peer counts as tried.
+        if transport.status.get() != BrokerStatus::Checking {
+            break;
+        }
         match peers.iter().find_map(|peer| peer.id_in_use()) {
             None if is_checked => return,
             Some(reason) if began.elapsed() >= ID_IN_USE_LIMIT + 2 * transport.timing.suspicion => {
@@ -119,6 +124,21 @@ async fn await_check(transport: &Transport) {
         }
     }
     std::future::pending().await
+}
+
+async fn announce_run(transport: &Transport) {
+    let timelines = transport.timelines.clone();
+    if let Ok(Err(error)) = transport
+        .host
+        .spawn_blocking(move || timelines.announce())
+        .await
+    {
+        tracing::warn!(
+            "cannot write {}, so the other brokers will not notice an older copy of the data \
+             directory until its next start: {error}",
+            copies::FILE_NAME
+        );
+    }
 }
 
 async fn record_taking_part(transport: &Transport, metadata: &RaftGroup) {
