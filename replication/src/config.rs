@@ -5,6 +5,7 @@ use crate::journal_volume::JournalVolume;
 use crate::lineage::history::MetadataRecovery;
 use crate::transport::PeerTls;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -81,6 +82,11 @@ pub trait MetadataMachine: Send + 'static {
     fn snapshot(&self) -> Bytes;
     /// Replaces the full state with `snapshot`.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String>;
+    /// The peer addresses by broker id in a `snapshot` and the `commands` that follow it. The state of
+    /// this machine stays as it is.
+    fn peer_addresses(&self, _snapshot: &[u8], _commands: &[Bytes]) -> BTreeMap<i32, String> {
+        BTreeMap::new()
+    }
     /// The first command after the metadata group has been forced for the `number`th time. It needs
     /// the `versioned` flag.
     fn recovery_command(&self, _number: u64, _recovery: &MetadataRecovery) -> Option<Bytes> {

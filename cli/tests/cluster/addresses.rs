@@ -1,12 +1,17 @@
-//! Brokers find each other without their first seed broker, and after they have moved.
+//! Brokers find each other without their first seed broker, and after they have moved. Copies at
+//! other addresses do not find their original.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use std::fs;
+use std::net::TcpListener;
 use tidelog_tests::cluster::free_port;
 use tidelog_tests::{BrokerId, Cluster, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
-use super::lost_disk::start;
-use super::lost_majority::{expect_values, write};
+use super::copies::await_readiness;
+use super::journal_dir::copy;
+use super::lost_disk::{start, start_failing};
+use super::lost_majority::{create_on, expect_values, write};
 
 const TOPIC: &str = "orders";
 
@@ -60,4 +65,66 @@ async fn a_cluster_forms_again_without_its_seed_broker_and_at_new_addresses() ->
     cluster.restart(2).await?;
     write(&cluster, TOPIC, 20..30).await?;
     expect_values(&cluster, TOPIC, &[2, 3, 4], 0..30).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_copy_without_the_seeds_of_its_cluster_leaves_the_original_intact() -> Result<()> {
+    let mut cluster = start(3).await?;
+    create_on(&cluster, "sole", "3").await?;
+    write(&cluster, "sole", 0..10).await?;
+    cluster.broker_mut(3).stop().await?;
+    let (mut twin, mut foreign) = (cluster.configure_twin()?, cluster.configure_twin()?);
+    foreign.start_all().await?;
+
+    copy(&cluster.broker(3).data_dir, &twin.broker(3).data_dir)?;
+    set_seeds(&twin, 3, &[])?;
+    for _ in 0..2 {
+        twin.start_one(3)?;
+        await_readiness(twin.broker(3), 503, "status: registering").await?;
+        await_readiness(twin.broker(3), 503, "this broker has moved").await?;
+        twin.broker_mut(3).kill()?;
+    }
+
+    copy(&cluster.broker(3).data_dir, &twin.broker(3).data_dir)?;
+    let seeds = [1, 2].map(|id| format!("{id}@{}", foreign.broker(id).peer));
+    twin.broker(3).write_config(&seeds.join(","), &[])?;
+    let error = start_failing(&mut twin, 3).await?;
+    ensure!(error.contains("belongs to cluster"), "{error}");
+
+    cluster.restart(3).await?;
+    ensure!(!cluster.broker(3).data_dir.join("older-copy-1").exists());
+    expect_values(&cluster, "sole", &[3], 0..10).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_clone_at_other_addresses_never_calls_its_original() -> Result<()> {
+    let mut cluster = start(3).await?;
+    topics::create(&cluster, TOPIC, 1, 3).await?;
+    write(&cluster, TOPIC, 0..10).await?;
+    kill_all(&mut cluster)?;
+    let mut clone = cluster.configure_twin()?;
+    for id in 1..=2 {
+        copy(&cluster.broker(id).data_dir, &clone.broker(id).data_dir)?;
+        set_seeds(&clone, id, &[1, 2])?;
+    }
+    // This copy knows the addresses only from its metadata, like a directory of an older release.
+    fs::remove_file(clone.broker(2).data_dir.join("peers.json"))?;
+    let original = TcpListener::bind(cluster.broker(3).peer)?;
+    original.set_nonblocking(true)?;
+
+    // At the second start, the brokers are at their last addresses, and their seeds are stored.
+    clone.brokers.truncate(2);
+    clone.start_all().await?;
+    kill_all(&mut clone)?;
+    clone.start_all().await?;
+    clone.join_through(4, 1).await?;
+    clone.command(&["topic", "delete", TOPIC])?;
+    ensure!(original.accept().is_err(), "the clone has called broker 3");
+    drop(original);
+
+    cluster.start_all().await?;
+    write(&cluster, TOPIC, 10..20).await?;
+    expect_values(&cluster, TOPIC, &[1, 2, 3], 0..20).await
 }

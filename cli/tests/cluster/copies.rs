@@ -40,7 +40,7 @@ fn run_local(broker: &Broker, command: &str) -> Result<String> {
 }
 
 /// Waits until `/readyz` has this status code and text.
-async fn await_readiness(broker: &Broker, code: u16, expected: &str) -> Result<()> {
+pub async fn await_readiness(broker: &Broker, code: u16, expected: &str) -> Result<()> {
     let what = format!("broker {} reports \"{expected}\"", broker.id);
     wait::until(&what, RECOVERY_TIMEOUT, async || {
         let (status, text) = http_get(broker.http, "/readyz").await?;

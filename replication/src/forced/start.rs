@@ -183,11 +183,13 @@ impl<'a> Survivor<'a> {
                 let has_agreed = choice
                     .as_ref()
                     .is_some_and(|c| c.survivors.contains(broker));
-                let is_unknown = !order.is_restored && !roster.addresses.contains_key(broker);
-                if (has_agreed || is_unknown) && *broker != self.config.broker.0 {
-                    roster.addresses.insert(*broker, address.clone());
+                if has_agreed {
+                    roster.record_announced(*broker, address);
+                } else if !order.is_restored {
+                    roster.record_registered(*broker, address);
                 }
             }
+            roster.addresses.remove(&self.config.broker.0);
         });
         let synced = transport.fence.sync(&transport.host).await;
         synced.map(|()| choice).map_err(not_stored)

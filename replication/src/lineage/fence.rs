@@ -86,8 +86,8 @@ impl Fence {
     }
 
     /// Changes what the roster says about this directory. [`Fence::sync`] makes that durable.
-    pub fn update(&self, update: impl FnOnce(&mut Roster)) {
-        update(&mut self.roster.lock());
+    pub fn update<T>(&self, update: impl FnOnce(&mut Roster) -> T) -> T {
+        update(&mut self.roster.lock())
     }
 
     /// Accepts only `incarnation` of `broker` from now on, if it is newer than the accepted one.

@@ -75,6 +75,13 @@ pub struct Roster {
     /// The last known peer addresses, by broker id.
     #[serde(default)]
     pub addresses: BTreeMap<i32, String>,
+    /// This broker's peer address at its last start. Older builds store none.
+    #[serde(default)]
+    pub own_address: String,
+    /// The addresses from before this broker has moved, including its own; empty where unknown. They
+    /// apply again if it moves back. The addresses of these brokers in the metadata are ignored.
+    #[serde(default)]
+    pub former_addresses: BTreeMap<i32, String>,
 }
 
 impl Roster {
@@ -206,11 +213,12 @@ mod tests {
         ) {
             let dir = tempfile::tempdir().expect("a directory");
             let addresses = voters_at_admission.clone();
+            let (own_address, former_addresses) = (met_cluster.clone(), addresses.clone());
             let (lost_by, is_duplicate) = (is_replaced.then_some(7), !is_replaced);
             let witnesses = peers.keys().copied().collect();
             let roster = Roster {
                 own, met_cluster, is_replaced, lost_by, is_duplicate, witnesses, peers,
-                voters_at_admission, addresses,
+                voters_at_admission, addresses, own_address, former_addresses,
             };
             roster.write(dir.path()).expect("written");
             prop_assert_eq!(Roster::read(dir.path(), own.id).expect("read"), roster);

@@ -11,7 +11,7 @@ use crate::lineage::history::{self, MetadataRecovery};
 use crate::lineage::roster::{Incarnation, Relation};
 use crate::rebuild;
 use crate::registry::{NodeShared, rebuild_marker};
-use crate::transport::{Admission, incarnation_from_wire};
+use crate::transport::{AddressSource, Admission, incarnation_from_wire};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
@@ -53,9 +53,12 @@ pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission
     };
     let (identity, own) = (&transport.identity, transport.fence.read(|r| r.own));
     let own = member(identity.broker, identity.address.clone(), Some(own));
-    let peers = transport.peers().into_iter().filter(|peer| peer.id != to);
-    let peers =
-        peers.map(|peer| member(peer.id, peer.address(), transport.incarnation_of(peer.id)));
+    // An entry without an address makes the applicant ignore that broker's address in the metadata too.
+    let former = transport.fence.read(|r| r.former_addresses.clone());
+    let former = former.into_keys().map(|id| (BrokerId(id), String::new()));
+    let peers = transport.peers().into_iter().map(|p| (p.id, p.address()));
+    let peers = former.chain(peers).filter(|(id, _)| *id != to);
+    let peers = peers.map(|(id, address)| member(id, address, transport.incarnation_of(id)));
     AdmitReply {
         outcome: Outcome::Admitted.into(),
         reason: String::new(),
@@ -190,10 +193,15 @@ impl Node {
             if member.is_voter {
                 voters.insert(broker.0, address.clone());
             }
-            if transport.peer(broker).is_none() {
-                self.set_peer_address(PeerAddress { broker, address });
+            if address.is_empty() {
+                transport
+                    .fence
+                    .update(|roster| roster.former_addresses.insert(broker.0, address));
+            } else if transport.peer(broker).is_none() {
+                transport.add_address(broker, (AddressSource::Stored, &address), &self.handler);
             }
         }
+        transport.fence.sync(&transport.host).await?;
         // An initial voter may have voted on another directory before it was ever registered.
         if reply.generation == 0 && !self.is_initial_voter() {
             self.metadata.guard.enter(Phase::FIRST_JOIN);

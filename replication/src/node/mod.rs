@@ -5,6 +5,7 @@
 //! `write_faults` notices that the broker cannot write.
 //! `directory` checks the data directory at the start. A new one helps to form a cluster
 //! (`formation`) or is admitted to one (`admission`). `journal_progress` tracks a journal volume.
+//! `relocation` notices that the broker has another address.
 //! `conflicts` acts on copies of data directories, and `recovery` closes replicas for a forced
 //! recovery.
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
@@ -28,6 +29,7 @@ mod metrics;
 pub mod quorum;
 mod recovery;
 mod relay;
+mod relocation;
 mod replicas;
 pub mod rpc;
 mod start;
@@ -156,6 +158,11 @@ impl Node {
         }
         match self.shared.transport.peer(broker) {
             Some(peer) => peer.last_error(),
+            None if self.shared.transport.has_moved_from(broker) => Some(
+                "its stored address is not used, because this broker has moved: unless this is a \
+                 copy, name a running member in seed.brokers"
+                    .to_owned(),
+            ),
             None => Some("its address is unknown".to_owned()),
         }
     }

@@ -11,6 +11,7 @@ use super::journal_progress;
 use super::metadata_group::open_metadata;
 use super::quorum;
 use super::recovery;
+use super::relocation;
 use super::write_faults::Monitor;
 use crate::boxed;
 use crate::catch_up::PeerCatchUp;
@@ -57,7 +58,7 @@ impl Node {
     pub async fn start_on(
         host: Host,
         config: NodeConfig,
-        metadata: Box<dyn MetadataMachine>,
+        mut metadata: Box<dyn MetadataMachine>,
     ) -> Result<Arc<Node>, ReplicationError> {
         let listener = server::bind(&host, &config.peer_listener).await?;
         let Directory {
@@ -99,6 +100,7 @@ impl Node {
             Rebuild::of(&config.data_dir, transport.status.clone()),
             speculative_writes,
         );
+        relocation::check(&shared, &config, &mut *metadata).await;
         let context = GroupContext {
             broker: config.broker,
             transport: transport.clone(),

@@ -3,8 +3,8 @@
 
 use super::{AddressSource, Handler, Peer, Transport};
 use crate::ids::BrokerId;
+use crate::lineage::roster::Roster;
 use crate::tasks;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_proto_peer::peer::{Hello, Member};
 
@@ -25,7 +25,8 @@ impl Transport {
         (source, address): (AddressSource, &str),
         handler: &Arc<dyn Handler>,
     ) {
-        if id == self.identity.broker || address.is_empty() {
+        let may_be_original = source == AddressSource::Registered && self.has_moved_from(id);
+        if id == self.identity.broker || address.is_empty() || may_be_original {
             return;
         }
         let start = || Peer::start(id, (source, address), self, handler);
@@ -34,34 +35,27 @@ impl Transport {
         if self.is_unregistered(id) {
             return;
         }
-        self.update_stored_addresses(|addresses| match source {
-            AddressSource::Announced => drop(addresses.insert(id.0, address.to_owned())),
-            // The metadata may be older than the stored address.
-            AddressSource::Registered => {
-                addresses.entry(id.0).or_insert_with(|| address.to_owned());
+        self.update_addresses(|roster| match source {
+            AddressSource::Announced | AddressSource::Stored => {
+                roster.record_announced(id.0, address)
             }
-            _ => {}
+            AddressSource::Registered => roster.record_registered(id.0, address),
+            _ => false,
         });
     }
 
-    pub(super) fn update_stored_addresses(
-        self: &Arc<Self>,
-        update: impl FnOnce(&mut BTreeMap<i32, String>),
-    ) {
-        let before = self.fence.read(|roster| roster.addresses.clone());
-        let mut after = before.clone();
-        update(&mut after);
-        if after == before {
-            return;
+    /// Whether this broker ignores the address that `peer` had before this broker moved.
+    pub fn has_moved_from(&self, peer: BrokerId) -> bool {
+        self.fence
+            .read(|roster| roster.former_addresses.contains_key(&peer.0))
+    }
+
+    /// Stores the roster soon, if `update` returns true.
+    pub(super) fn update_addresses(self: &Arc<Self>, update: impl FnOnce(&mut Roster) -> bool) {
+        if self.fence.update(update) {
+            let transport = self.clone();
+            tasks::spawn(async move { transport.sync_fence().await });
         }
-        self.fence.update(|roster| {
-            let is_removed = |id: &i32| before.contains_key(id) && !after.contains_key(id);
-            roster.addresses.retain(|id, _| !is_removed(id));
-            after.retain(|id, address| before.get(id) != Some(address));
-            roster.addresses.extend(after);
-        });
-        let transport = self.clone();
-        tasks::spawn(async move { transport.sync_fence().await });
     }
 
     /// Takes the addresses from a hello that this broker has accepted.
@@ -69,11 +63,13 @@ impl Transport {
         let announced = (AddressSource::Announced, hello.address.as_str());
         self.add_address(BrokerId(hello.broker), announced, handler);
         for member in &hello.peers {
-            let peer = self.peer(BrokerId(member.broker));
-            if let Some(peer) = peer.filter(|peer| !peer.is_connected())
-                && member.address.len() <= ADDRESS_BYTES_MAX
-            {
-                peer.set_address(AddressSource::Reported, &member.address);
+            let id = BrokerId(member.broker);
+            let is_missing = match self.peer(id) {
+                Some(peer) => !peer.is_connected(),
+                None => self.has_moved_from(id),
+            };
+            if is_missing && member.address.len() <= ADDRESS_BYTES_MAX {
+                self.add_address(id, (AddressSource::Reported, &member.address), handler);
             }
         }
     }

@@ -205,11 +205,14 @@ impl Transport {
         if *self.unregistered.read() == unregistered {
             return;
         }
-        *self.unregistered.write() = unregistered;
+        self.unregistered.write().clone_from(&unregistered);
         self.disconnect(|peer| self.is_unregistered(peer));
-        self.update_stored_addresses(|addresses| {
-            addresses.retain(|peer, _| !self.is_unregistered(BrokerId(*peer)));
-        });
+        for peer in unregistered
+            .into_keys()
+            .filter(|peer| self.is_unregistered(*peer))
+        {
+            self.update_addresses(|roster| roster.addresses.remove(&peer.0).is_some());
+        }
     }
 
     /// Whether the data directory of `peer` that this broker accepts was unregistered.

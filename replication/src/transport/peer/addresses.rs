@@ -11,7 +11,7 @@ pub enum AddressSource {
     Announced,
     /// `seed.brokers`.
     Configured,
-    /// `peers.json`, from an earlier run.
+    /// `peers.json`, from an earlier run, or the response to a request for admission.
     Stored,
     /// The metadata.
     Registered,

@@ -23,6 +23,7 @@ use crate::config::table::broker_name;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use prost::Message as _;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_replication::forced::MetadataRecovery;
 use tidelog_replication::{BrokerId, GroupId, MetadataMachine};
@@ -113,6 +114,24 @@ impl MetadataMachine for StateMachine {
         self.image = image;
         self.publish();
         Ok(())
+    }
+
+    fn peer_addresses(&self, snapshot: &[u8], commands: &[Bytes]) -> BTreeMap<i32, String> {
+        let image = Snapshot::decode(snapshot).unwrap_or_default().image();
+        let registered = image
+            .brokers
+            .values()
+            .map(|broker| (broker.id.0, broker.peer_address.clone()));
+        let later = commands.iter().filter_map(|command| {
+            match Envelope::decode(&command[..]).ok()?.command? {
+                Command::RegisterBroker(registration) => Some(registration),
+                Command::ReplaceBroker(replacement) => Some(replacement.registration),
+                _ => None,
+            }
+        });
+        registered
+            .chain(later.map(|broker| (broker.id, broker.peer_address)))
+            .collect()
     }
 
     fn recovery_command(&self, number: u64, recovery: &MetadataRecovery) -> Option<Bytes> {
