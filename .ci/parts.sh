@@ -11,7 +11,10 @@ select_parts() {
     -h | --help) print_usage; exit ;;
   esac
   for part in "$@"; do
-    if ! contains "$part" "${known[@]}"; then
+    if [[ $part == -* ]]; then
+      echo "$0: unexpected option '$part'; see $0 --help" >&2
+      exit 2
+    elif ! contains "$part" "${known[@]}"; then
       echo "$0: unknown part '$part'; the parts are: ${known[*]}" >&2
       exit 2
     fi

@@ -1,7 +1,7 @@
 # Shared by .ci/quick, .ci/run and .ci/full: counted and timed steps. Steps that need brokers run the binary TIDELOG.
 # shellcheck shell=bash
 . .ci/tools.sh
-PASSED=0 FAILED=0
+PASSED=0 FAILED=0 SKIPPED=0
 # Two runs of the same script at the same time need different directories.
 LOGS=$(realpath -m "${CI_LOGS:-target/ci-logs/${0##*/}}")
 rm -rf "$LOGS"
@@ -35,6 +35,7 @@ step() {
 
 # skip NAME REASON
 skip() {
+  SKIPPED=$((SKIPPED + 1))
   TABLE+=("$(printf '%6s    %-6s  %s' - skipped "$1: $2")")
 }
 

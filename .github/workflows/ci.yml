@@ -43,21 +43,7 @@ jobs:
           # The upgrade test builds an earlier release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - name: Install the system packages
-        run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          apt-get update
-          apt-get install --yes --no-install-recommends e2fsprogs iproute2 kcat maven openjdk-17-jdk-headless python3-dev python3-venv
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: tests/interop/go/go.mod
-          cache: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
+      - uses: ./.github/actions/tools
       - name: Run the checks
         shell: bash
         env:

@@ -1,5 +1,6 @@
-"""The workflow for GitHub Actions runs what .ci/run runs."""
+"""The workflows for GitHub Actions run what .ci/run and .ci/full run."""
 
+import json
 import re
 import subprocess
 import unittest
@@ -14,3 +15,10 @@ class Workflow(unittest.TestCase):
         jobs = re.search(r"^ +parts:\n((?: +- .*\n)+)", workflow, re.MULTILINE)[1]
         parts = subprocess.check_output([CHECKOUT / ".ci/run", "--list"], text=True)
         self.assertCountEqual(jobs.replace("- ", "").split(), parts.split())
+
+    def test_the_scheduled_matrix_has_every_part_of_full(self) -> None:
+        workflow = (CHECKOUT / ".github/workflows/full.yml").read_text()
+        (command,) = re.findall(r'run: (.*) >> "\$GITHUB_OUTPUT"', workflow)
+        output = subprocess.check_output(command, shell=True, cwd=CHECKOUT, text=True)
+        parts = subprocess.check_output([CHECKOUT / ".ci/full", "--list"], text=True)
+        self.assertEqual(json.loads(output.removeprefix("parts=")), parts.split())
