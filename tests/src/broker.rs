@@ -7,7 +7,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -17,8 +17,12 @@ use crate::wait;
 /// A broker ID, starting at 1.
 pub type BrokerId = i32;
 
-/// How long a graceful shutdown may take before the test considers it hung.
+/// How long a graceful shutdown, or an exit after a fatal error, may take before the test considers
+/// it hung.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The time allowed for an expected log line, on a busy machine.
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A broker's paths and addresses, and its process while it runs.
 pub struct Broker {
@@ -30,9 +34,12 @@ pub struct Broker {
     pub listeners: Vec<(&'static str, SocketAddr)>,
     pub data_dir: PathBuf,
     pub config_path: PathBuf,
+    /// The output of all runs. Use [`Broker::wait_for_log`] to wait for a line.
     pub log_path: PathBuf,
     /// The limit of the data segment, from the next start on.
     pub data_bytes_max: Option<u64>,
+    /// The length of the log file at the latest start.
+    earlier_log_bytes: usize,
     process: Option<Child>,
     paused: AtomicBool,
 }
@@ -52,6 +59,7 @@ impl Broker {
             config_path: dir.join(format!("broker-{id}.toml")),
             log_path: dir.join(format!("broker-{id}.log")),
             data_bytes_max: None,
+            earlier_log_bytes: 0,
             process: None,
             paused: AtomicBool::new(false),
         }
@@ -101,6 +109,7 @@ impl Broker {
             .create(true)
             .append(true)
             .open(&self.log_path)?;
+        self.earlier_log_bytes = log.metadata()?.len().try_into()?;
         let mut command = Command::new(binary);
         if let Some(bytes) = self.data_bytes_max {
             let script = format!("ulimit -d {} && exec \"$0\" \"$@\"", bytes >> 10);
@@ -269,11 +278,76 @@ impl Broker {
         Ok(())
     }
 
-    /// The last lines of the broker's log, for failure messages.
+    /// Waits until the process exits with a failure, and returns the log of that run.
+    ///
+    /// # Errors
+    /// Fails if the process does not exit in time or exits successfully.
+    pub async fn wait_for_failed_exit(&mut self) -> Result<String> {
+        let what = format!("broker {} exits", self.id);
+        let status = wait::until(&what, STOP_TIMEOUT, async || self.take_exit_status()).await;
+        let log = self.log()?;
+        let status = status.with_context(|| log.clone())?;
+        ensure!(!status.success(), "the broker exited successfully: {log}");
+        Ok(log)
+    }
+
+    /// Waits until the current run has logged `text`.
+    ///
+    /// # Errors
+    /// As for [`Broker::wait_until_log`].
+    pub async fn wait_for_log(&self, text: &str) -> Result<()> {
+        self.wait_until_log(text, LOG_TIMEOUT, |log| log.contains(text))
+            .await?;
+        Ok(())
+    }
+
+    /// Waits until the log of the current run meets `condition`, and returns that log.
+    ///
+    /// # Errors
+    /// Fails after `limit`. The error includes the tail of the log.
+    pub async fn wait_until_log(
+        &self,
+        what: &str,
+        limit: Duration,
+        condition: impl Fn(&str) -> bool,
+    ) -> Result<String> {
+        let what = format!("broker {} logs in its current run: {what}", self.id);
+        wait::until(&what, limit, async || {
+            let log = self.log()?;
+            Ok(condition(&log).then_some(log))
+        })
+        .await
+        .map_err(|error| anyhow!("{error}\n{}", self.log_tail()))
+    }
+
+    /// The log of the current run: the output since the latest start, also if the process has exited.
+    ///
+    /// # Errors
+    /// Fails if the broker was never started.
+    pub fn log(&self) -> Result<String> {
+        self.log_after(self.earlier_log_bytes)
+    }
+
+    /// The log of all runs, for checking that a line has never appeared.
+    ///
+    /// # Errors
+    /// Fails if the broker was never started.
+    pub fn log_of_all_runs(&self) -> Result<String> {
+        self.log_after(0)
+    }
+
+    fn log_after(&self, skipped_bytes: usize) -> Result<String> {
+        let bytes = fs::read(&self.log_path).context("read a broker's log")?;
+        let rest = bytes
+            .get(skipped_bytes..)
+            .context("the log was truncated")?;
+        Ok(String::from_utf8_lossy(rest).into_owned())
+    }
+
+    /// The last lines of the log of all runs, for failure messages only.
     #[must_use]
     pub fn log_tail(&self) -> String {
-        let bytes = fs::read(&self.log_path).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
+        let text = self.log_of_all_runs().unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(40)..].join("\n")
     }

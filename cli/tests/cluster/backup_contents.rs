@@ -7,10 +7,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tempfile::TempDir;
 use tidelog_client::{Admin, ShareConfig, ShareConsumer};
+use tidelog_tests::Cluster;
 use tidelog_tests::client_suite::ground::client;
-use tidelog_tests::{Cluster, wait};
 
-use super::RECOVERY_TIMEOUT;
 use super::access_commands::{SecuredBroker, succeeded};
 
 fn run(secured: &SecuredBroker, line: &str) -> Result<String> {
@@ -56,11 +55,11 @@ async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
         "{summary}"
     );
     check_private(&path)?;
-    wait::until("the export is audited", RECOVERY_TIMEOUT, async || {
-        let log = std::fs::read_to_string(&source.cluster.broker(1).log_path)?;
-        Ok(log.contains("export SCRAM credentials").then_some(()))
-    })
-    .await?;
+    source
+        .cluster
+        .broker(1)
+        .wait_for_log("export SCRAM credentials")
+        .await?;
 
     let target = SecuredBroker::start().await?;
     let empty = access(&target)?;

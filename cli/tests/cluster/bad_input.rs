@@ -135,7 +135,7 @@ async fn malformed_frames_close_only_their_connection() -> Result<()> {
         );
         still_serves(broker).await.with_context(|| case.clone())?;
     }
-    let log = std::fs::read_to_string(&cluster.broker(1).log_path)?;
+    let log = cluster.broker(1).log_of_all_runs()?;
     ensure!(log.contains("closing a connection"), "{log}");
     ensure!(!log.contains("panicked"), "{log}");
     Ok(())

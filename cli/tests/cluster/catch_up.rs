@@ -167,11 +167,10 @@ async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()>
     cluster.start_one(lagging)?;
     let behind = cluster.broker(lagging);
     let ahead = cluster.broker(leader);
-    wait::until("a snapshot transfer begins", limit, async || {
-        let log = fs::read_to_string(&behind.log_path)?;
-        Ok(log.contains("copying from peers").then_some(()))
-    })
-    .await?;
+    let is_copying = |log: &str| log.contains("copying from peers");
+    behind
+        .wait_until_log("a snapshot transfer", limit, is_copying)
+        .await?;
     // Writes do not wait for the transfer, however long it takes.
     behind.pause()?;
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
@@ -229,11 +228,10 @@ async fn a_snapshot_transfer_between_two_replicas_survives_a_crash_of_its_source
     fs::write(data_dir.join("journal.rebuild"), "")?;
     fs::remove_dir_all(data_dir.join("journal"))?;
     cluster.start_one(copying)?;
-    wait::until("a snapshot transfer begins", RECOVERY_TIMEOUT, async || {
-        let log = fs::read_to_string(&cluster.broker(copying).log_path)?;
-        Ok(log.contains("copying from peers").then_some(()))
-    })
-    .await?;
+    cluster
+        .broker(copying)
+        .wait_for_log("copying from peers")
+        .await?;
     cluster.broker(copying).pause()?;
     cluster.broker_mut(source).kill()?;
     cluster.start_one(source)?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use tidelog_jepsen::History;
@@ -20,22 +20,11 @@ use super::{RECOVERY_TIMEOUT, verify_topic_history};
 const STEP: u64 = 300;
 const READER: ProcessId = 1;
 
-/// The time allowed for a broker to exit after a fatal error.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Waits until a started broker exits with a failure, and returns its log from byte
 /// `printed_before` on.
 pub async fn wait_for_failed_exit(broker: &mut Broker, printed_before: usize) -> Result<String> {
-    let what = format!("broker {} exits", broker.id);
-    let status = wait::until(&what, EXIT_TIMEOUT, async || broker.take_exit_status()).await;
-    let log = fs::read_to_string(&broker.log_path)?;
-    let logged = log[printed_before..].to_owned();
-    let status = status.with_context(|| logged.clone())?;
-    ensure!(
-        !status.success(),
-        "the broker exited successfully: {logged}"
-    );
-    Ok(logged)
+    broker.wait_for_failed_exit().await?;
+    Ok(broker.log_of_all_runs()?.split_off(printed_before))
 }
 
 pub fn broker_log_bytes(broker: &Broker) -> usize {
@@ -71,9 +60,8 @@ async fn a_data_dir_of_another_broker_or_cluster_is_rejected() -> Result<()> {
     let kept = own.with_extension("kept");
     fs::rename(&own, &kept)?;
     fs::rename(&other.broker(2).data_dir, &own)?;
-    let before = broker_log_bytes(cluster.broker(2));
     cluster.start_one(2)?;
-    let logged = wait_for_failed_exit(cluster.broker_mut(2), before).await?;
+    let logged = cluster.broker_mut(2).wait_for_failed_exit().await?;
     println!("log of a broker with another cluster's data directory: {logged}");
     ensure!(
         logged.contains("tidelog: ") && logged.contains("cluster"),
@@ -103,13 +91,12 @@ async fn another_cluster_that_calls_a_reused_address_does_not_stop_its_broker() 
     fs::rename(&own, &other.broker(2).data_dir)?;
     fs::rename(&kept, &own)?;
 
-    let before = broker_log_bytes(cluster.broker(2));
     cluster.start_one(2)?;
-    wait::until("both callers are rejected", RECOVERY_TIMEOUT, async || {
-        let log = fs::read_to_string(&cluster.broker(2).log_path)?;
-        Ok((log[before..].matches("rejected a peer").count() >= 2).then_some(()))
-    })
-    .await?;
+    let has_both = |log: &str| log.matches("rejected a peer").count() >= 2;
+    cluster
+        .broker(2)
+        .wait_until_log("the rejections of both callers", RECOVERY_TIMEOUT, has_both)
+        .await?;
     cluster.start_one(1)?;
     cluster.broker_mut(2).wait_ready(RECOVERY_TIMEOUT).await
 }
@@ -171,7 +158,6 @@ async fn a_corrupt_journal_is_reported_and_never_served() -> Result<()> {
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     let (path, at) = middle_of_the_journal(cluster.broker(2))?;
     flip_bit(&path, at)?;
-    let before = broker_log_bytes(cluster.broker(2));
     cluster.start_one(2)?;
     let broker = cluster.broker_mut(2);
     let exited = wait::until(
@@ -186,7 +172,7 @@ async fn a_corrupt_journal_is_reported_and_never_served() -> Result<()> {
         },
     )
     .await?;
-    let logged = fs::read_to_string(&broker.log_path)?[before..].to_owned();
+    let logged = broker.log()?;
     println!("log with a corrupt journal (exited: {exited}): {logged}");
     ensure!(
         logged.contains("corrupt"),
@@ -242,19 +228,15 @@ async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()
     let (path, at) = middle_of_the_journal(cluster.broker(1))?;
     flip_bit(&path, at)?;
 
-    let before = broker_log_bytes(cluster.broker(1));
     for id in 1..=3 {
         cluster.start_one(id)?;
     }
-    wait::until("the rebuild waits or ends", RECOVERY_TIMEOUT, async || {
-        let log = fs::read_to_string(&cluster.broker(1).log_path)?;
-        let outcomes = ["still being rebuilt", "rebuilt from the other replicas"];
-        Ok(outcomes
-            .iter()
-            .find(|o| log[before..].contains(*o))
-            .map(drop))
-    })
-    .await?;
+    let outcomes = ["still being rebuilt", "rebuilt from the other replicas"];
+    let has_outcome = |log: &str| outcomes.iter().any(|outcome| log.contains(outcome));
+    cluster
+        .broker(1)
+        .wait_until_log("the rebuild waits or ends", RECOVERY_TIMEOUT, has_outcome)
+        .await?;
     cluster.start_all().await?;
     for broker in 1..=5 {
         let what = format!("broker {broker} has the topic");
@@ -288,11 +270,10 @@ async fn an_interrupted_rebuild_opens_partitions_only_with_current_metadata() ->
     let marker = cluster.broker(1).data_dir.join("journal.rebuild");
     fs::write(&marker, "")?;
     cluster.start_one(1)?;
-    wait::until("the rebuild waits", RECOVERY_TIMEOUT, async || {
-        let log = fs::read_to_string(&cluster.broker(1).log_path)?;
-        Ok(log.contains("still being rebuilt").then_some(()))
-    })
-    .await?;
+    cluster
+        .broker(1)
+        .wait_for_log("still being rebuilt")
+        .await?;
     let (_, metrics) = http_get(cluster.broker(1).http, "/metrics").await?;
     let rebuilding = metrics
         .lines()
@@ -338,7 +319,7 @@ async fn a_corrupt_journal_on_one_of_two_replicas_loses_nothing() -> Result<()> 
         },
     )
     .await?;
-    let logged = fs::read_to_string(&cluster.broker(2).log_path)?;
+    let logged = cluster.broker(2).log()?;
     ensure!(logged.contains("the journal is corrupt"), "{logged}");
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
     let mut history = load.finish().await?.history;
@@ -396,7 +377,7 @@ async fn a_corrupt_segment_is_neither_replicated_nor_served_and_is_repaired() ->
         end,
     )?;
     ensure!(same >= 40 << 20, "only {same} bytes match");
-    let logged = fs::read_to_string(&cluster.broker(lagging).log_path)?;
+    let logged = cluster.broker(lagging).log()?;
     ensure!(
         logged.contains("checksum"),
         "the transfer did not report the corrupt data: {logged}"
@@ -434,11 +415,14 @@ async fn wait_until_repaired(
     topic: &str,
     times: usize,
 ) -> Result<()> {
-    let what = format!("broker {broker} repairs its segment of {topic}");
-    wait::until(&what, RECOVERY_TIMEOUT, async || {
-        let logged = fs::read_to_string(&cluster.broker(broker).log_path)?;
-        let count = logged.matches("corrupt records at offset").count();
-        Ok((count >= times && logged.contains("repaired from broker")).then_some(()))
-    })
-    .await
+    let what = format!("the repair of its segment of {topic}");
+    let is_repaired = |log: &str| {
+        let count = log.matches("corrupt records at offset").count();
+        count >= times && log.contains("repaired from broker")
+    };
+    cluster
+        .broker(broker)
+        .wait_until_log(&what, RECOVERY_TIMEOUT, is_repaired)
+        .await?;
+    Ok(())
 }

@@ -178,7 +178,8 @@ async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()
         async || {
             let disabled_message = "topic dlq.jobs does not accept dead letters";
             let mut brokers = cluster.brokers.iter();
-            let is_logged = brokers.any(|broker| broker.log_tail().contains(disabled_message));
+            let is_logged =
+                brokers.any(|broker| broker.log().is_ok_and(|log| log.contains(disabled_message)));
             Ok(is_logged.then_some(()))
         },
     )

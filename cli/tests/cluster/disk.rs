@@ -286,16 +286,8 @@ async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result
     bulk::write(address, topic, 0, 48 << 20, 0, &mut history).await?;
     small.disk(lagging).fill_except(16 << 20)?;
     small.cluster.start_one(lagging)?;
-    let response = "disk full: the copy to";
-    wait::until(
-        "the snapshot transfer fills the disk",
-        RECOVERY_TIMEOUT,
-        async || {
-            let log = std::fs::read_to_string(&small.cluster.broker(lagging).log_path)?;
-            Ok(log.contains(response).then_some(()))
-        },
-    )
-    .await?;
+    let copying = small.cluster.broker(lagging);
+    copying.wait_for_log("disk full: the copy to").await?;
     // The other replicas are unaffected.
     let load = Load::start(&small.cluster.bootstrap(), topic, 1).await?;
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;

@@ -17,7 +17,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::RECOVERY_TIMEOUT;
-use super::corruption::{broker_log_bytes, wait_for_failed_exit};
 
 pub(super) const GROUP: &str = "group.version";
 pub(super) const METADATA: &str = "metadata.version";
@@ -173,9 +172,8 @@ async fn a_data_dir_of_a_newer_build_is_not_modified() -> Result<()> {
         &format!("\"format_version\": {}", NEWEST + 1),
     );
     std::fs::write(&file, &newer)?;
-    let before = broker_log_bytes(cluster.broker(3));
     cluster.start_one(3)?;
-    let log = wait_for_failed_exit(cluster.broker_mut(3), before).await?;
+    let log = cluster.broker_mut(3).wait_for_failed_exit().await?;
     ensure!(
         log.contains("start this broker with the build of the other brokers"),
         "{log}"
@@ -232,7 +230,7 @@ async fn brokers_stop_at_an_unknown_metadata_command() -> Result<()> {
     // has already applied the command and stopped.
     let mut connections = BTreeMap::new();
     wait::until("the command to be applied", RECOVERY_TIMEOUT, async || {
-        let mut logs = cluster.brokers.iter().map(|broker| broker.log_tail());
+        let mut logs = cluster.brokers.iter().flat_map(|broker| broker.log());
         if logs.any(|log| log.contains(&reason)) {
             return Ok(Some(()));
         }
@@ -260,7 +258,7 @@ async fn brokers_stop_at_an_unknown_metadata_command() -> Result<()> {
         .await?;
         for broker in &mut cluster.brokers {
             if stopped.contains(&broker.id) {
-                let log = broker.log_tail();
+                let log = broker.log()?;
                 ensure!(log.contains(&reason), "broker {}:\n{log}", broker.id);
                 broker.start(binary()?)?;
             }

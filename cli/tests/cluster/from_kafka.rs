@@ -108,7 +108,7 @@ async fn a_kafka_config_file_starts_a_working_broker() -> Result<()> {
 
     broker.start(binary()?)?;
     broker.wait_ready(RECOVERY_TIMEOUT).await?;
-    let log = fs::read_to_string(&broker.log_path)?;
+    let log = broker.log()?;
     let ignored = "replica.fetch.max.bytes";
     ensure!(log.matches(ignored).count() == 1, "{log}");
 

@@ -1,7 +1,6 @@
 //! A partition's producer state survives failovers, snapshots and restarts.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -124,7 +123,7 @@ async fn duplicates_are_detected_after_failover_snapshot_and_restart() -> Result
     // A leader whose producer state came only from a snapshot.
     cluster.restart(preferred).await?;
     wait_for_leader(&cluster, topic, preferred).await?;
-    let log = fs::read_to_string(&cluster.broker(preferred).log_path)?;
+    let log = cluster.broker(preferred).log()?;
     ensure!(
         log.contains("copying from peers"),
         "the broker caught up without a snapshot"

@@ -209,7 +209,12 @@ async fn an_older_volume_is_rebuilt_only_on_an_order() -> Result<()> {
     let order = ["rebuild", "--lost", lost_id(&logged)?];
     journal(&cluster, 3, &order)?;
     cluster.restart(3).await?;
-    ensure!(fs::read_to_string(&cluster.broker(3).log_path)?.contains("all replicas are rebuilt"));
+    ensure!(
+        cluster
+            .broker(3)
+            .log()?
+            .contains("all replicas are rebuilt")
+    );
 
     // The order has no further effect.
     expect_error(journal(&cluster, 3, &order), "stop the broker")?;

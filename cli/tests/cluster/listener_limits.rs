@@ -1,6 +1,5 @@
 //! Every listener limits the number and the lifetime of its connections.
 
-use std::fs;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
@@ -50,7 +49,7 @@ async fn serves_clients(broker: &Broker) -> Result<()> {
         client.call(&MetadataRequest::default(), 12).await
     };
     timeout(RECOVERY_TIMEOUT, served).await??;
-    let log = fs::read_to_string(&broker.log_path)?;
+    let log = broker.log_of_all_runs()?;
     ensure!(!log.contains("Too many open files"), "{log}");
     Ok(())
 }
@@ -95,7 +94,7 @@ async fn peer_connections_without_a_hello_lock_out_no_broker_and_time_out() -> R
 
     // The connections of broker 2 are older than these, and outlast them.
     let broken_streams = || -> Result<usize> {
-        let log = fs::read_to_string(&cluster.broker(2).log_path)?;
+        let log = cluster.broker(2).log_of_all_runs()?;
         Ok(log.matches("peer stream: ").count())
     };
     let (first, before) = (cluster.broker(1), broken_streams()?);

@@ -1,14 +1,12 @@
 //! Client-supplied text is escaped in the broker log and in the audit log.
 
-use std::fs;
-
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, TopicName};
 use serde_json::Value;
+use tidelog_tests::Cluster;
 use tidelog_tests::cluster::ClusterOptions;
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Cluster, wait};
 
 use super::RECOVERY_TIMEOUT;
 
@@ -35,11 +33,10 @@ async fn a_topic_name_cannot_forge_a_log_line() -> Result<()> {
     client.send_frame(&frame).await?;
     ensure!(client.receive_frame().await?.is_none());
 
-    let log = wait::until("the error and the denial", RECOVERY_TIMEOUT, async || {
-        let log = fs::read_to_string(&broker.log_path)?;
-        Ok((log.matches(FORGED).count() >= 2 && log.ends_with('\n')).then_some(log))
-    })
-    .await?;
+    let has_both = |log: &str| log.matches(FORGED).count() >= 2 && log.ends_with('\n');
+    let log = broker
+        .wait_until_log("the error and the denial", RECOVERY_TIMEOUT, has_both)
+        .await?;
     ensure!(!log.lines().any(|line| line.starts_with(FORGED)), "{log}");
     ensure!(!log.contains(['\r', '\u{1b}', '\u{2028}']), "{log:?}");
     // The audit event is still valid JSON and contains the exact name.

@@ -66,6 +66,7 @@ mod listener_limits;
 mod listeners;
 mod log_commands;
 mod log_escaping;
+mod log_waits;
 mod lost_disk;
 mod lost_majority;
 mod maintenance;

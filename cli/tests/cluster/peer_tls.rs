@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_test_certificates::{CertifiedKeyPem, TestCa};
 use tidelog_tests::broker::{Broker, http_status};
 use tidelog_tests::load::Load;
-use tidelog_tests::{BrokerId, Cluster, dev, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, dev, topics};
 
 use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
@@ -50,16 +50,12 @@ pub(super) fn write_tls_config(
 
 /// Counts the lines of the broker's log that contain `text`.
 fn count_log_lines(broker: &Broker, text: &str) -> Result<usize> {
-    let log = fs::read_to_string(&broker.log_path)?;
+    let log = broker.log_of_all_runs()?;
     Ok(log.lines().filter(|line| line.contains(text)).count())
 }
 
 pub(super) async fn wait_for_log(broker: &Broker, text: &str) -> Result<()> {
-    let what = format!("broker {} logs: {text}", broker.id);
-    wait::until(&what, RECOVERY_TIMEOUT, async || {
-        Ok((count_log_lines(broker, text)? > 0).then_some(()))
-    })
-    .await
+    broker.wait_for_log(text).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,24 +104,25 @@ async fn invalid_certificates_are_logged_once(cluster: &mut Cluster, ca: &TestCa
     write(cluster, &client)?;
     cluster.start_one(BAD)?;
     let client_cert_error = "its certificate names no host, where no broker is known";
-    wait_for_log(cluster.broker(1), client_cert_error).await?;
-    wait_for_log(cluster.broker(BAD), client_cert_error).await?;
-    wait_for_log(
-        cluster.broker(1),
-        "the certificate is not valid for 127.0.0.1",
-    )
-    .await?;
+    cluster.broker(1).wait_for_log(client_cert_error).await?;
+    cluster.broker(BAD).wait_for_log(client_cert_error).await?;
+    cluster
+        .broker(1)
+        .wait_for_log("the certificate is not valid for 127.0.0.1")
+        .await?;
     ensure!(http_status(cluster.broker(BAD).http, "/readyz").await? == 503);
 
     cluster.broker_mut(BAD).kill()?;
     write(cluster, &expired)?;
     cluster.start_one(BAD)?;
-    wait_for_log(
-        cluster.broker(1),
-        "the certificate has expired; the certificate's subject is",
-    )
-    .await?;
-    wait_for_log(cluster.broker(BAD), "rejected this broker's certificate").await?;
+    cluster
+        .broker(1)
+        .wait_for_log("the certificate has expired; the certificate's subject is")
+        .await?;
+    cluster
+        .broker(BAD)
+        .wait_for_log("rejected this broker's certificate")
+        .await?;
 
     write(cluster, &ca.certify("broker")?)?;
     cluster.broker_mut(BAD).wait_ready(RECOVERY_TIMEOUT).await?;

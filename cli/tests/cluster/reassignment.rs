@@ -363,13 +363,12 @@ async fn a_broker_opens_its_replicas_before_it_removes_the_reassigned_ones() -> 
     cluster.broker_mut(3).kill()?;
     let command = "topic move moved --to 1,2 --replication-factor 2 --wait 60";
     cluster.command(&Vec::from_iter(command.split(' ')))?;
-    let before = crate::corruption::broker_log_bytes(cluster.broker(3));
     cluster.restart(3).await?;
-    let logged = wait::until("all are removed", RECOVERY_TIMEOUT, async || {
-        let logged = std::fs::read_to_string(&cluster.broker(3).log_path)?.split_off(before);
-        Ok((logged.matches("removed replica moved-").count() == MOVED).then_some(logged))
-    });
-    let logged = logged.await?;
+    let has_all = |log: &str| log.matches("removed replica moved-").count() == MOVED;
+    let logged = cluster
+        .broker(3)
+        .wait_until_log("all removals", RECOVERY_TIMEOUT, has_all)
+        .await?;
     let opened = logged.find("the broker has opened").context("a log line")?;
     ensure!(Some(opened) < logged.rfind("removed replica"), "{logged}");
     Ok(())

@@ -150,11 +150,10 @@ async fn stale_metadata_does_not_recreate_a_reassigned_replica() -> Result<()> {
     ensure!(codes == [0], "{codes:?}");
     // If the broker crashes before it logs the removal, it may recover the replica and remove it
     // again.
-    wait::until("the removal at broker 3", RECOVERY_TIMEOUT, async || {
-        let log = cluster.broker(3).log_tail();
-        Ok(log.contains("after its reassignment").then_some(()))
-    })
-    .await?;
+    cluster
+        .broker(3)
+        .wait_for_log("after its reassignment")
+        .await?;
     ensure!(
         !has_partition_dir(&cluster, 3, partition),
         "the partition directory still exists"

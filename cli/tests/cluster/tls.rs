@@ -245,11 +245,7 @@ async fn invalid_clients_are_rejected(
          the certificate's subject is CN=Robot-7,O=Tests",
         "the client uses TLS, but this listener is plaintext",
     ] {
-        wait::until(reason, RECOVERY_TIMEOUT, async || {
-            let log = fs::read_to_string(&broker.log_path)?;
-            Ok(log.contains(reason).then_some(()))
-        })
-        .await?;
+        broker.wait_for_log(reason).await?;
     }
     Ok(())
 }

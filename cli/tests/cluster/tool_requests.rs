@@ -565,18 +565,13 @@ async fn log_levels_are_described_and_altered() -> Result<()> {
     ensure!(result == (0, String::new()), "{result:?}");
     let found = settings(&mut wire, LOGGERS_RESOURCE, "1").await?;
     ensure!(found.get(LOGGER).cloned() == level("DEBUG"), "{found:?}");
-    let log = || std::fs::read_to_string(&cluster.broker(1).log_path);
-    ensure!(!log()?.contains("trailing bytes"));
+    let broker = cluster.broker(1);
+    ensure!(!broker.log_of_all_runs()?.contains("trailing bytes"));
     // The broker tolerates trailing bytes after a request.
     let (_, body) = wire.encode(&MetadataRequest::default(), 12)?;
     wire.send_frame(&[&body[..], &[0; 3]].concat()).await?;
     wire.receive_frame().await?.context("no response")?;
-    wait::until(
-        "the debug message is logged",
-        RECOVERY_TIMEOUT,
-        async || Ok(log()?.contains("trailing bytes").then_some(())),
-    )
-    .await?;
+    broker.wait_for_log("trailing bytes").await?;
 
     let changes = [(LOGGER, DELETE, None)];
     let result = alter(&mut wire, LOGGERS_RESOURCE, "1", &changes).await?;

@@ -8,7 +8,6 @@ use tidelog_test_certificates::TestCa;
 use tidelog_tests::{BrokerId, Cluster, dev, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
-use super::corruption::wait_for_failed_exit;
 use super::lost_disk::{start, status_with_controller};
 use super::peer_tls::{keystore, write_tls_config};
 use super::reassignment::{metadata_voters, unregister};
@@ -25,7 +24,7 @@ async fn await_voters(cluster: &Cluster, queried: BrokerId, expected: &[i32]) ->
 }
 
 async fn await_exit(cluster: &mut Cluster, id: BrokerId) -> Result<()> {
-    let logged = wait_for_failed_exit(cluster.broker_mut(id), 0).await?;
+    let logged = cluster.broker_mut(id).wait_for_failed_exit().await?;
     ensure!(logged.contains("was unregistered"), "{logged}");
     Ok(())
 }

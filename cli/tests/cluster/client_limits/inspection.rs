@@ -150,11 +150,7 @@ async fn plant_secrets(site: &Site, ann: &Login) -> Result<Vec<String>> {
         ..ann.clone()
     };
     ensure!(site.amqp(&mistaken).await.is_err());
-    wait::until("the audit event", RECOVERY_TIMEOUT, async || {
-        let log = std::fs::read_to_string(&site.cluster.broker(1).log_path)?;
-        Ok(log.contains(PLANTED).then_some(()))
-    })
-    .await?;
+    site.cluster.broker(1).wait_for_log(PLANTED).await?;
     let pem = std::fs::read_to_string(site.dir.path().join("broker.pem"))?;
     let key = pem
         .lines()

@@ -112,7 +112,7 @@ async fn forwarders_stop_with_their_owner_and_keep_their_secrets() -> Result<()>
     )?;
     same(all.shown(&site, &heir).await?, [&*all.url; 2])?;
     let broker = site.cluster.broker(1);
-    let log = std::fs::read_to_string(&broker.log_path)?;
+    let log = broker.log_of_all_runs()?;
     for protocol in ["pubsub", "sqs"] {
         let is_audited = |line: &str| {
             line.contains(&format!("\"protocol\":\"{protocol}\"")) && line.contains(&masked)

@@ -259,14 +259,12 @@ impl Site {
     /// Waits until broker 1 logs that it closes a connection of `origin` for a reason that begins so.
     pub async fn logs_close(&self, origin: &str, reason: &str) -> Result<()> {
         let text = format!("closing a connection: {reason}");
-        wait::until(&text, RECOVERY_TIMEOUT, async || {
-            let log = std::fs::read_to_string(&self.cluster.broker(1).log_path)?;
-            Ok(log
-                .lines()
-                .any(|line| line.contains(&text) && line.contains(origin))
-                .then_some(()))
-        })
-        .await
+        let is_close = |line: &str| line.contains(&text) && line.contains(origin);
+        let broker = self.cluster.broker(1);
+        broker
+            .wait_until_log(&text, RECOVERY_TIMEOUT, |log| log.lines().any(is_close))
+            .await?;
+        Ok(())
     }
 
     /// Stores [`MESSAGES`] for every protocol to read, and a large schema with the id 1.

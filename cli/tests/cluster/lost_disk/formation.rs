@@ -7,7 +7,6 @@ use anyhow::{Result, ensure};
 use tidelog_tests::{BrokerId, Cluster, topics, wait};
 
 use super::{await_reason, checksums, start, start_failing, take_disk};
-use crate::corruption::{broker_log_bytes, wait_for_failed_exit};
 use crate::reassignment::metadata_voters;
 
 const SEEDS: [BrokerId; 3] = [1, 2, 3];
@@ -123,11 +122,10 @@ async fn the_only_seed_broker_is_rebuilt_from_the_brokers_that_have_joined_it() 
         .into_iter()
         .try_for_each(|id| cluster.broker(id).pause())?;
     cluster.restart(1).await?;
-    let before = broker_log_bytes(cluster.broker(1));
     [2, 3]
         .into_iter()
         .try_for_each(|id| cluster.broker(id).resume())?;
-    let logged = wait_for_failed_exit(cluster.broker_mut(1), before).await?;
+    let logged = cluster.broker_mut(1).wait_for_failed_exit().await?;
     ensure!(logged.contains("belongs to cluster"), "{logged}");
     take_disk(&mut cluster, 1)?;
     let mut config = File::options()

@@ -16,7 +16,6 @@ use tidelog_tests::load::key_of;
 use tidelog_tests::{BrokerId, Cluster, ClusterOptions, read, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
-use super::corruption::{broker_log_bytes, wait_for_failed_exit};
 
 /// The number of acknowledgements that show that a load makes progress.
 const STEP: u64 = 200;
@@ -53,9 +52,8 @@ pub fn return_disk(cluster: &mut Cluster, id: BrokerId, old: &Path) -> Result<Pa
 
 /// Starts a broker that must exit with a failure, and returns what it has logged.
 pub async fn start_failing(cluster: &mut Cluster, id: BrokerId) -> Result<String> {
-    let before = broker_log_bytes(cluster.broker(id));
     cluster.start_one(id)?;
-    wait_for_failed_exit(cluster.broker_mut(id), before).await
+    cluster.broker_mut(id).wait_for_failed_exit().await
 }
 
 /// Waits until a broker is not ready for a reason that contains `expected`, and returns all reasons.

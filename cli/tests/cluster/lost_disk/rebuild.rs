@@ -102,12 +102,11 @@ async fn a_paused_process_exits_once_its_directory_has_been_replaced() -> Result
     cluster.command(&["topic", "move", TOPIC, "--to", "1,2,4", "--wait", "60"])?;
     cluster.broker(4).pause()?;
     let mut old = cluster.brokers.remove(3);
-    let logged = crate::corruption::broker_log_bytes(&old);
     cluster.join_from_new_host(4).await?;
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
 
     old.resume()?;
-    let logged = crate::corruption::wait_for_failed_exit(&mut old, logged).await?;
+    let logged = old.wait_for_failed_exit().await?;
     ensure!(logged.contains("has been replaced"), "{logged}");
     verify(&cluster, TOPIC, load).await
 }
@@ -194,13 +193,8 @@ async fn a_rebuild_waits_for_a_dead_voter_of_five_until_it_is_decommissioned() -
         finding["check"] == "rebuild" && finding["brokers"] == json!([4]),
         "{finding}"
     );
-    wait::until("the remedy in the log", RECOVERY_TIMEOUT, async || {
-        let log = cluster.broker(4).log_tail();
-        Ok(log
-            .contains("run `tidelog broker decommission 5`")
-            .then_some(()))
-    })
-    .await?;
+    let remedy = "run `tidelog broker decommission 5`";
+    cluster.broker(4).wait_for_log(remedy).await?;
     // The rebuild is interrupted, and so is the one of the next directory.
     take_disk(&mut cluster, 4)?;
     cluster.start_one(4)?;

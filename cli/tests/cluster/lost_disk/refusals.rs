@@ -7,7 +7,6 @@ use tidelog_tests::{Cluster, ClusterOptions, cluster, topics, wait};
 use super::verify_replicas;
 use super::{STEP, await_reason, generation, return_disk, start, start_failing, take_disk};
 use crate::RECOVERY_TIMEOUT;
-use crate::corruption::wait_for_failed_exit;
 
 const TOPIC: &str = "orders";
 
@@ -72,7 +71,7 @@ async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<(
     cluster.join(4).await?;
     let mut first = cluster.brokers.remove(3);
     cluster.start_joining_from_new_host(4)?;
-    let logged = wait_for_failed_exit(cluster.broker_mut(4), 0).await?;
+    let logged = cluster.broker_mut(4).wait_for_failed_exit().await?;
     ensure!(
         logged.contains("is running on another data directory"),
         "{logged}"

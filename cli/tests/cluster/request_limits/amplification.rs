@@ -53,7 +53,7 @@ async fn ensure_rejected<R: Request>(
     (request, version): (R, i16),
     reason: &str,
 ) -> Result<()> {
-    let logged = cluster.log()?.matches(reason).count();
+    let logged = cluster.broker().log()?.matches(reason).count();
     let mut wire = cluster.connect(user).await?;
     let (_, frame) = wire.encode(&request, version)?;
     ensure!(send(&mut wire, &frame).await?.is_none(), "API {}", R::KEY);

@@ -72,7 +72,7 @@ async fn small_request(wire: &mut Wire) -> Result<()> {
 async fn ensure_healthy(cluster: &SaslCluster) -> Result<()> {
     let served = async { small_request(&mut cluster.connect(GUEST).await?).await };
     served.await.with_context(|| cluster.broker().log_tail())?;
-    let log = cluster.log()?;
+    let log = cluster.broker().log_of_all_runs()?;
     let failures = ["panicked", "cannot send a response", "request: malformed"];
     let mut lines = log.lines();
     let failed = lines.find(|line| failures.iter().any(|failure| line.contains(failure)));

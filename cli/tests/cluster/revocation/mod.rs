@@ -102,7 +102,7 @@ async fn connections_end_with_their_delegation_token_and_tokens_with_their_owner
         delegates.push(client(&cluster, token.sasl()).await?);
         tokens.push(token);
     }
-    let closed = || anyhow::Ok(cluster.log()?.matches(TOKEN_ENDED).count());
+    let closed = || anyhow::Ok(cluster.broker().log()?.matches(TOKEN_ENDED).count());
     ensure!(closed()? == 0);
 
     ann.expire_delegation_token(&tokens[0].hmac, None).await?;
@@ -170,7 +170,7 @@ async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
     .await?;
     let expired = "the client certificate has expired";
     cluster.wait_for_log(expired, 1).await?;
-    let log = cluster.log()?;
+    let log = cluster.broker().log_of_all_runs()?;
     let mut closed = log.lines().filter(|line| line.contains(expired));
     ensure!(closed.all(|line| line.contains("CN=ann")), "{log}");
     Ok(())

@@ -116,18 +116,13 @@ impl SaslCluster {
         .await
     }
 
-    /// The log of broker 1.
-    pub fn log(&self) -> Result<String> {
-        let bytes = std::fs::read(&self.broker().log_path)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    }
-
-    /// Waits until `text` occurs at least `times` times in the log of broker 1.
+    /// Waits until the current run of broker 1 has logged `text` at least `times` times.
     pub async fn wait_for_log(&self, text: &str, times: usize) -> Result<()> {
-        wait::until(text, RECOVERY_TIMEOUT, async || {
-            Ok((self.log()?.matches(text).count() >= times).then_some(()))
-        })
-        .await
+        let has_all = |log: &str| log.matches(text).count() >= times;
+        self.broker()
+            .wait_until_log(text, RECOVERY_TIMEOUT, has_all)
+            .await?;
+        Ok(())
     }
 }
 

@@ -5,7 +5,6 @@ use std::os::unix::fs::FileExt as _;
 use tidelog_tests::small_disk::SmallDisk;
 
 use super::*;
-use crate::peer_tls::wait_for_log;
 
 const TOPIC: &str = "events";
 
@@ -193,7 +192,7 @@ async fn a_second_cluster_does_not_write_to_the_store() -> Result<()> {
     second.create(TOPIC, 1).await?;
     second.write(TOPIC, 0..11).await?;
     wait_for_metric(broker, "remote_maintenance_errors_total", |count| count > 0).await?;
-    wait_for_log(broker, "the store belongs to cluster").await?;
+    broker.wait_for_log("the store belongs to cluster").await?;
     ensure!(second.objects().await? == objects);
     ensure!(first_segment(broker, TOPIC)? == Some(0));
     Ok(())
@@ -239,7 +238,7 @@ async fn an_empty_mount_point_is_not_claimed() -> Result<()> {
     fs::create_dir(tiered.store.root())?;
     tiered.write(TOPIC, 11..21).await?;
     wait_for_metric(broker, "remote_upload_errors_total", |count| count > 0).await?;
-    wait_for_log(broker, "the store has no cluster.json").await?;
+    broker.wait_for_log("the store has no cluster.json").await?;
     // Only an empty directory can be removed.
     fs::remove_dir(tiered.store.root())?;
     tiered.store.set_down(false)?;

@@ -179,7 +179,7 @@ async fn a_new_replica_copies_only_local_records() -> Result<()> {
         verify(broker, TOPIC, 0..55).await?;
         let base = first_segment(broker, TOPIC)?;
         ensure!(base == Some(expected), "broker {target}: {base:?}");
-        let log = fs::read_to_string(&broker.log_path)?;
+        let log = broker.log()?;
         ensure!(log.contains(&format!("from={expected} to=55")), "{log}");
     }
     // The last replica continues the list of objects.

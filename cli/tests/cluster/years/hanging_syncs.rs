@@ -74,7 +74,7 @@ async fn a_leader_whose_syncs_hang_hands_over_and_bounds_its_memory() -> Result<
     load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let (_, readiness) = http_get(broker.http, "/readyz").await?;
     ensure!(readiness.contains("note: syncs of this broker hang"));
-    ensure!(fs::read_to_string(&broker.log_path)?.contains("a sync has not returned"));
+    ensure!(broker.log()?.contains("a sync has not returned"));
     let (is_healthy, status) = wait::until("a controller", RECOVERY_TIMEOUT, async || {
         let (is_healthy, mut lines) = report(&cluster, "status")?;
         let status = lines.pop().filter(|status| !status["controller"].is_null());
