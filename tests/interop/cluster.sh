@@ -19,7 +19,8 @@ start_cluster() {
     BOOTSTRAP=${INTEROP_BOOTSTRAP:?the bootstrap servers of the Kafka in INTEROP_KAFKA}
   else
     BOOTSTRAP=127.0.0.1:$FIRST_PORT,127.0.0.1:$((FIRST_PORT + 1)),127.0.0.1:$((FIRST_PORT + 2))
-    rm -rf "$WORK/data"
+    # The wait below can begin before the new process has truncated the log of an earlier cluster.
+    rm -rf "$WORK/data" "$WORK/dev.log"
     "$TIDELOG_BIN" dev --brokers 3 --base-port "$FIRST_PORT" --data "$WORK/data" --set log.cleaner.backoff.ms=200 "${SESSIONS[@]}" > "$WORK/dev.log" 2>&1 < /dev/null &
     CLUSTER_PID=$!
     # Else the checks would talk to whoever has its ports.

@@ -11,7 +11,7 @@ transactions() {
 transactions_tool() {
   local port=$((FIRST_PORT + 20)) data=$WORK/hanging servers topic=hanging-$RANDOM$RANDOM dev offset
   servers=127.0.0.1:$port
-  rm -rf "$data"
+  rm -rf "$data" "$WORK/hanging.log"
   "$TIDELOG_BIN" dev --brokers 3 --base-port "$port" --data "$data" --set transaction.partition.verification.enable=false > "$WORK/hanging.log" 2>&1 < /dev/null &
   dev=$!
   # shellcheck disable=SC2064
