@@ -174,6 +174,7 @@ impl StoredReplicas {
     #[crate::boxed]
     pub async fn ask_brokers(
         &self,
+        host: Host,
         cluster: &str,
         addresses: &BTreeMap<i32, String>,
         tls: Option<PeerTls>,
@@ -190,7 +191,7 @@ impl StoredReplicas {
             heartbeat: Duration::from_secs(1),
             suspicion: Duration::from_secs(1),
         };
-        let transport = Transport::new(Host::System, identity, timing, tls);
+        let transport = Transport::new(host, identity, timing, tls);
         transport.set_cluster(cluster);
         let replies = start::ask_all(&transport, addresses).await.into_iter();
         let responders = replies.map(|(broker, reply)| Responder {

@@ -18,6 +18,7 @@ use tidelog_broker_metadata::metadata::version::FIRST_WITH_FORCED_RECOVERY;
 use tidelog_proto_recovery::{Recovery, RecoveryResponse};
 use tidelog_replication::BrokerStatus;
 use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
+use tidelog_replication::host::Host;
 use tokio::sync::watch;
 
 /// Whether a broker with this configuration waits for other survivors at its start.
@@ -27,6 +28,7 @@ pub fn is_ordered(config: &BrokerConfig) -> bool {
 
 /// A survivor's data directory, which its broker may be using.
 pub struct Survivor {
+    host: Host,
     config: BrokerConfig,
     data_dir: PathBuf,
     identity: Inspected,
@@ -66,6 +68,14 @@ impl Survivor {
     /// # Errors
     /// Fails if the directory does not exist or belongs to another broker.
     pub fn open(config: BrokerConfig) -> Result<Survivor> {
+        Survivor::open_on(Host::System, config)
+    }
+
+    /// Like [`Survivor::open`], but asks the other brokers from the given host.
+    ///
+    /// # Errors
+    /// As for [`Survivor::open`].
+    pub fn open_on(host: Host, config: BrokerConfig) -> Result<Survivor> {
         let data_dir = PathBuf::from(&config.fixed.data_dir);
         let identity = data_dir::inspect(&data_dir, config.broker_id())?;
         let identity = identity.with_context(|| {
@@ -75,6 +85,7 @@ impl Survivor {
             )
         })?;
         Ok(Survivor {
+            host,
             config,
             data_dir,
             identity,
@@ -261,7 +272,8 @@ impl Survivor {
             "" => stored.admission().0,
             cluster => cluster,
         };
-        for other in stored.ask_brokers(cluster, &order.addresses, tls).await {
+        let responders = stored.ask_brokers(self.host.clone(), cluster, &order.addresses, tls);
+        for other in responders.await {
             let broker = other.broker;
             if order.lost.contains(&broker.0) {
                 bail!(
