@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`tasks`] | starts tasks, and supervises those in the background |
 //! | [`host`] | the real or simulated machine |
+//! | [`state_files`] | names, replaces and sets aside the state in a data directory |
 //! | [`status`] | derives the broker's status, and says what that permits |
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |
 //! | `copies` | detects that a broker runs on a copy of its data directory |
@@ -41,6 +42,7 @@ mod rebuild;
 mod registry;
 mod remote_reader;
 mod slices;
+pub mod state_files;
 pub mod status;
 pub mod tasks;
 mod transport;
@@ -57,7 +59,7 @@ pub use group::leaders::LeaderInfo;
 pub use ids::BrokerId;
 pub use ids::METADATA_GROUP;
 pub use lineage::conflicts::{Conflict, Halt};
-pub use lineage::roster::{Incarnation, Roster, write_json};
+pub use lineage::roster::{Incarnation, Roster};
 pub use node::leader_transfer::LeaderTransferError;
 pub use node::membership::{Members, TargetMembers};
 pub use node::quorum::{Quorum, QuorumReplica};
@@ -67,6 +69,7 @@ pub use raft::types::entry_kind_name;
 pub use registry::disks::{DiskUse, WriteFault};
 pub use remote_reader::RemoteReader;
 pub use slices::detach_if_small;
+pub use state_files::write_json;
 pub use status::{BrokerAction, BrokerStatus};
 pub use tidelog_storage::ids::GroupId;
 pub use transport::relay::{RelayConfig, RelayMetrics, RelayStore};

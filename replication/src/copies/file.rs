@@ -8,6 +8,7 @@
 //! ```
 //! Numbers are little-endian.
 
+use crate::state_files;
 use prost::Message as _;
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -15,7 +16,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use tidelog_proto_peer::peer::Timeline;
 
-pub const FILE_NAME: &str = "timelines";
+pub const FILE_NAME: &str = state_files::TIMELINES;
 const HEADER_BYTES: usize = 8;
 /// Enough for about 15 brokers that have each been started very often. The file grows if necessary.
 const SLOT_BYTES_MIN: usize = 16 << 10;

@@ -1,7 +1,8 @@
 //! `force-recover.json`: an operator's order to recover the metadata group at the next start.
 
 use crate::lineage::history::MetadataRecovery;
-use crate::lineage::roster::{Roster, write_json};
+use crate::lineage::roster::Roster;
+use crate::state_files::{self, write_json};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-const FILE_NAME: &str = "force-recover.json";
+const FILE_NAME: &str = state_files::RECOVERY_ORDER;
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// The contents of the file.

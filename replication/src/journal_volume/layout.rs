@@ -5,6 +5,7 @@ use super::stamp::{self, Stamp, StampFile};
 use super::{FILES_NEEDED, JOURNAL, JournalVolume, OWNER, Stamps, files};
 use crate::file_lock::FileLock;
 use crate::ids::BrokerId;
+use crate::state_files;
 use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -78,7 +79,7 @@ impl Contents {
         if owner.try_exists().map_err(at(dir))? {
             return Ok(stamp::read(&owner)?.map_or(Contents::Unstamped, Contents::Stamped));
         }
-        let is_used = dir.join("broker.json").exists()
+        let is_used = dir.join(state_files::IDENTITY).exists()
             || !journal_files(dir)?.is_empty()
             || !journal_files(&dir.join(JOURNAL))?.is_empty();
         Ok(match is_used {

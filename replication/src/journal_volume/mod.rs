@@ -30,7 +30,7 @@ use tidelog_storage::journal::{Journal, Progress};
 /// The name of the journal's directory, in the data directory or on the volume. In a data directory
 /// whose journal is on a volume, it is the name of the stamp: builds without `journal.dir` fail on
 /// that file, whereas they would rebuild a missing directory.
-pub const JOURNAL: &str = "journal";
+pub const JOURNAL: &str = crate::state_files::JOURNAL;
 /// The name of the stamp on the volume.
 pub const OWNER: &str = "owner";
 /// How many journal files a volume must have space for: four full ones before a checkpoint, two that

@@ -10,10 +10,11 @@ use super::layout::{Contents, Entry, Layout, foreign, journal_files, locate, pro
 use super::stamp::{self, Stamp};
 use super::{JOURNAL, OWNER, files};
 use crate::file_lock::FileLock;
+use crate::state_files;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-const OTHER: &str = "journal.other";
+const OTHER: &str = state_files::OTHER_JOURNAL;
 /// The extensions of the files that a journal creates.
 const EXTENSIONS: [&str; 3] = ["journal", "spare", "new"];
 

@@ -5,9 +5,9 @@
 //! equal, so that neither a lost broker nor a survivor that was recovered on its own can mix its
 //! history with this one.
 
-use super::roster::write_json;
 use crate::ids::BrokerId;
 use crate::raft::forced::ForcedStart;
+use crate::state_files::{self, write_json};
 use crate::status::StatusCell;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tidelog_proto_peer::peer::{Member, PendingRecovery};
 
-pub const FILE_NAME: &str = "recoveries.json";
+pub const FILE_NAME: &str = state_files::RECOVERIES;
 const ASKERS_MAX: usize = 1_000;
 const ADDRESS_BYTES_MAX: usize = 300;
 
@@ -164,11 +164,7 @@ impl History {
 /// # Errors
 /// Fails if the file exists and cannot be read or is corrupt.
 pub fn read(data_dir: &Path) -> io::Result<Vec<MetadataRecovery>> {
-    match std::fs::read(data_dir.join(FILE_NAME)) {
-        Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    Ok(state_files::read_json(data_dir, FILE_NAME)?.unwrap_or_default())
 }
 
 /// Replaces the file atomically and durably.

@@ -2,16 +2,15 @@
 //! its own.
 
 use crate::ids::BrokerId;
+use crate::state_files::{self, write_json};
 use crate::status::Facts;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt as _, fchown};
+use std::io;
 use std::path::Path;
 
-pub const FILE_NAME: &str = "peers.json";
+pub const FILE_NAME: &str = state_files::PEERS;
 
 /// One data directory of a broker, much as KIP-853 pairs a voter's id with a directory id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -90,11 +89,7 @@ impl Roster {
     /// # Errors
     /// Fails if the file cannot be read or is corrupt.
     pub fn read(data_dir: &Path, incarnation: u128) -> io::Result<Roster> {
-        let stored = match std::fs::read(data_dir.join(FILE_NAME)) {
-            Ok(bytes) => Some(serde_json::from_slice::<Roster>(&bytes)?),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
+        let stored = state_files::read_json::<Roster>(data_dir, FILE_NAME)?;
         // The file may be all that is left of an earlier directory at this path.
         let own = stored.filter(|roster| roster.own.id == incarnation);
         Ok(own.unwrap_or_else(|| Roster::new(incarnation)))
@@ -136,22 +131,6 @@ impl Roster {
     }
 }
 
-/// Replaces a file of the data directory atomically and durably.
-pub fn write_json(data_dir: &Path, name: &str, contents: &impl Serialize) -> io::Result<()> {
-    let temporary = data_dir.join(format!("{name}.tmp"));
-    let mut file = File::create(&temporary)?;
-    // An operator may run `force-recover` as root, and the broker's user must read the result.
-    let directory = std::fs::metadata(data_dir)?;
-    if file.metadata()?.uid() == 0 && directory.uid() != 0 {
-        // Root lacks this privilege in some containers, where the broker itself is root.
-        let _ = fchown(&file, Some(directory.uid()), Some(directory.gid()));
-    }
-    file.write_all(&serde_json::to_vec_pretty(contents)?)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, data_dir.join(name))?;
-    File::open(data_dir)?.sync_all()
-}
-
 /// Many JSON readers round integers of 128 bits.
 mod hexadecimal {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
@@ -169,16 +148,6 @@ mod hexadecimal {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-
-    #[test]
-    fn a_file_belongs_to_the_owner_of_the_data_directory() {
-        let dir = tempfile::tempdir().expect("a directory");
-        // Only root can give the directory away. For other users, the owners are equal anyway.
-        let _ = std::os::unix::fs::chown(dir.path(), Some(4_242), None);
-        write_json(dir.path(), "order.json", &1).expect("written");
-        let owner = |path: &Path| std::fs::metadata(path).expect("metadata").uid();
-        assert_eq!(owner(&dir.path().join("order.json")), owner(dir.path()));
-    }
 
     fn incarnation() -> impl Strategy<Value = Incarnation> {
         any::<(u128, u64)>().prop_map(|(id, generation)| Incarnation { id, generation })

@@ -8,6 +8,7 @@ use crate::group::log_store::GroupLog;
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::journal_volume::{JOURNAL, JournalVolume, damaged_path};
+use crate::state_files;
 use crate::status::StatusCell;
 use std::fs::File;
 use std::io::{self, Write};
@@ -17,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 
-const MARKER: &str = "journal.rebuild";
+const MARKER: &str = state_files::REBUILD_MARKER;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Whether this broker is being rebuilt.

@@ -10,25 +10,12 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use tidelog_broker_metadata::metadata::version::FIRST;
-use tidelog_replication::journal_volume::{self, JOURNAL};
 use tidelog_replication::{BrokerId, Roster, write_json};
+use tidelog_replication::{journal_volume, state_files};
 use uuid::Uuid;
 
 const ORDER: &str = "set-aside.json";
 const PREFIX: &str = "older-copy-";
-/// The state of a broker. Other files, such as certificates and the audit log, stay in place.
-/// `broker.json` is last, because it shows whose files are left.
-const STATE: [&str; 9] = [
-    JOURNAL,
-    "journal.other",
-    "journal.rebuild",
-    "partitions",
-    "force-recover.json",
-    "recoveries.json",
-    "timelines",
-    "peers.json",
-    "broker.json",
-];
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Order {
@@ -92,27 +79,13 @@ pub(super) fn carry_out(path: &Path, broker: BrokerId) -> Result<(), DataDirErro
         if let Some(dir) = &order.journal_dir {
             journal_volume::set_aside(dir, order.incarnation.as_u128(), &order.name)?;
         }
-        move_state(path, &path.join(&order.name)).map_err(|e| io_error(path, e))?;
+        state_files::set_aside(path, &path.join(&order.name)).map_err(|e| io_error(path, e))?;
     }
     if read(path, broker)?.is_none() {
         begin_successor(path, broker, &order)?;
     }
     let removed = std::fs::remove_file(&file).and_then(|()| File::open(path)?.sync_all());
     removed.map_err(|e| io_error(&file, e))
-}
-
-fn move_state(path: &Path, kept: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(kept)?;
-    File::open(path)?.sync_all()?;
-    for name in STATE {
-        let from = path.join(name);
-        if from.symlink_metadata().is_ok() {
-            std::fs::rename(&from, kept.join(name))?;
-            File::open(kept)?.sync_all()?;
-            File::open(path)?.sync_all()?;
-        }
-    }
-    Ok(())
 }
 
 /// The successor knows that its cluster exists, so it never helps to form another one.
@@ -144,18 +117,21 @@ mod tests {
 
     #[test]
     fn a_start_completes_the_order_after_a_crash_at_any_step() -> io::Result<()> {
-        for moved in 0..=STATE.len() {
+        for moved in 0..=state_files::ALL.len() {
             let dir = tempfile::tempdir()?;
             let path = dir.path();
             let old = open(path);
             old.join_cluster("c").expect("joined");
-            for name in [JOURNAL, "partitions", "certificates"] {
+            for name in [state_files::JOURNAL, "partitions", "certificates"] {
                 std::fs::create_dir(path.join(name))?;
             }
             let (kept, incarnation) = (old.order_set_aside()?, old.incarnation);
             drop(old);
             std::fs::create_dir(&kept)?;
-            for name in STATE[..moved].iter().filter(|n| path.join(n).exists()) {
+            for name in state_files::ALL[..moved]
+                .iter()
+                .filter(|n| path.join(n).exists())
+            {
                 std::fs::rename(path.join(name), kept.join(name))?;
             }
 
@@ -167,7 +143,7 @@ mod tests {
                 "c"
             );
             assert!(!is_ordered(path) && !path.join("partitions").exists());
-            assert!(path.join("certificates").exists() && kept.join(JOURNAL).exists());
+            assert!(path.join("certificates").exists() && kept.join(state_files::JOURNAL).exists());
             assert_eq!(open(&kept).incarnation, incarnation);
         }
         Ok(())
