@@ -60,6 +60,11 @@ class Broker:
         with self.config.open("a") as file:
             file.writelines(f"{k} = {json.dumps(v)}\n" for k, v in settings.items())
 
+    def command(self, line: str) -> str:
+        """Runs a command that takes the broker's configuration."""
+        command = [self.binary, *line.split(), "--config", self.config]
+        return subprocess.check_output(command, text=True)
+
     def is_ready(self) -> bool:
         url = f"http://{HOST}:{self.http}/readyz"
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -185,7 +185,7 @@ async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<()> {
     let fixture = Fixture::unpack(8)?;
     let options = || {
@@ -217,6 +217,31 @@ async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<
     ];
     let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
     check_page_with("v8/cli.md", 20, dir.path(), &bootstrap, &variables)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
+async fn the_commands_of_version_9_still_work_and_keep_their_fields() -> Result<()> {
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        settings: vec![("offsets.topic.num.partitions".into(), "1".into())],
+        listeners: &["mqtt.listeners"],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let _session = mqtt::connect(&cluster, 1, mqtt::persistent("sensor-17")).await?;
+    let broker = cluster.broker(1);
+    let variables = [
+        ("CONFIG", broker.config_path.display().to_string()),
+        ("DATA", broker.data_dir.display().to_string()),
+    ];
+    let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
+    check_page_with("v9/cli.md", 18, dir.path(), &bootstrap, &variables)?;
+    cluster.broker_mut(1).stop().await?;
+    check_page_with("v9/stopped.md", 7, dir.path(), &bootstrap, &variables)?;
+    cluster.restart(1).await?;
+    super::v9::finished_report(&cluster).await?;
+    check_page_with("v9/held.md", 3, dir.path(), &bootstrap, &variables)
 }
 
 #[test]

@@ -5,7 +5,9 @@
 mod access;
 mod commands;
 mod descriptions;
+mod peers;
 mod queues;
+mod steps;
 pub(crate) mod tiering;
 mod v7;
 #[allow(
@@ -27,6 +29,13 @@ mod v8_api;
 )]
 #[path = "../../../../tests/released/v8/examples.rs"]
 mod v8_examples;
+mod v9;
+#[allow(
+    warnings,
+    reason = "released code is never edited, and this module is only compiled"
+)]
+#[path = "../../../../tests/released/v9/api.rs"]
+mod v9_api;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -291,7 +300,12 @@ async fn check_contents(cluster: &Cluster, fixture: &Fixture, new_records: usize
     let found = topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.clone(), p.index)));
     let found: BTreeSet<_> = found.collect();
     ensure!(found == fixture.all_partitions()?, "{found:?}");
-    check_configs(&admin, fixture).await?;
+    check_configs(
+        &admin,
+        &fixture.manifest["topics"],
+        fixture.list("altered")?,
+    )
+    .await?;
     for group in fixture.list("groups")? {
         let id = text(&group["group"])?;
         let offsets = admin.group_offsets(&id).await?;
@@ -307,13 +321,13 @@ async fn check_contents(cluster: &Cluster, fixture: &Fixture, new_records: usize
     Ok(())
 }
 
-async fn check_configs(admin: &Admin, fixture: &Fixture) -> Result<()> {
-    let topics = fixture.manifest["topics"].as_object().context("topics")?;
+async fn check_configs(admin: &Admin, topics: &Value, altered: &[Value]) -> Result<()> {
+    let topics = topics.as_object().context("topics")?;
     let mut all: Vec<_> = topics
         .iter()
         .map(|(name, options)| (ConfigResource::Topic(name.clone()), &options["configs"]))
         .collect();
-    for altered in fixture.list("altered")? {
+    for altered in altered {
         let name = text(&altered["name"])?;
         let resource = match altered["kind"].as_str() {
             Some("TOPIC") => ConfigResource::Topic(name),
@@ -521,10 +535,23 @@ async fn check_upgrade(version: u32) -> Result<()> {
     Ok(())
 }
 
-/// Every metadata version but the newest has a final release, and therefore a fixture.
+/// The versions whose directories have the same contents as an earlier and a later one.
+const REPEATED: [u32; 3] = [2, 3, 8];
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]
 async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
+    check_upgrades(|version| !REPEATED.contains(version)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn data_dirs_of_the_other_releases_open_without_loss() -> Result<()> {
+    check_upgrades(|version| REPEATED.contains(version)).await
+}
+
+/// Every metadata version but the newest has a final release, and therefore a fixture.
+async fn check_upgrades(is_selected: fn(&u32) -> bool) -> Result<()> {
     let packed = |version: &u32| fixtures_dir().join(format!("data/{version}.json")).exists();
     let versions: Vec<u32> = (1..=NEWEST).filter(packed).collect();
     ensure!(
@@ -532,7 +559,7 @@ async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
         "fixtures exist only for {versions:?}: run tests/released/make to create the others"
     );
     // Commands block, and would use up the deadlines of the other checks, so each has a thread.
-    let checks = versions.into_iter().map(|version| {
+    let checks = versions.into_iter().filter(is_selected).map(|version| {
         spawn_blocking(move || {
             let check = Box::pin(check_upgrade(version));
             let checked = Handle::current().block_on(check);

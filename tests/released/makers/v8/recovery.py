@@ -27,11 +27,14 @@ DIRECTORIES = ["ordered", "survivor", "replaced", "rebuilt-1", "rebuilt-2", "reb
 PEER_PORTS = [32_101, 32_102, 32_103]
 
 
-def configure(binary: Path, room: Path, settings: Settings) -> list[Broker]:
-    for port in PEER_PORTS:
+def configure(
+    binary: Path, room: Path, settings: Settings, ports: list[int]
+) -> list[Broker]:
+    """Returns a broker for each peer port. The first three are the seed brokers."""
+    for port in ports:
         socket.create_server((HOST, port)).close()
-    peers = {id_: f"{HOST}:{port}" for id_, port in enumerate(PEER_PORTS, 1)}
-    seeds = ",".join(f"{id_}@{peer}" for id_, peer in peers.items())
+    peers = {id_: f"{HOST}:{port}" for id_, port in enumerate(ports, 1)}
+    seeds = ",".join(f"{id_}@{peer}" for id_, peer in peers.items() if id_ <= 3)
     settings = settings | {"journal.file.bytes": 1 << 18}
     settings |= {"seed.brokers": seeds, "balance.enable": "false"}
     return [
@@ -77,7 +80,7 @@ def write(
     binary: Path, room: Path, archive: Path, settings: Settings
 ) -> dict[str, Any]:
     """Returns the values for the manifest."""
-    brokers = first, second, third = configure(binary, room, settings)
+    brokers = first, second, third = configure(binary, room, settings, PEER_PORTS)
     tidelog = first.tidelog
     with ExitStack() as stack:
         run_all(stack, brokers, signal.SIGKILL)

@@ -13,7 +13,7 @@ SPARE = "spare"
 
 
 def store_settings(store: Path) -> Settings:
-    store.mkdir()
+    store.mkdir(exist_ok=True)
     return {
         "remote.log.storage.system.enable": "true",
         "remote.storage.url": store.as_uri(),

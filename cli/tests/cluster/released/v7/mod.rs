@@ -29,6 +29,8 @@ use crate::rest::receiver::{Receiver, status};
 
 /// The release wrote most state twice, under these names: before a clean stop, and before its kill.
 pub(super) const STAGES: [&str; 2] = ["checkpoint", "journal"];
+/// From version 9 on, only this directory has leases of Pub/Sub and SQS that still last.
+pub(super) const AHEAD: &str = "ahead";
 const LISTENERS: &[&str] = &[
     "amqp.listeners",
     "amqp.management.listeners",
@@ -50,13 +52,20 @@ pub(super) struct Services {
 
 /// Starts the current build on both data directories of the archive.
 pub(super) async fn open(fixture: &Fixture) -> Result<(Cluster, Services)> {
+    open_directory(fixture, "data").await
+}
+
+/// Like [`open`], with another directory in place of `data`. The store belongs only to `data`.
+pub(super) async fn open_directory(fixture: &Fixture, name: &str) -> Result<(Cluster, Services)> {
     let receiver = Receiver::start(|_| status(200)).await?;
     let [sqs, signed_sqs] =
         [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    let mut options = fixture.options("data")?;
+    let mut options = fixture.options(name)?;
     options.listeners = LISTENERS;
-    let store = super::tiering::broker_settings(&fixture.directory("store"));
-    options.settings.extend(store);
+    if name == "data" {
+        let store = super::tiering::broker_settings(&fixture.directory("store"));
+        options.settings.extend(store);
+    }
     let sqs_listeners = format!("'PLAINTEXT://{sqs},SASL_PLAINTEXT://{signed_sqs}'");
     options.settings.extend([
         ("sqs.listeners".into(), sqs_listeners),
@@ -122,14 +131,35 @@ pub(super) async fn check(cluster: &Cluster, services: &Services, fixture: &Fixt
         ("AMQP", Box::pin(amqp::check(opened))),
         ("link", Box::pin(link::check(opened))),
         ("MQTT", Box::pin(mqtt::check(opened))),
-        ("Pub/Sub", Box::pin(pubsub::check(opened))),
         ("queues", Box::pin(queues::check(opened))),
         ("Redis", Box::pin(redis_streams::check(opened))),
         ("schemas", Box::pin(schemas::check(opened))),
         ("Service Bus", Box::pin(service_bus::check(opened))),
-        ("SQS", Box::pin(sqs::check(opened))),
         ("tiering", Box::pin(tiering::check(opened))),
         ("webhooks", Box::pin(webhooks::check(opened))),
+    ])
+    .await?;
+    match fixture.manifest["directories"].get(AHEAD) {
+        Some(_) => Ok(()),
+        None => check_leases(cluster, services, fixture).await,
+    }
+}
+
+/// Checks the features that the release wrote with its clock ahead.
+pub(super) async fn check_leases(
+    cluster: &Cluster,
+    services: &Services,
+    fixture: &Fixture,
+) -> Result<()> {
+    let opened = &Opened {
+        cluster,
+        services,
+        fixture,
+        admin: Admin::new(client(&cluster.bootstrap())).await?,
+    };
+    run_all(vec![
+        ("Pub/Sub", Box::pin(pubsub::check(opened))),
+        ("SQS", Box::pin(sqs::check(opened))),
     ])
     .await
 }
@@ -137,7 +167,7 @@ pub(super) async fn check(cluster: &Cluster, services: &Services, fixture: &Fixt
 /// The test of all data directories repeats these checks after it has raised `metadata.version` and
 /// killed the broker.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn the_features_of_version_7_continue_from_their_stored_state() -> Result<()> {
     let fixture = Fixture::unpack(7)?;
     let (cluster, services) = open(&fixture).await?;

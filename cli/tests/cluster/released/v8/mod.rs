@@ -13,16 +13,15 @@ mod tiering;
 
 use std::net::SocketAddr;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use tidelog_tests::cluster::free_port;
-use tidelog_tests::{Cluster, ClusterOptions, wait};
+use tidelog_tests::{Cluster, ClusterOptions};
 
+use super::steps::{fails, raise_and_kill, run};
 use super::v7::STAGES;
 use super::{Fixture, descriptions, v8_examples};
-use crate::RECOVERY_TIMEOUT;
 use crate::amqp::client::Client as Amqp;
-use crate::amqp::{run_all, same};
-use crate::features::{METADATA, NEWEST, level};
+use crate::amqp::run_all;
 
 const VERSION: u32 = 8;
 const LISTENERS: &[&str] = &[
@@ -32,40 +31,6 @@ const LISTENERS: &[&str] = &[
     "redis.listeners",
     "sqs.listeners",
 ];
-
-/// Runs a command whose arguments have no spaces.
-fn run(cluster: &Cluster, line: &str) -> Result<String> {
-    cluster.command(&Vec::from_iter(line.split(' ')))
-}
-
-fn fails(cluster: &Cluster, line: &str, reason: &str) -> Result<()> {
-    let error = cluster.failing_command(&Vec::from_iter(line.split(' ')))?;
-    ensure!(error.contains(reason), "{line}: {error}");
-    Ok(())
-}
-
-async fn version_of(cluster: &Cluster) -> Result<u32> {
-    Ok(u32::try_from(level(cluster, 1, METADATA).await?.0)?)
-}
-
-/// Raises `metadata.version` from that of the release to the newest, and then kills and restarts
-/// broker 1.
-async fn raise_and_kill(cluster: &mut Cluster) -> Result<()> {
-    same(version_of(cluster).await?, VERSION)?;
-    for to in VERSION + 1..=NEWEST {
-        // A broker reports its supported levels shortly after its start.
-        wait::until("the next level", RECOVERY_TIMEOUT, async || {
-            if version_of(cluster).await? < to {
-                run(cluster, &format!("cluster feature set {METADATA} {to}"))?;
-                return Ok(None);
-            }
-            Ok(Some(()))
-        })
-        .await?;
-    }
-    cluster.broker_mut(1).kill()?;
-    cluster.restart(1).await
-}
 
 /// The options of the cluster that has the features, with the store of its recovered topics.
 fn active_options(fixture: &Fixture) -> Result<ClusterOptions> {
@@ -106,7 +71,7 @@ async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<
     let mut cluster = Cluster::start_with(options).await?;
     let described = fixture.list("active_descriptions")?;
     descriptions::check(&cluster, described).await?;
-    raise_and_kill(&mut cluster).await?;
+    raise_and_kill(&mut cluster, VERSION).await?;
     descriptions::check(&cluster, described).await?;
 
     let opened = &Opened {

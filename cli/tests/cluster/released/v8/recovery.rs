@@ -1,13 +1,11 @@
 //! A cluster of three brokers before, after and long after a forced recovery without brokers 2 and 3.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use tidelog_tests::txn::read_committed;
-use tidelog_tests::{Cluster, ClusterOptions, wait};
+use tidelog_tests::{Cluster, wait};
 
 use super::{VERSION, raise_and_kill, run};
 use crate::RECOVERY_TIMEOUT;
@@ -16,6 +14,7 @@ use crate::lost_disk::{return_disk, start_failing, status};
 use crate::lost_majority::force_recover;
 use crate::released::Fixture;
 use crate::released::commands::contains_documented;
+use crate::released::peers::{self, expect_values, reserve_peer_ports};
 
 const ORDERS: [&str; 4] = [
     "before the loss",
@@ -24,46 +23,8 @@ const ORDERS: [&str; 4] = [
     "new",
 ];
 
-fn peer_ports(fixture: &Fixture) -> Result<Vec<u16>> {
-    let ports = fixture.value("recovery.peer_ports")?;
-    Ok(serde_json::from_value(ports.clone())?)
-}
-
-/// The brokers connect to the peer addresses in their metadata. The result keeps other runs of this
-/// test away from those ports.
-fn reserve_peer_ports(fixture: &Fixture) -> Result<File> {
-    let lock = File::create(std::env::temp_dir().join("tidelog-released-peer-ports.lock"))?;
-    lock.lock()?;
-    for port in peer_ports(fixture)? {
-        let bound = TcpListener::bind(("127.0.0.1", port));
-        bound.with_context(|| format!("the released data needs the port {port}"))?;
-    }
-    Ok(lock)
-}
-
-/// Starts a broker on each directory, with the ids from 1.
 async fn open(fixture: &Fixture, directories: &[&str]) -> Result<Cluster> {
-    let mut options = ClusterOptions {
-        brokers: i32::try_from(directories.len())?,
-        data_dirs: Vec::from_iter((1..).zip(directories.iter().map(|it| fixture.directory(it)))),
-        peer_ports: peer_ports(fixture)?,
-        ..fixture.options(directories[0])?
-    };
-    for name in ["balance.enable", "cluster.formation.enable"] {
-        options.settings.push((name.into(), "false".into()));
-    }
-    Cluster::start_with(options).await
-}
-
-/// Waits until every broker has these values in its own replica of a topic.
-async fn expect_values(cluster: &Cluster, topic: &str, values: &[&str]) -> Result<()> {
-    for broker in &cluster.brokers {
-        wait::until(topic, RECOVERY_TIMEOUT, async || {
-            same(read_committed(broker, topic, 0).await?.values, values).map(Some)
-        })
-        .await?;
-    }
-    Ok(())
+    Cluster::start_with(peers::options(fixture, directories)?).await
 }
 
 /// The current build carries out the order that the release has stored.
@@ -91,7 +52,7 @@ async fn check_survivor(fixture: &Fixture) -> Result<()> {
 /// Broker 3 finishes the rebuild that the release has begun.
 async fn check_rebuilt(fixture: &Fixture) -> Result<()> {
     let mut cluster = open(fixture, &["rebuilt-1", "rebuilt-2", "rebuilt-3"]).await?;
-    raise_and_kill(&mut cluster).await?;
+    raise_and_kill(&mut cluster, VERSION).await?;
     wait::until("the lost partition", RECOVERY_TIMEOUT, async || {
         let status = status(&cluster)?;
         same(&status["partitions_without_leader"], &json!(["lost-0"]))?;
@@ -113,7 +74,7 @@ async fn check_rebuilt(fixture: &Fixture) -> Result<()> {
 
 /// The steps run one after the other, because they use the same ports.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn the_forced_recovery_and_the_rebuilds_of_version_8_continue() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let _ports = reserve_peer_ports(&fixture)?;

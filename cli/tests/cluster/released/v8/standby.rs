@@ -10,7 +10,7 @@ use crate::amqp::same;
 use crate::released::{Fixture, descriptions};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     // Without its source, the link reports only the lag and the missing topic that it has stored.
@@ -24,7 +24,7 @@ async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()>
     let sites = [active_options(&fixture)?, fixture.options("standby")?];
     let [mut active, mut standby] = Cluster::start_linked(sites).await?;
     // The sites are upgraded one after the other.
-    raise_and_kill(&mut standby).await?;
+    raise_and_kill(&mut standby, VERSION).await?;
     run(&standby, "topic delete clash")?;
     for stage in STAGES {
         run(&active, &format!("queue send {stage}-copied new"))?;
@@ -56,7 +56,7 @@ async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()>
 async fn a_cluster_that_version_8_sealed_stays_sealed_until_that_is_lifted() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut sealed = Cluster::start_with(fixture.options("sealed")?).await?;
-    raise_and_kill(&mut sealed).await?;
+    raise_and_kill(&mut sealed, VERSION).await?;
     fails(&sealed, "produce moved rejected", "sealed")?;
     fails(&sealed, "queue create new", "sealed")?;
     run(&sealed, "link failover move --lift-seal")?;

@@ -1,0 +1,42 @@
+//! The steps that the checks of several versions take on a running cluster.
+
+use anyhow::{Result, ensure};
+use tidelog_tests::{Cluster, wait};
+
+use crate::RECOVERY_TIMEOUT;
+use crate::amqp::same;
+use crate::features::{METADATA, NEWEST, level};
+
+/// Runs a command whose arguments have no spaces.
+pub(super) fn run(cluster: &Cluster, line: &str) -> Result<String> {
+    cluster.command(&Vec::from_iter(line.split(' ')))
+}
+
+pub(super) fn fails(cluster: &Cluster, line: &str, reason: &str) -> Result<()> {
+    let error = cluster.failing_command(&Vec::from_iter(line.split(' ')))?;
+    ensure!(error.contains(reason), "{line}: {error}");
+    Ok(())
+}
+
+async fn version_of(cluster: &Cluster) -> Result<u32> {
+    Ok(u32::try_from(level(cluster, 1, METADATA).await?.0)?)
+}
+
+/// Raises `metadata.version` from that of the release to the newest, and then kills and restarts
+/// broker 1.
+pub(super) async fn raise_and_kill(cluster: &mut Cluster, version: u32) -> Result<()> {
+    same(version_of(cluster).await?, version)?;
+    for to in version + 1..=NEWEST {
+        // A broker reports its supported levels shortly after its start.
+        wait::until("the next level", RECOVERY_TIMEOUT, async || {
+            if version_of(cluster).await? < to {
+                run(cluster, &format!("cluster feature set {METADATA} {to}"))?;
+                return Ok(None);
+            }
+            Ok(Some(()))
+        })
+        .await?;
+    }
+    cluster.broker_mut(1).kill()?;
+    cluster.restart(1).await
+}
