@@ -10,7 +10,7 @@ from control_plane import NAMESPACE
 from installation import SECURE, SECURE_CLIENT, Installation
 
 # The latest release, and its metadata.version.
-PREVIOUS_COMMIT, PREVIOUS_VERSION = "f8c6e9a5", 8
+PREVIOUS_COMMIT, PREVIOUS_VERSION = "958aa28c", 9
 FORMATION = "cluster.formation.enable"
 SELECTOR = "--selector=app.kubernetes.io/instance=tidelog"
 
