@@ -11,6 +11,7 @@
 //! | 7 | tiered storage: remote ranges in partition logs; tiered, recovered and unpurged topics. The schema registry: RPCs for state topics; schema id validation. Messaging: the catalog, broker runs, the state and RPCs of its queues; `cleanup.policy=consumed`; access keys. Cluster links, and the modes and mirrored batches of partition logs |
 //! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; RabbitMQ's password hashes, permissions, operator policies, policies for streams, settings of virtual hosts and hashed headers; atomic transactions of adapters; topics that are restored into a namespace; the deleted entries of streams; links of whole clusters, and the coverage and stored lag of links |
 //! | 9 | a journal outside the data directory (`journal.dir`); the recovery from copies, and the terms of recovered partitions; the release of a restored cluster; the checks and saved topics of links, and the copies of recoveries and deleted entries; replicas that were lost with a journal; admissions that do not count the brokers that were declared lost; unregistering that depends on a decommission; the roles of queues, and the owners of their dead letters; the idle times and clocks of queues, and the correction of producers' idle times; `leader.racks` and `cordoned.log.dirs`; the task settings of streams groups; the downtimes of brokers |
+//! | 10 | no format yet |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -23,8 +24,8 @@
 //! the metadata would diverge if some brokers skipped a command that others apply.
 //!
 //! A new command, a new field that changes a command's effect, a new snapshot field or a new kind
-//! of journal entry needs the next version: raise [`NEWEST`], extend the table above, and update
-//! [`Command::version`].
+//! of journal entry needs a version that no release has (see `tests/previous`): raise [`NEWEST`] if
+//! it is released, extend the table above, and update [`Command::version`].
 
 use super::catalog::commands::CatalogChange;
 use super::command::{Command, Envelope, Rejection, Reply, rejected};
@@ -37,7 +38,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 /// The version of clusters that predate versioning.
 pub const FIRST: u32 = 1;
 /// The newest version that this build supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 /// The first version that stores feature levels.
 pub const FIRST_WITH_FEATURES: u32 = 2;
 /// The first version with requests to spread replicas.
