@@ -24,7 +24,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use temporary::TempDir;
-use tidelog_broker::data_dir::reject_kafka_log_dir;
+use tidelog_broker::data_dir::{has_identity, reject_kafka_log_dir};
 use tokio::signal::unix::{SignalKind, signal};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -115,7 +115,7 @@ impl Dev {
     fn check_data(&self) -> Result<()> {
         reject_kafka_log_dir(&self.data.join("1"))?;
         let existing = (1..=99)
-            .take_while(|id| self.data.join(id.to_string()).join("broker.json").exists())
+            .take_while(|id| has_identity(&self.data.join(id.to_string())))
             .count();
         if existing != 0 && existing != usize::from(self.brokers) {
             bail!(
@@ -145,7 +145,7 @@ impl Dev {
         };
         let last = first.last_peer_port().filter(|p| *p != first.ports.peer);
         match last.and_then(ports::base_of) {
-            Some(base) if first.dir.join("broker.json").exists() => bail!(
+            Some(base) if has_identity(&first.dir) => bail!(
                 "{} holds a cluster whose brokers expect each other at its previous ports: use \
                  --base-port {base}, or another --data directory",
                 self.data.display()

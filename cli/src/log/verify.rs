@@ -2,11 +2,13 @@
 //! itself, and what the operator must do.
 
 use super::{name, partition_dirs};
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use tidelog_broker::data_dir::has_identity;
+use tidelog_broker::data_dir::verify::corrupt_files;
 use tidelog_commands::progress::ProgressLine;
 use tidelog_replication::FileLock;
 use tidelog_replication::journal_volume::{JOURNAL, JournalDirError, locate};
@@ -74,6 +76,10 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
                 path.display()
             );
         }
+        for file in corrupt_files(path).map_err(|error| anyhow!("{error}"))? {
+            let location = file.path.display().to_string();
+            report.add(true, location, file.description, file.remedy);
+        }
         let journal_dir = report.locate_journal(path, volume)?;
         let journal = journal_dir.as_ref().map(|dir| state(dir, path));
         let journal = journal.transpose()?;
@@ -81,8 +87,11 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
             let referred = journal.referenced.iter();
             report.rewritten_from = referred.map(|(s, at)| (path.join(&**s), *at)).collect();
         }
-        for dir in partition_dirs(path)? {
-            report.partition(&dir)?;
+        // A broker may have no replica yet.
+        if path.join("partitions").exists() || !has_identity(path) {
+            for dir in partition_dirs(path)? {
+                report.partition(&dir)?;
+            }
         }
         if let Some((journal, dir)) = journal.zip(journal_dir) {
             report.journal(journal, &dir);

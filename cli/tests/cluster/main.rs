@@ -120,6 +120,7 @@ mod sizes;
 mod sqs;
 mod stale_replicas;
 mod startup_memory;
+mod state_files;
 mod stomp;
 mod streams_groups;
 mod text_files;

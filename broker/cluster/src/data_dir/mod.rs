@@ -1,19 +1,22 @@
 //! The data directory: its owner, and the lock that keeps other broker processes out.
 //!
 //! [`set_aside`] empties a directory that is an older copy, and [`consent`] lets an empty one replace
-//! its predecessor.
+//! its predecessor. [`verify`] finds corrupt state files.
 
 pub mod consent;
+mod identity;
 pub mod set_aside;
+pub mod verify;
 
-use serde::{Deserialize, Serialize};
+pub use identity::has_identity;
+
+use identity::{Identity, REMEDY_LOST, read, read_or_create, repair, write};
 use std::fs::{File, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tidelog_broker_metadata::config::BrokerConfig;
-use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
 use tidelog_replication::journal_volume::{
     DataDirIdentity, JOURNAL, JournalDirError, JournalVolume, Layout, OWNER,
 };
@@ -48,9 +51,9 @@ pub enum DataDirError {
     #[error("{}: {reason}", path.display())]
     Unreadable { path: PathBuf, reason: String },
     #[error(
-        "{} has a journal but no broker.json, so the broker that wrote it is unknown: restore that \
-         file, or start with an empty data.dir; see docs/guides/recovery.md",
-        .0.display()
+        "{} has a journal but no broker.json, so the broker that wrote it is unknown: {remedy}",
+        .0.display(),
+        remedy = REMEDY_LOST
     )]
     NoIdentity(PathBuf),
     #[error(
@@ -71,18 +74,6 @@ pub enum DataDirError {
     Journal(#[from] JournalDirError),
 }
 
-/// Contents of `broker.json`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Identity {
-    /// The `metadata.version` of the directory's contents.
-    format_version: u32,
-    broker_id: i32,
-    incarnation: Uuid,
-    /// Empty until the broker has joined a cluster.
-    #[serde(default)]
-    cluster_id: String,
-}
-
 /// A locked data directory.
 pub struct DataDir {
     path: PathBuf,
@@ -101,7 +92,7 @@ impl DataDir {
         let (path, broker) = (Path::new(&config.fixed.data_dir), config.broker_id());
         reject_kafka_log_dir(path)?;
         reject_journal_volume(path)?;
-        let is_unused = !path.join("broker.json").exists() && !path.join(JOURNAL).exists();
+        let is_unused = !has_identity(path) && !path.join(JOURNAL).exists();
         if is_unused && !set_aside::is_ordered(path) {
             // The data volume may be mounted later, and its mount point must stay empty until then.
             layout(config, None)?.check_before_creation()?;
@@ -109,11 +100,23 @@ impl DataDir {
         std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         let lock = lock(path)?;
         match set_aside::is_ordered(path) {
-            true => set_aside::carry_out(path, broker)?,
+            true => {
+                // After a crash, only `broker.json` shows whose files are left.
+                if let Some(identity) = read(path, broker)? {
+                    repair(path, &identity)?;
+                }
+                set_aside::carry_out(path, broker)?;
+            }
             false => consent::withdraw(path)?,
         }
         let identity = read_or_create(path, broker)?;
         let journal_volume = layout(config, Some(&identity))?.open()?.map(Arc::new);
+        repair(path, &identity)?;
+        // An operator needs this value to write `broker.json` again.
+        tracing::info!(
+            "the data directory has the incarnation {}",
+            identity.incarnation
+        );
         let volume = journal_volume.iter().map(|v| ("journal.dir", v.dir()));
         for (setting, dir) in volume.chain([("data.dir", path)]) {
             if let Err(error) = hide_from_others(dir) {
@@ -265,7 +268,7 @@ impl StoppedBroker {
 }
 
 fn reject_journal_volume(path: &Path) -> Result<(), DataDirError> {
-    match path.join(OWNER).is_file() && !path.join("broker.json").exists() {
+    match path.join(OWNER).is_file() && !has_identity(path) {
         true => Err(DataDirError::JournalVolume(path.to_owned())),
         false => Ok(()),
     }
@@ -278,7 +281,7 @@ fn reject_journal_volume(path: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// Names the Kafka log directory.
 pub fn reject_kafka_log_dir(path: &Path) -> Result<(), DataDirError> {
-    if path.join("broker.json").exists() {
+    if has_identity(path) {
         return Ok(());
     }
     let mut nearest = path.ancestors().take(2);
@@ -311,69 +314,6 @@ pub fn inspect(path: &Path, broker: BrokerId) -> Result<Option<Inspected>, DataD
     }))
 }
 
-fn read(path: &Path, broker: BrokerId) -> Result<Option<Identity>, DataDirError> {
-    let file = path.join("broker.json");
-    let bytes = match std::fs::read(&file) {
-        Ok(bytes) => bytes,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(DataDirError::Io { path: file, source }),
-    };
-    let identity: Identity =
-        serde_json::from_slice(&bytes).map_err(|e| DataDirError::Unreadable {
-            path: file.clone(),
-            reason: e.to_string(),
-        })?;
-    if !(FIRST..=NEWEST).contains(&identity.format_version) {
-        return Err(DataDirError::Unreadable {
-            path: file,
-            reason: format!(
-                "the format version (the cluster's metadata.version) is {}, but this build supports \
-                 {FIRST} to {NEWEST}: start this broker with the build of the other brokers",
-                identity.format_version
-            ),
-        });
-    }
-    if identity.broker_id != broker.0 {
-        return Err(DataDirError::OtherBroker {
-            path: path.to_owned(),
-            theirs: identity.broker_id,
-            ours: broker.0,
-        });
-    }
-    Ok(Some(identity))
-}
-
-fn read_or_create(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError> {
-    if let Some(identity) = read(path, broker)? {
-        return Ok(identity);
-    }
-    if path.join(JOURNAL).exists() {
-        return Err(DataDirError::NoIdentity(path.to_owned()));
-    }
-    let identity = Identity {
-        format_version: FIRST,
-        broker_id: broker.0,
-        incarnation: Uuid::new_v4(),
-        cluster_id: String::new(),
-    };
-    write(path, &identity)?;
-    Ok(identity)
-}
-
-fn write(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {
-    let file = dir.join("broker.json");
-    let write = || -> io::Result<()> {
-        let text = serde_json::to_vec_pretty(identity)?;
-        let temporary = dir.join("broker.json.tmp");
-        let mut out = File::create(&temporary)?;
-        out.write_all(&text)?;
-        out.sync_all()?;
-        std::fs::rename(&temporary, &file)?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(|source| DataDirError::Io { path: file, source })
-}
-
 /// Removes the permissions of other users from the data directory, which holds all records and the
 /// SCRAM credentials. The group keeps its permissions, since backup and monitoring tools use them.
 fn hide_from_others(path: &Path) -> std::io::Result<()> {
@@ -392,6 +332,7 @@ fn hide_from_others(path: &Path) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
 
     fn open(path: &Path, broker: i32) -> Result<DataDir, DataDirError> {
         let set = [

@@ -14,11 +14,11 @@ use tidelog_replication::{BrokerId, Roster, write_json};
 use tidelog_replication::{journal_volume, state_files};
 use uuid::Uuid;
 
-const ORDER: &str = "set-aside.json";
+pub(super) const ORDER: &str = "set-aside.json";
 const PREFIX: &str = "older-copy-";
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Order {
+pub(super) struct Order {
     /// The subdirectory for the files, on each volume.
     name: String,
     incarnation: Uuid,

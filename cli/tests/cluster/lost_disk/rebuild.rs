@@ -74,6 +74,7 @@ async fn a_missing_journal_is_rebuilt_and_a_journal_without_its_identity_is_refu
     let data_dir = cluster.broker(2).data_dir.clone();
     let identity = fs::read(data_dir.join("broker.json"))?;
     fs::remove_file(data_dir.join("broker.json"))?;
+    fs::remove_file(data_dir.join("broker.json.copy"))?;
     let before = checksums(&data_dir)?;
     let logged = start_failing(&mut cluster, 2).await?;
     ensure!(
