@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::clients::Client;
 use super::readers::Reader;
 use super::writers::next_value;
-use super::{BROKERS, Run, tiering};
+use super::{Run, tiering};
 use crate::history::{Kind, Op};
 
 /// After this long, metadata that still shows a deleted topic is no longer considered merely stale.
@@ -118,7 +118,7 @@ impl Churner {
         let new = NewTopic {
             name: self.0.topic.clone(),
             partitions: Some(self.0.partitions),
-            replication_factor: Some(BROKERS as i16),
+            replication_factor: Some(self.0.run.replicas),
             configs: match self.0.run.is_tiered {
                 true => tiering::topic_settings().into(),
                 false => Vec::new(),

@@ -185,6 +185,8 @@ pub struct Run {
     pub is_tiered: bool,
     /// See [`Options::is_relayed`].
     pub is_relayed: bool,
+    /// The replication factor of the workloads' topics.
+    pub replicas: i16,
     /// A custom connector, used instead of TCP.
     pub connector: Option<Arc<dyn Connector>>,
 }
@@ -418,6 +420,7 @@ fn nemesis(options: &Options, network: Network, disk_kind: Option<&DiskKind>) ->
         duration: options.duration,
         is_tiered: options.is_tiered,
         is_relayed: options.is_relayed,
+        replicas: BROKERS as i16,
         connector: None,
     };
     let mut topics = topics(options);
@@ -521,7 +524,7 @@ pub async fn create_topics(run: &Run, topics: &[(&str, i32)]) -> Result<()> {
         let new = NewTopic {
             name: (*topic).to_owned(),
             partitions: Some(*partitions),
-            replication_factor: Some(BROKERS as i16),
+            replication_factor: Some(run.replicas),
             configs: configs(topic, run),
             ..NewTopic::default()
         };

@@ -138,6 +138,7 @@ async fn prepare(options: &Options) -> Result<Operator> {
         duration: Duration::ZERO,
         is_tiered: false,
         is_relayed: false,
+        replicas: super::BROKERS as i16,
         connector: Some(site.addresses.clone()),
     };
     let observer = Observer {

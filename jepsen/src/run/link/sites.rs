@@ -91,6 +91,7 @@ impl Sites {
             duration: std::time::Duration::ZERO,
             is_tiered: false,
             is_relayed: false,
+            replicas: crate::run::BROKERS as i16,
             connector: None,
         }
     }
