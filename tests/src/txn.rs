@@ -72,7 +72,8 @@ pub async fn coordinator<'a>(cluster: &'a Cluster, id: &str) -> Result<&'a Broke
 
 /// Whether the error is transient: it occurs while coordinators or leaders move or a transaction is
 /// ending.
-pub(crate) fn is_transient(code: i16) -> bool {
+#[must_use]
+pub fn is_transient(code: i16) -> bool {
     [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorLoadInProgress,
@@ -365,7 +366,9 @@ pub async fn read_committed(broker: &Broker, topic: &str, partition: i32) -> Res
     }
 }
 
-fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
+/// A `read_committed` fetch that does not wait for records.
+#[must_use]
+pub fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
     let fetch_partition = FetchPartition::default()
         .with_partition(partition)
         .with_current_leader_epoch(-1)
@@ -383,8 +386,12 @@ fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
 }
 
 /// Appends the values of all committed records. Sets `next` to the offset after the last batch,
-/// which may be empty in a compacted log.
-fn take_records(
+/// which may be empty in a compacted log. `aborted` has the first offset and the producer ID of each
+/// aborted transaction, in order.
+///
+/// # Errors
+/// Fails if a batch is malformed, or a value is not text.
+pub fn take_records(
     mut bytes: Bytes,
     next: &mut i64,
     aborted: Vec<(i64, i64)>,

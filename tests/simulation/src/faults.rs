@@ -101,7 +101,7 @@ impl Faults {
     fn begin<C: Cluster>(&mut self, run: &mut Run<'_, C>) {
         let brokers = run.hosts.brokers;
         let one = 1 + self.random.below(brokers);
-        let other = match C::HAS_CLIENTS && self.random.one_in(4) {
+        let other = match C::HAS_CLIENTS && (brokers == 1 || self.random.one_in(4)) {
             true => CLIENTS,
             false => 1 + (one + self.random.below(brokers - 1)) % brokers,
         };
@@ -143,7 +143,7 @@ impl Faults {
                     self.crash(run, broker);
                 }
             }
-            7 | 8 if brokers == 5 => {
+            7 | 8 if brokers > 3 => {
                 run.cluster.change_members(&mut self.random);
                 self.ends.push((until, Recovery::Members));
                 if self.random.one_in(2) {

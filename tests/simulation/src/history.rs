@@ -207,6 +207,16 @@ impl History {
         self.group(group).ends.remove(&broker);
     }
 
+    /// Records the removal of each replica that was observed on the node, and is no longer open.
+    pub fn record_removals(&mut self, node: &Node) {
+        let groups = self.groups.iter();
+        let observed = groups.filter(|(_, history)| history.ends.contains_key(&node.broker()));
+        let removed = observed.filter(|(group, _)| node.partition(**group).is_none());
+        for group in Vec::from_iter(removed.map(|(group, _)| *group)) {
+            self.record_removal(group, node.broker());
+        }
+    }
+
     /// Records a batch observed on a replica of the group.
     pub fn record_batch(
         &mut self,

@@ -10,20 +10,28 @@
 //! `cancellation` drops the calls of the Rust client, and `metadata` runs the metadata group on both
 //! Raft engines at once.
 //!
+//! `shape` draws a cluster from the seed. `formation` and `recovery` are each a `script`, which starts
+//! and kills whole brokers as a cluster test does, and can read their `logs`.
+//!
 //! It is only a test, and may depend on any crate.
 
 mod broker;
 mod cancellation;
 mod entropy;
 mod faults;
+mod formation;
 mod history;
 mod link;
+mod logs;
 mod machine;
 mod metadata;
 mod network;
 mod processes;
+mod recovery;
 mod replication;
 mod run;
+mod script;
+mod shape;
 mod world;
 
 use processes::{Environment, RunOutcome, SimulationKind, env_number, run_in_process, run_many};
@@ -69,6 +77,34 @@ fn seeds_of_cancelled_calls_hold() {
     assert_seeds_pass(SimulationKind::Cancellation, 2);
 }
 
+/// Like [`seeds_hold`], with clusters of any shape that form and lose a broker.
+#[test]
+#[ignore = "run by .ci/run slow"]
+fn seeds_of_shapes_hold() {
+    assert_seeds_pass(SimulationKind::Shapes, 2);
+}
+
+/// Like [`seeds_hold`], with the special cases of a forced recovery in turn.
+#[test]
+#[ignore = "run by .ci/run slow"]
+fn seeds_of_recoveries_hold() {
+    assert_seeds_pass(SimulationKind::Recoveries, recovery::CASES.len() as u64);
+}
+
+/// Like [`seeds_hold`], with a forced recovery after any loss under load.
+#[test]
+#[ignore = "run by .ci/full simulation"]
+fn seeds_of_lost_majorities_hold() {
+    assert_seeds_pass(SimulationKind::LostMajorities, 2);
+}
+
+/// Like [`seeds_hold`], with a cluster that is restored from snapshots, held and released.
+#[test]
+#[ignore = "run by .ci/full simulation"]
+fn seeds_of_restores_hold() {
+    assert_seeds_pass(SimulationKind::Restores, 2);
+}
+
 fn assert_seeds_pass(kind: SimulationKind, default_seeds: u64) {
     let first = env_number("SIMULATION_SEED").unwrap_or(1);
     let seeds = env_number("SIMULATION_SEEDS").unwrap_or(default_seeds);
@@ -86,6 +122,12 @@ fn a_seed_replays_exactly() {
 #[ignore = "run by .ci/full simulation"]
 fn a_seed_of_brokers_replays_exactly() {
     replays_exactly(SimulationKind::Brokers);
+}
+
+#[test]
+#[ignore = "run by .ci/full simulation"]
+fn a_seed_of_recoveries_replays_exactly() {
+    replays_exactly(SimulationKind::Recoveries);
 }
 
 fn replays_exactly(kind: SimulationKind) {

@@ -2,17 +2,16 @@
 //! abort ends only that run.
 
 use crate::entropy;
-use crate::world::{Options, PANICKED, Report};
-use crate::{broker, replication};
+use crate::world::{Options, PANICKED, Report, STEPS};
+use crate::{broker, formation, logs, recovery, replication, script};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Wall-clock timeout of a run, which normally takes seconds (longer in a debug build). Tasks that
-/// wake each other forever stop simulated time from advancing.
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// Wall-clock timeout of one step. Tasks that wake each other forever stop simulated time from advancing.
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 const REPORT: &str = "simulation report: ";
 
 /// The kind of simulation.
@@ -28,16 +27,28 @@ pub enum SimulationKind {
     Links,
     /// Programs whose calls of the client are cancelled.
     Cancellation,
+    /// A cluster of any shape forms, and loses a broker.
+    Shapes,
+    /// The special cases of a forced recovery.
+    Recoveries,
+    /// A cluster of any shape loses any of its brokers for good.
+    LostMajorities,
+    /// A cluster of any shape is restored from snapshots.
+    Restores,
 }
 
 impl SimulationKind {
-    const ALL: [SimulationKind; 6] = [
+    const ALL: [SimulationKind; 10] = [
         SimulationKind::Replication,
         SimulationKind::MixedEngines,
         SimulationKind::Brokers,
         SimulationKind::Queues,
         SimulationKind::Links,
         SimulationKind::Cancellation,
+        SimulationKind::Shapes,
+        SimulationKind::Recoveries,
+        SimulationKind::LostMajorities,
+        SimulationKind::Restores,
     ];
 
     fn name(self) -> &'static str {
@@ -48,6 +59,10 @@ impl SimulationKind {
             SimulationKind::Queues => "queues",
             SimulationKind::Links => "links",
             SimulationKind::Cancellation => "cancellation",
+            SimulationKind::Shapes => "shapes",
+            SimulationKind::Recoveries => "recoveries",
+            SimulationKind::LostMajorities => "lost-majorities",
+            SimulationKind::Restores => "restores",
         }
     }
 
@@ -60,6 +75,10 @@ impl SimulationKind {
             SimulationKind::Queues => "seeds_of_queues_hold",
             SimulationKind::Links => "seeds_of_links_hold",
             SimulationKind::Cancellation => "seeds_of_cancelled_calls_hold",
+            SimulationKind::Shapes => "seeds_of_shapes_hold",
+            SimulationKind::Recoveries => "seeds_of_recoveries_hold",
+            SimulationKind::LostMajorities => "seeds_of_lost_majorities_hold",
+            SimulationKind::Restores => "seeds_of_restores_hold",
         }
     }
 }
@@ -192,20 +211,18 @@ pub fn run_here() {
         .into_iter()
         .find(|kind| kind.name() == requested);
     let kind = kind.expect("SIMULATION_OF is set");
-    if let Ok(filter) = std::env::var("SIMULATION_LOG") {
-        let filter = tracing_subscriber::EnvFilter::new(filter);
-        tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_ansi(false)
-            .init();
-    }
+    logs::install();
     std::panic::set_hook(Box::new(move |panic| {
         PANICKED.store(true, Ordering::Relaxed);
         println!("{panic}\n{}", std::backtrace::Backtrace::force_capture());
     }));
     std::thread::spawn(|| {
-        std::thread::sleep(TIMEOUT);
-        println!("timed out after {TIMEOUT:?}: simulated time may have stopped advancing");
+        let mut steps = u64::MAX;
+        while steps != STEPS.load(Ordering::Relaxed) {
+            steps = STEPS.load(Ordering::Relaxed);
+            std::thread::sleep(STEP_TIMEOUT);
+        }
+        println!("simulated time has not advanced for {STEP_TIMEOUT:?}");
         std::process::exit(1);
     });
     // A new thread has not drawn any random numbers yet.
@@ -218,9 +235,16 @@ pub fn run_here() {
             SimulationKind::Queues => broker::run(&options, broker::queue_workloads),
             SimulationKind::Links => crate::link::run(&options),
             SimulationKind::Cancellation => crate::cancellation::run(&options),
+            SimulationKind::Shapes => script::run(&options, formation::run),
+            SimulationKind::Recoveries => script::run(&options, recovery::run_case),
+            SimulationKind::LostMajorities => script::run(&options, recovery::any_loss::run),
+            SimulationKind::Restores => script::run(&options, recovery::snapshots::run),
         }
     });
-    match thread.join() {
+    let outcome = thread.join();
+    // `exit` runs no destructors.
+    drop(dir);
+    match outcome {
         Ok(Ok(report)) => println!(
             "{REPORT}{} {} {}",
             report.fingerprint,

@@ -3,7 +3,7 @@
 use crate::entropy::{self, Random};
 use crate::history::{History, Reports};
 use crate::network::Links;
-use crate::world::{self, Hosts, Options, PANICKED, Report, TICK, id, name};
+use crate::world::{self, Hosts, Options, PANICKED, Report, STEPS, TICK, id, name};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -153,6 +153,7 @@ impl<'a, C: Cluster> Run<'a, C> {
             .step()
             .map_err(|e| format!("a broker stopped: {e}"))?;
         self.steps += 1;
+        STEPS.fetch_add(1, Ordering::Relaxed);
         for broker in self.cluster.take_restarts() {
             self.crash(broker);
             self.start(broker);

@@ -8,8 +8,10 @@ use crate::network::Links;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
+use tidelog_broker::Broker;
+use tidelog_broker_cluster::health::Health;
 use tidelog_broker_metadata::topic_name::TEMPORARY_QUEUES;
 use tidelog_jepsen::run::amqp::QUEUES;
 use tidelog_replication::{BrokerId, Node, Partition, Role};
@@ -28,6 +30,8 @@ const CLIENTS_NAME: &str = "clients";
 
 /// Set by the panic hook, because tokio catches a task's panic and continues.
 pub static PANICKED: AtomicBool = AtomicBool::new(false);
+/// The steps of the run so far, which show another thread that simulated time advances.
+pub static STEPS: AtomicU64 = AtomicU64::new(0);
 
 pub fn name(host: usize) -> String {
     match host {
@@ -47,6 +51,11 @@ pub fn host_of(name: &str) -> Option<usize> {
 /// The address at which other brokers reach a broker.
 pub fn peer_address(broker: usize) -> String {
     format!("{}:9094", name(broker))
+}
+
+/// A broker's client address.
+pub fn kafka_address(broker: usize) -> String {
+    format!("{}:9092", name(broker))
 }
 
 pub fn id(broker: usize) -> BrokerId {
@@ -114,6 +123,26 @@ pub fn lose_journal(data_dir: &Path) -> bool {
     std::fs::write(data_dir.join(REBUILD_MARKER), "").expect("the marker is written");
     std::fs::remove_dir_all(data_dir.join("journal")).expect("the journal is removed");
     true
+}
+
+/// Copies a directory tree. The order of the files is fixed, so that a seed replays.
+pub fn copy_dir(from: &Path, to: &Path) {
+    std::fs::create_dir(to).expect("the directory is created");
+    let entries = std::fs::read_dir(from).expect("the directory is read");
+    let mut names = Vec::from_iter(entries.map(|entry| entry.expect("an entry").file_name()));
+    names.sort();
+    for name in names {
+        let (from, to) = (from.join(&name), to.join(&name));
+        match from.is_dir() {
+            true => copy_dir(&from, &to),
+            false => drop(std::fs::copy(&from, &to).expect("the file is copied")),
+        }
+    }
+}
+
+/// Why `/readyz` would fail. Empty if the broker is ready.
+pub fn unready_reasons(broker: &Broker) -> Vec<String> {
+    Health::of(&broker.cluster).reasons
 }
 
 /// Checks a broker's current state against all earlier observations.

@@ -1,8 +1,8 @@
 //! Runs the clients of `tidelog-jepsen` on their own simulated host.
 
-use super::cluster::{Change, Cluster, PARTITIONS, kafka_address};
+use super::cluster::{Change, Cluster, PARTITIONS};
 use crate::network::{Links, SimulatedConnector};
-use crate::world::CLIENTS;
+use crate::world::{CLIENTS, kafka_address};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Producer, ProducerConfig, Record};
@@ -28,15 +28,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The main task of the client host.
 pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
-    let brokers: Vec<_> = (1..=cluster.brokers).map(kafka_address).collect();
+    let brokers: Vec<_> = (1..=cluster.shape.brokers).map(kafka_address).collect();
     let run = Arc::new(jepsen::Run {
         bootstrap: brokers.join(","),
         large_batches: false,
         duration: cluster.options.duration,
         is_tiered: cluster.options.is_tiered,
         is_relayed: cluster.options.is_relayed,
+        replicas: cluster.shape.replicas as i16,
         connector: Some(Arc::new(SimulatedConnector(links, CLIENTS))),
     });
+    // The brokers that start first may all be in one rack, and would then relay nothing.
+    while run.is_relayed && !cluster.all_are_ready() {
+        sleep(POLL_INTERVAL).await;
+    }
     let mut topics = jepsen::topics(&cluster.options);
     jepsen::create_topics(&run, &topics)
         .await
@@ -49,7 +54,7 @@ pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
     cluster.record(&recorder);
     let clients = Clients::start(&cluster.options, &run, &recorder);
     cluster.set_phase(Phase::Working);
-    let broker_ids: Vec<i32> = (1..=cluster.brokers as i32).collect();
+    let broker_ids: Vec<i32> = (1..=cluster.shape.brokers as i32).collect();
     let mut members = Members::new(&topics);
     while !cluster.is_healed() {
         for change in cluster.changes() {

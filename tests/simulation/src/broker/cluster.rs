@@ -8,7 +8,8 @@ use crate::entropy::Random;
 use crate::history::{History, StoredBatch};
 use crate::machine::{Machine, MachineHost};
 use crate::run;
-use crate::world::{self, Options, REBUILD_MARKER, id, name, read};
+use crate::shape::Shape;
+use crate::world::{self, Options, REBUILD_MARKER, read};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -30,14 +31,10 @@ use tidelog_replication::{BrokerId, GroupId, Node, Partition};
 
 /// Partitions per topic, except for churned topics.
 pub const PARTITIONS: i32 = 2;
-/// The brokers in `seed.brokers`. A fourth joins them at the start.
-pub const SEEDS: usize = 3;
-/// The broker that joins later, if the cluster is that large.
-const JOINING: usize = 5;
 
 /// State that survives broker crashes and is shared by their tasks.
 pub struct Cluster {
-    pub brokers: usize,
+    pub shape: Shape,
     pub options: jepsen::Options,
     /// The remote storage of a tiered run.
     pub store: Option<MemoryStore>,
@@ -46,8 +43,6 @@ pub struct Cluster {
     machines: BTreeMap<usize, Arc<Machine>>,
     pub history: Mutex<History>,
     running: Mutex<BTreeMap<usize, Arc<Broker>>>,
-    /// The replicas last observed on each broker.
-    observed_replicas: Mutex<BTreeMap<usize, BTreeSet<GroupId>>>,
     wipes: Mutex<Wipes>,
     pub copies: Mutex<Copies>,
     state: Mutex<State>,
@@ -63,7 +58,7 @@ struct State {
     /// The number of operations that had completed at the time of healing.
     before_healing: Option<usize>,
     changes: Vec<Change>,
-    /// Whether the last broker has joined.
+    /// Whether the latecomer has joined, or the shape has none.
     joined: bool,
     /// Whether the clients are to write once more, after they have ended.
     is_writing: bool,
@@ -85,7 +80,7 @@ pub enum Change {
 impl Cluster {
     pub fn new(
         options: &Options,
-        brokers: usize,
+        shape: Shape,
         machines: BTreeMap<usize, Arc<Machine>>,
         workloads: BTreeSet<String>,
     ) -> Arc<Cluster> {
@@ -97,7 +92,7 @@ impl Cluster {
             faults: BTreeSet::new(),
             stretch: 1,
             is_tiered: store.is_some(),
-            is_relayed: store.is_some() && options.seed % 8 < 4,
+            is_relayed: store.is_some() && options.seed % 8 < 4 && shape.replicates_across_racks(),
             peer: Peer::Tidelog {
                 binary: PathBuf::new(),
             },
@@ -111,7 +106,6 @@ impl Cluster {
             busy_loops: 0,
         };
         Arc::new(Cluster {
-            brokers,
             options: options_of_clients,
             store,
             dir: options.dir.clone(),
@@ -119,7 +113,6 @@ impl Cluster {
             machines,
             history: Mutex::new(History::new(options.show)),
             running: Mutex::default(),
-            observed_replicas: Mutex::default(),
             wipes: Mutex::default(),
             copies: Mutex::default(),
             state: Mutex::new(State {
@@ -127,20 +120,16 @@ impl Cluster {
                 recorder: None,
                 before_healing: None,
                 changes: Vec::new(),
-                joined: brokers < JOINING,
+                joined: shape.latecomer.is_none(),
                 is_writing: false,
             }),
+            shape,
         })
     }
 
     pub fn data_dir(&self, broker: usize) -> PathBuf {
         self.dir.join(broker.to_string())
     }
-}
-
-/// A broker's client address.
-pub fn kafka_address(broker: usize) -> String {
-    format!("{}:9092", name(broker))
 }
 
 /// Runs one broker until it is crashed.
@@ -159,7 +148,9 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
 
 /// Returns why the broker has exited.
 async fn run_until_failure(cluster: &Cluster, broker: usize) -> String {
-    while broker == JOINING && !cluster.state.lock().joined {
+    let now = turmoil::sim_elapsed().unwrap_or_default();
+    tokio::time::sleep(cluster.shape.start_time(broker).saturating_sub(now)).await;
+    while cluster.shape.latecomer == Some(broker) && !cluster.state.lock().joined {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let host = Host::Simulated(Arc::new(MachineHost(cluster.machines[&broker].clone())));
@@ -204,10 +195,22 @@ impl Cluster {
 
     /// Whether all brokers that have joined are running, and follow a controller.
     pub fn all_know_a_controller(&self) -> bool {
-        let joined = self.brokers - usize::from(!self.state.lock().joined);
+        let joined = self.shape.brokers - usize::from(!self.state.lock().joined);
         let running = self.running.lock();
         let mut nodes = running.values().map(|broker| &broker.cluster.node);
         running.len() == joined && nodes.all(|node| node.metadata_leader().is_some())
+    }
+
+    /// Whether all brokers that have joined are ready.
+    pub fn all_are_ready(&self) -> bool {
+        let is_ready = |broker: &Arc<Broker>| world::unready_reasons(broker).is_empty();
+        self.all_know_a_controller() && self.running.lock().values().all(is_ready)
+    }
+
+    /// Whether the others could rebuild one more broker. Every partition needs an intact replica, even
+    /// one that a reassignment has left with two.
+    fn can_lose_a_disk(&self) -> bool {
+        self.shape.replicas > 1 && !self.is_rebuilding()
     }
 
     /// Registers the recorder once the clients start.
@@ -289,7 +292,7 @@ impl Cluster {
         let marker = |broker: usize| self.data_dir(broker).join(REBUILD_MARKER);
         self.wipes.lock().is_pending()
             || self.copies.lock().restored.is_some()
-            || (1..=self.brokers).any(|broker| marker(broker).exists())
+            || (1..=self.shape.brokers).any(|broker| marker(broker).exists())
     }
 
     /// Whether a running broker has replicated through the store.
@@ -420,6 +423,10 @@ impl run::Cluster for Cluster {
 
     fn state(&self) -> String {
         let mut lines = vec![format!("{:?}", self.options.workloads)];
+        for (id, broker) in self.running.lock().iter() {
+            let reasons = world::unready_reasons(broker).into_iter();
+            lines.extend(reasons.map(|reason| format!("{id} is not ready: {reason}")));
+        }
         for (group, (name, replicas)) in self.replicas() {
             let describe = |replica: &Arc<Partition>| {
                 let log = replica.log();
@@ -450,12 +457,11 @@ impl run::Cluster for Cluster {
 
     fn on_crash(&self, broker: usize) {
         self.running.lock().remove(&broker);
-        self.observed_replicas.lock().remove(&broker);
     }
 
     fn change_members(&self, random: &mut Random) {
         let mut state = self.state.lock();
-        let broker = 1 + random.below(self.brokers);
+        let broker = 1 + random.below(self.shape.brokers);
         let change = match random.below(6) {
             0 => Change::Drain(broker),
             1 => Change::Maintain(broker),
@@ -472,14 +478,13 @@ impl run::Cluster for Cluster {
     }
 
     fn corrupt_journal(&self, broker: usize) -> bool {
-        // A majority must stay intact, even for a partition with two replicas.
-        !self.is_rebuilding() && world::lose_journal(&self.data_dir(broker))
+        self.can_lose_a_disk() && world::lose_journal(&self.data_dir(broker))
     }
 
     fn wipe(&self, broker: usize) -> bool {
         let is_copied = self.copies.lock().taken == Some(broker);
         !is_copied
-            && !self.is_rebuilding()
+            && self.can_lose_a_disk()
             && self.wipes.lock().wipe(broker, &self.data_dir(broker))
     }
 
@@ -515,14 +520,7 @@ impl run::Cluster for Cluster {
                 };
                 copies.restored.take_if(is_replaced);
             }
-            let present: BTreeSet<_> = node.partitions().iter().map(|p| p.spec().group).collect();
-            let mut observed_replicas = self.observed_replicas.lock();
-            let before = observed_replicas
-                .insert(broker, present.clone())
-                .unwrap_or_default();
-            for group in before.difference(&present) {
-                history.record_removal(*group, id(broker));
-            }
+            history.record_removals(&node);
             world::observe(&mut history, broker, &node);
         }
     }

@@ -1,4 +1,5 @@
-//! Restarts a broker on an older copy of its data directory, in the runs with even seeds.
+//! Restarts a broker on an older copy of its data directory, in the runs with even seeds and
+//! replicated topics.
 //!
 //! First, every peer knows better. The copy must be set aside and rebuilt while other faults continue,
 //! and nothing may be lost. Every second of those runs then ends with a split: the copy meets only a
@@ -9,7 +10,7 @@ use super::{RECOVERY_TIMEOUT, SETTLE_TIMEOUT};
 use crate::entropy::Random;
 use crate::history::Reports;
 use crate::run::{Cluster as _, Run};
-use crate::world::{Options, id};
+use crate::world::{Options, copy_dir, id};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub fn restores_copy(options: &Options) -> bool {
     options.seed.is_multiple_of(2) && !options.lying_disks
 }
 
-/// Such a run has three brokers.
+/// Such a run has three brokers and three replicas.
 pub fn ends_with_split(options: &Options) -> bool {
     restores_copy(options) && options.seed % 4 == 2
 }
@@ -51,21 +52,6 @@ pub fn is_set_aside(data_dir: &Path) -> bool {
 
 fn saved(data_dir: &Path) -> PathBuf {
     data_dir.with_file_name("copy")
-}
-
-/// The order of the files is fixed, so that a seed replays.
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("the directory is created");
-    let entries = fs::read_dir(from).expect("the directory is read");
-    let mut names = Vec::from_iter(entries.map(|entry| entry.expect("an entry").file_name()));
-    names.sort();
-    for name in names {
-        let (from, to) = (from.join(&name), to.join(&name));
-        match from.is_dir() {
-            true => copy_dir(&from, &to),
-            false => drop(fs::copy(&from, &to).expect("the file is copied")),
-        }
-    }
 }
 
 impl Run<'_, Cluster> {

@@ -2,7 +2,8 @@
 //! coordinators, transactions, groups, compaction, queues, topic churn and reassignments. A run
 //! injects faults for a while, then heals the cluster, which must converge and contain everything
 //! that was acknowledged. Half of the seeds without queues also use `tiering`, and the
-//! others restore `copies` of data directories. Half of the tiered runs replicate through the store.
+//! others restore `copies` of data directories. Half of the tiered runs replicate through the store,
+//! if their [`Shape`] has replicas in several racks.
 
 mod clients;
 mod cluster;
@@ -14,6 +15,7 @@ mod wipes;
 use crate::entropy::Random;
 use crate::faults::Faults;
 use crate::run::{self, Run};
+use crate::shape::{BROKERS_MAX, Shape};
 use crate::world::{CLIENTS, Options, Report, name};
 use clients::Phase;
 use cluster::Cluster;
@@ -22,7 +24,7 @@ use std::time::Duration;
 use tidelog_jepsen::run::amqp::AMQP;
 use tiering::StoreFaults;
 
-/// The topics must be created within this time.
+/// The brokers must be ready, and the topics created, within this time.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Appends must be acknowledged within this time after healing. It allows for a client's backoff.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -47,6 +49,23 @@ pub fn queue_workloads(_: &mut Random) -> BTreeSet<String> {
     ["append", AMQP].map(str::to_owned).into()
 }
 
+fn draw_shape(options: &Options) -> Shape {
+    let mut random = Random::new(options.seed, 9);
+    if copies::ends_with_split(options) {
+        return Shape {
+            replicas: 3,
+            ..Shape::draw(&mut random, 3..=3)
+        };
+    }
+    // In a small cluster, faults more often hit several replicas of one partition.
+    let sizes = if random.one_in(3) {
+        3..=5
+    } else {
+        1..=BROKERS_MAX
+    };
+    Shape::draw(&mut random, sizes)
+}
+
 /// Runs one simulation.
 ///
 /// # Errors
@@ -56,11 +75,13 @@ pub fn run(
     choose_workloads: fn(&mut Random) -> BTreeSet<String>,
 ) -> Result<Report, Vec<String>> {
     let mut random = Random::new(options.seed, 1);
-    let is_large = random.one_in(3) && !copies::ends_with_split(options);
-    let brokers = if is_large { 5 } else { 3 };
+    let shape = draw_shape(options);
+    println!("{shape:?}");
+    let brokers = shape.brokers;
+    let restores_copy = copies::restores_copy(options) && shape.replicas > 1;
     let workloads = choose_workloads(&mut random);
     let mut hosts = run::hosts(options, brokers, &mut random);
-    let cluster = Cluster::new(options, brokers, hosts.machines.clone(), workloads);
+    let cluster = Cluster::new(options, shape, hosts.machines.clone(), workloads);
     for broker in 1..=brokers {
         let cluster = cluster.clone();
         hosts.sim.host(name(broker), move || {
@@ -72,7 +93,7 @@ pub fn run(
         clients::run(clients.clone(), links.clone())
     });
     let mut run = Run::new(hosts, cluster);
-    let mut done = run.inject_faults_and_heal(random, copies::restores_copy(options));
+    let mut done = run.inject_faults_and_heal(random, restores_copy);
     if copies::ends_with_split(options) {
         done = done.and_then(|()| run.split(&mut Random::new(options.seed, 8)));
     }
@@ -112,7 +133,10 @@ impl Run<'_, Cluster> {
         time: Duration,
     ) -> Result<(), String> {
         let mut random = Random::new(self.cluster.options.seed, 7);
-        let (broker, part) = (1 + random.below(cluster::SEEDS), time / 3);
+        let (broker, part) = (
+            1 + random.below(self.cluster.shape.initial_brokers()),
+            time / 3,
+        );
         let copy_at = self.hosts.sim.elapsed() + random.millis(0, part.as_millis() as u64 / 2);
         self.inject_faults(faults, part, |run| {
             if run.hosts.sim.elapsed() >= copy_at {
@@ -128,6 +152,11 @@ impl Run<'_, Cluster> {
         mut random: Random,
         restores_copy: bool,
     ) -> Result<(), String> {
+        self.until(
+            "all brokers are ready",
+            STARTUP_TIMEOUT,
+            Cluster::all_are_ready,
+        )?;
         self.until("the topics are created", STARTUP_TIMEOUT, |cluster| {
             cluster.phase() == Phase::Working
         })?;
@@ -164,6 +193,11 @@ impl Run<'_, Cluster> {
         self.until("all replicas have converged", SETTLE_TIMEOUT, |cluster| {
             cluster.is_settled()
         })?;
+        self.until(
+            "all brokers are ready again",
+            SETTLE_TIMEOUT,
+            Cluster::all_are_ready,
+        )?;
         self.cluster.check();
         self.count_traffic();
         Ok(())

@@ -1,8 +1,9 @@
 //! The configuration of a simulated broker.
 
-use super::cluster::{Cluster, SEEDS, kafka_address};
+use super::clients::Phase;
+use super::cluster::Cluster;
 use super::tiering;
-use crate::world::peer_address;
+use crate::world::{kafka_address, peer_address};
 use tidelog_broker::config::{BrokerConfig, Source};
 use tidelog_jepsen::run::amqp::{self, AMQP};
 use tidelog_jepsen::run::relay;
@@ -10,7 +11,11 @@ use tidelog_jepsen::run::relay;
 impl Cluster {
     pub fn config(&self, broker: usize) -> BrokerConfig {
         let mut config = BrokerConfig::default();
-        let seeds = (1..=SEEDS).map(|b| format!("{b}@{}", peer_address(b)));
+        let seeds = self
+            .shape
+            .seeds
+            .iter()
+            .map(|b| format!("{b}@{}", peer_address(*b)));
         let dir = self.data_dir(broker);
         let settings = [
             ("broker.id", broker.to_string()),
@@ -51,10 +56,18 @@ impl Cluster {
             let listener = format!("0.0.0.0:{}", amqp::PORT);
             // Short enough that faults end the runs of brokers.
             let timeout = ("messaging.broker.timeout.ms", "1000");
-            let replicas = ("default.replication.factor", "3");
-            for (setting, value) in [("amqp.listeners", &*listener), timeout, replicas] {
+            for (setting, value) in [("amqp.listeners", &*listener), timeout] {
                 config.put(setting, value, Source::Set).expect("a setting");
             }
+        }
+        if self.shape.seeds.len() == 1 && self.phase() != Phase::Beginning {
+            // A single seed broker would form a second cluster on an empty directory.
+            config
+                .put("cluster.formation.enable", "false", Source::Set)
+                .expect("a setting");
+        }
+        for (setting, value) in self.shape.settings(broker) {
+            config.put(setting, &value, Source::Set).expect("a setting");
         }
         config
     }
