@@ -100,7 +100,7 @@ fn seeds_of_lost_majorities_hold() {
 
 /// Like [`seeds_hold`], with a cluster that is restored from snapshots, held and released.
 #[test]
-#[ignore = "run by .ci/full simulation"]
+#[ignore = "run by .ci/run slow"]
 fn seeds_of_restores_hold() {
     assert_seeds_pass(SimulationKind::Restores, 2);
 }

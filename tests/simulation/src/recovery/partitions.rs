@@ -36,7 +36,8 @@ pub async fn a_frozen_replica_stays_closed_until_every_survivor_has_reported(
     .await?;
 
     command.begin().await?;
-    site.take_down(lagging).await?;
+    site.await_durable().await;
+    site.kill(&[lagging]).await;
     site.start(&[lagging]).await?;
     let findings = site.findings().await?;
     ensure!(

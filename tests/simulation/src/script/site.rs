@@ -299,13 +299,13 @@ impl Site {
     /// Lets the checks of replicas begin a new history. They ignore the data directories that the
     /// `excluded` brokers have now.
     pub fn begin_history(&self, excluded: &[i32]) {
-        let kept = excluded
-            .iter()
-            .filter(|broker| self.data_dir(**broker).exists());
-        self.testbed
-            .unobserved
-            .lock()
-            .extend(kept.map(|broker| self.host(*broker)));
+        let mut unobserved = self.testbed.unobserved.lock();
+        for broker in 1..=BROKERS_MAX as i32 {
+            match excluded.contains(&broker) && self.data_dir(broker).exists() {
+                true => unobserved.insert(self.host(broker)),
+                false => unobserved.remove(&self.host(broker)),
+            };
+        }
         self.testbed.history.lock().groups.clear();
     }
 
