@@ -53,6 +53,7 @@ mod waiters;
 pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use config::{MetadataMachine, NodeConfig, PeerAddress};
+pub use copies::has_intact_timelines;
 pub use error::{ProposeError, ReplicationError};
 pub use file_lock::FileLock;
 pub use group::leaders::LeaderInfo;

@@ -117,7 +117,7 @@ async fn other_empty_files_are_named_with_a_remedy() -> Result<()> {
         ensure!(error.contains(name) && error.contains(remedy), "{error}");
         fs::remove_file(data.join(name))?;
     }
-    fs::write(data.join("timelines"), "")?;
+    fs::write(data.join("timelines"), "no slot")?;
     same(corrupt_files(&cluster)?, ["timelines"])?;
     expect_start(&mut cluster).await
 }

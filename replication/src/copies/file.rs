@@ -45,6 +45,19 @@ impl Contents {
     }
 }
 
+/// The position and the contents of the latest slot that is intact.
+fn latest_slot(file: &[u8]) -> Option<(usize, Contents)> {
+    let (first, second) = file.split_at(file.len() / 2);
+    let slots = [first, second].into_iter().enumerate();
+    let intact = slots.filter_map(|(slot, bytes)| Some((slot, Contents::from_slot(bytes)?)));
+    intact.max_by_key(|(_, contents)| contents.sequence)
+}
+
+/// Whether a broker can use a file `timelines` with these contents.
+pub fn has_intact_timelines(file: &[u8]) -> bool {
+    latest_slot(file).is_some()
+}
+
 /// The file of one data directory. All methods block on the disk.
 pub struct TimelineFile {
     data_dir: PathBuf,
@@ -80,14 +93,11 @@ impl TimelineFile {
         file.sync_data()?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let (first, second) = bytes.split_at(bytes.len() / 2);
-        let slots = [first, second].into_iter().enumerate();
-        let intact = slots.filter_map(|(slot, bytes)| Some((slot, Contents::from_slot(bytes)?)));
-        let Some((slot, latest)) = intact.max_by_key(|(_, contents)| contents.sequence) else {
+        let Some((slot, latest)) = latest_slot(&bytes) else {
             tracing::warn!("{} is corrupt, and is written again", path.display());
             return Ok((opened, Vec::new()));
         };
-        (opened.file, opened.slot_bytes) = (Some(file), first.len());
+        (opened.file, opened.slot_bytes) = (Some(file), bytes.len() / 2);
         (opened.slot, opened.sequence) = (1 - slot, latest.sequence);
         Ok((opened, latest.timelines))
     }

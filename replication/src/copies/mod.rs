@@ -11,7 +11,7 @@ mod file;
 mod timeline;
 mod timelines;
 
-pub use file::FILE_NAME;
+pub use file::{FILE_NAME, has_intact_timelines};
 pub(crate) use timeline::{Verdict, compare};
 pub(crate) use timelines::{Claim, Contest, JournalOrigin, Timelines};
 

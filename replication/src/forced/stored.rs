@@ -59,7 +59,10 @@ impl StoredReplicas {
         incarnation: u128,
     ) -> Result<StoredReplicas, ReplicationError> {
         let unreadable = |source| ReplicationError::Io {
-            context: format!("cannot read {}", data_dir.display()),
+            context: format!(
+                "cannot read {}",
+                data_dir.join(crate::state_files::PEERS).display()
+            ),
             source,
         };
         let roster = Roster::read(data_dir, incarnation).map_err(unreadable)?;

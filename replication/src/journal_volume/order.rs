@@ -135,7 +135,8 @@ impl Layout {
             return Ok(false);
         };
         let roster = Roster::read(&self.data_dir, identity.incarnation);
-        let roster = roster.map_err(super::error::at(&self.data_dir))?;
+        let file = self.data_dir.join(crate::state_files::PEERS);
+        let roster = roster.map_err(super::error::at(&file))?;
         Ok(!roster.peers.is_empty())
     }
 }

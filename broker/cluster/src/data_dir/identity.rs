@@ -13,11 +13,11 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
 use tidelog_replication::journal_volume::JOURNAL;
-use tidelog_replication::{BrokerId, Roster, write_json};
+use tidelog_replication::{BrokerId, Roster, state_files, write_json};
 use uuid::Uuid;
 
-pub(super) const FILE_NAME: &str = "broker.json";
-pub(super) const COPY_NAME: &str = "broker.json.copy";
+pub(super) const FILE_NAME: &str = state_files::IDENTITY;
+pub(super) const COPY_NAME: &str = state_files::IDENTITY_COPY;
 pub(super) const REMEDY_LOST: &str = "restore broker.json from a backup or a snapshot of this data \
     directory, or write it again as docs/guides/recovery.md describes. If other brokers have the \
     replicas, you can instead start with an empty data.dir";
@@ -118,8 +118,7 @@ pub(super) fn read_file(file: &Path) -> Result<Result<Identity, Defect>, DataDir
 /// Such a build may also have raised the format version, to 9 at most. The start raises it again
 /// when it loads the metadata, which itself stops every build that does not support it.
 pub(super) fn usable_copy(dir: &Path) -> Result<Result<Identity, Defect>, DataDirError> {
-    let roster = std::fs::read(dir.join("peers.json")).unwrap_or_default();
-    let roster = serde_json::from_slice::<Roster>(&roster).ok();
+    let roster = state_files::read_json::<Roster>(dir, state_files::PEERS).unwrap_or_default();
     Ok(read_file(&dir.join(COPY_NAME))?.and_then(|copy| {
         if roster.is_some_and(|roster| roster.own.id != copy.incarnation.as_u128()) {
             return Err(Defect::OtherDirectory);

@@ -5,9 +5,9 @@ use super::{DataDirError, io_error, set_aside};
 use serde::de::DeserializeOwned;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use tidelog_replication::Roster;
 use tidelog_replication::forced::{MetadataRecovery, RecoveryOrder};
 use tidelog_replication::journal_volume::JOURNAL;
+use tidelog_replication::{Roster, has_intact_timelines, state_files};
 
 /// A state file that the broker cannot use.
 #[derive(Debug)]
@@ -26,18 +26,18 @@ struct OptionalFile {
 
 const OPTIONAL_FILES: [OptionalFile; 5] = [
     OptionalFile {
-        name: "peers.json",
+        name: state_files::PEERS,
         check: check_json::<Roster>,
         remedy: "make sure that no process runs on a replaced data directory of another broker, and \
                  delete this file; the broker then writes it again",
     },
     OptionalFile {
-        name: "recoveries.json",
+        name: state_files::RECOVERIES,
         check: check_json::<Vec<MetadataRecovery>>,
         remedy: "copy this file from another broker of this cluster or from a backup of this directory",
     },
     OptionalFile {
-        name: "force-recover.json",
+        name: state_files::RECOVERY_ORDER,
         check: check_json::<RecoveryOrder>,
         remedy: "delete this file, and run `tidelog cluster force-recover` again",
     },
@@ -47,14 +47,19 @@ const OPTIONAL_FILES: [OptionalFile; 5] = [
         remedy: "delete this file, and start the broker again",
     },
     OptionalFile {
-        name: "timelines",
-        check: check_not_blank,
+        name: state_files::TIMELINES,
+        check: check_timelines,
         remedy: "start the broker: it writes this file again",
     },
 ];
 
 fn check_not_blank(bytes: &[u8]) -> Option<Defect> {
     bytes.iter().all(|byte| *byte == 0).then_some(Defect::Empty)
+}
+
+fn check_timelines(bytes: &[u8]) -> Option<Defect> {
+    let corrupt = || Defect::Corrupt("no checksum matches".to_owned());
+    check_not_blank(bytes).or_else(|| (!has_intact_timelines(bytes)).then(corrupt))
 }
 
 fn check_json<T: DeserializeOwned>(bytes: &[u8]) -> Option<Defect> {
