@@ -54,10 +54,6 @@ fn count_log_lines(broker: &Broker, text: &str) -> Result<usize> {
     Ok(log.lines().filter(|line| line.contains(text)).count())
 }
 
-pub(super) async fn wait_for_log(broker: &Broker, text: &str) -> Result<()> {
-    broker.wait_for_log(text).await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
 async fn brokers_migrate_to_tls_one_by_one_under_load() -> Result<()> {

@@ -24,7 +24,6 @@ use tidelog_tests::{Cluster, ClusterOptions, dev, read, topics, wait};
 use tokio::task::JoinHandle;
 
 use super::client_metrics::names;
-use super::corruption::{broker_log_bytes, wait_for_failed_exit};
 use super::features::{GROUP, METADATA, NEWEST, level, update};
 use super::listeners::{Addresses, add_listener, wait_until_advertised};
 use super::tool_requests::alter;
@@ -352,10 +351,9 @@ async fn raise_metadata_version(cluster: &Cluster) -> Result<()> {
 /// [`raise_metadata_version`].
 async fn ensure_release_rejected(cluster: &mut Cluster, id: BrokerId, version: u32) -> Result<()> {
     cluster.broker_mut(id).stop().await?;
-    let before = broker_log_bytes(cluster.broker(id));
     cluster.use_binary(&previous_binary(version)?);
     cluster.start_one(id)?;
-    let log = wait_for_failed_exit(cluster.broker_mut(id), before).await?;
+    let log = cluster.broker_mut(id).wait_for_failed_exit().await?;
     let reason = match version {
         ..=6 => format!("is {NEWEST}, and this build knows 1 to {version}"),
         _ => format!("is {NEWEST}, but this build supports 1 to {version}"),
@@ -369,9 +367,8 @@ async fn ensure_release_rejected(cluster: &mut Cluster, id: BrokerId, version: u
 async fn ensure_old_build_rejected(cluster: &mut Cluster) -> Result<()> {
     cluster.use_binary(&previous_binary(OLDEST)?);
     cluster.broker_mut(3).stop().await?;
-    let before = broker_log_bytes(cluster.broker(3));
     cluster.start_one(3)?;
-    let log = wait_for_failed_exit(cluster.broker_mut(3), before).await?;
+    let log = cluster.broker_mut(3).wait_for_failed_exit().await?;
     ensure!(
         log.contains(&format!(
             "format version {NEWEST} is not known to this build"
@@ -382,10 +379,7 @@ async fn ensure_old_build_rejected(cluster: &mut Cluster) -> Result<()> {
     cluster.start_joining(4)?;
     let reason = "broker 4 runs a build that supports metadata.version 1 at most";
     for id in [1, 2, 4] {
-        wait::until("broker 4 to be rejected", RECOVERY_TIMEOUT, async || {
-            Ok(cluster.broker(id).log_tail().contains(reason).then_some(()))
-        })
-        .await?;
+        cluster.broker(id).wait_for_log(reason).await?;
     }
     ensure!(!cluster.broker(4).is_ready().await);
     cluster.broker_mut(4).kill()?;

@@ -19,7 +19,7 @@ use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
 use super::{OLDEST, raise_metadata_version, rolling_restart};
-use crate::peer_tls::{keystore, wait_for_log, write_tls_config};
+use crate::peer_tls::{keystore, write_tls_config};
 use crate::tool_requests::{BROKER_RESOURCE, SET, alter};
 use crate::{RECOVERY_TIMEOUT, verify_topic_history};
 
@@ -75,7 +75,9 @@ async fn ensure_users_and_quotas_disabled(broker: &Broker) -> Result<()> {
     let hosts = [("peer.hosts", SET, Some("*.example.com"))];
     let (code, message) = alter(&mut wire, BROKER_RESOURCE, "", &hosts).await?;
     ensure!(code == 0, "{message}");
-    wait_for_log(broker, "first.user yet: this needs metadata.version 5").await
+    broker
+        .wait_for_log("first.user yet: this needs metadata.version 5")
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
