@@ -103,25 +103,27 @@ async fn a_clone_at_other_addresses_never_calls_its_original() -> Result<()> {
     let mut cluster = start(3).await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
     write(&cluster, TOPIC, 0..10).await?;
-    kill_all(&mut cluster)?;
+    // The copy of broker 1 learns of broker 4 only after its move.
+    cluster.broker_mut(1).kill()?;
+    cluster.join(4).await?;
+    (2..=4).try_for_each(|id| cluster.broker_mut(id).kill())?;
     let mut clone = cluster.configure_twin()?;
-    for id in 1..=2 {
+    clone.brokers.truncate(3);
+    for id in 1..=3 {
         copy(&cluster.broker(id).data_dir, &clone.broker(id).data_dir)?;
-        set_seeds(&clone, id, &[1, 2])?;
     }
     // This copy knows the addresses only from its metadata, like a directory of an older release.
     fs::remove_file(clone.broker(2).data_dir.join("peers.json"))?;
-    let original = TcpListener::bind(cluster.broker(3).peer)?;
+    let original = TcpListener::bind(cluster.broker(4).peer)?;
     original.set_nonblocking(true)?;
 
     // At the second start, the brokers are at their last addresses, and their seeds are stored.
-    clone.brokers.truncate(2);
     clone.start_all().await?;
     kill_all(&mut clone)?;
     clone.start_all().await?;
-    clone.join_through(4, 1).await?;
+    clone.join_through(5, 1).await?;
     clone.command(&["topic", "delete", TOPIC])?;
-    ensure!(original.accept().is_err(), "the clone has called broker 3");
+    ensure!(original.accept().is_err(), "the clone has called broker 4");
     drop(original);
 
     cluster.start_all().await?;

@@ -10,6 +10,12 @@ use std::collections::BTreeMap;
 pub type AddressMap = BTreeMap<i32, String>;
 
 impl Roster {
+    /// Whether this broker or its sponsor has ever moved away from its peers. The metadata may then have
+    /// the addresses of another cluster.
+    pub fn has_moved(&self) -> bool {
+        !self.former_addresses.is_empty()
+    }
+
     /// Records that broker `me` starts at `address`. `registered` has the addresses in the stored
     /// metadata. Returns true if the broker has moved away from the peers that it knows.
     pub fn start_at(
@@ -28,7 +34,7 @@ impl Roster {
             return false;
         };
         let mut known = registered;
-        known.retain(|peer, _| !self.former_addresses.contains_key(peer));
+        known.retain(|_, _| !self.has_moved());
         known.extend(self.addresses.clone());
         if seeds.iter().any(|(seed, at)| known.get(seed) == Some(at)) {
             return false;
@@ -46,7 +52,7 @@ impl Roster {
             self.former_addresses.extend(known);
             self.former_addresses.insert(me, previous);
         }
-        !has_returned && !self.former_addresses.is_empty()
+        !has_returned && self.has_moved()
     }
 
     /// Records the address from a peer's hello, or from a sponsor. Returns whether anything has changed.
@@ -57,8 +63,7 @@ impl Roster {
     /// Records an address from the metadata, which may be older than a stored one. Returns whether
     /// anything has changed.
     pub fn record_registered(&mut self, peer: i32, address: &str) -> bool {
-        let is_unknown =
-            !self.addresses.contains_key(&peer) && !self.former_addresses.contains_key(&peer);
+        let is_unknown = !self.addresses.contains_key(&peer) && !self.has_moved();
         is_unknown && self.record_announced(peer, address)
     }
 }
@@ -129,9 +134,9 @@ mod tests {
                 for (peer, address) in seeds.iter().filter(|(peer, _)| **peer != 1) {
                     stored.record_announced(*peer, address);
                 }
-                for peer in [2, 3] {
-                    prop_assert!(stored.former_addresses.contains_key(&peer), "{stored:?}");
-                }
+                // The copy may learn of a broker that has joined the original.
+                stored.record_registered(4, "a:4");
+                prop_assert!(stored.has_moved(), "{stored:?}");
                 prop_assert!(stored.addresses.values().all(|at| !at.starts_with('a')), "{stored:?}");
             }
         }

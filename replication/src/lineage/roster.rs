@@ -78,7 +78,7 @@ pub struct Roster {
     #[serde(default)]
     pub own_address: String,
     /// The addresses from before this broker has moved, including its own; empty where unknown. They
-    /// apply again if it moves back. The addresses of these brokers in the metadata are ignored.
+    /// apply again if it moves back.
     #[serde(default)]
     pub former_addresses: BTreeMap<i32, String>,
 }

@@ -8,7 +8,7 @@ use crate::error::ReplicationError;
 use crate::group::guard::Phase;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::lineage::history::{self, MetadataRecovery};
-use crate::lineage::roster::{Incarnation, Relation};
+use crate::lineage::roster::{Incarnation, Relation, Roster};
 use crate::rebuild;
 use crate::registry::{NodeShared, rebuild_marker};
 use crate::transport::{AddressSource, Admission, incarnation_from_wire};
@@ -53,18 +53,20 @@ pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission
     };
     let (identity, own) = (&transport.identity, transport.fence.read(|r| r.own));
     let own = member(identity.broker, identity.address.clone(), Some(own));
-    // An entry without an address makes the applicant ignore that broker's address in the metadata too.
-    let former = transport.fence.read(|r| r.former_addresses.clone());
-    let former = former.into_keys().map(|id| (BrokerId(id), String::new()));
-    let peers = transport.peers().into_iter().map(|p| (p.id, p.address()));
-    let peers = former.chain(peers).filter(|(id, _)| *id != to);
-    let peers = peers.map(|(id, address)| member(id, address, transport.incarnation_of(id)));
+    let peers = transport.peers().into_iter().filter(|peer| peer.id != to);
+    let peers =
+        peers.map(|peer| member(peer.id, peer.address(), transport.incarnation_of(peer.id)));
+    // An entry without an address tells the applicant that its sponsor has moved.
+    let moved = transport
+        .fence
+        .read(Roster::has_moved)
+        .then(|| member(identity.broker, String::new(), None));
     AdmitReply {
         outcome: Outcome::Admitted.into(),
         reason: String::new(),
         generation,
         cluster: transport.cluster(),
-        members: peers.chain([own]).collect(),
+        members: peers.chain(moved).chain([own]).collect(),
         recoveries: transport.history.to_wire(),
     }
 }

@@ -158,11 +158,6 @@ impl Node {
         }
         match self.shared.transport.peer(broker) {
             Some(peer) => peer.last_error(),
-            None if self.shared.transport.has_moved_from(broker) => Some(
-                "its stored address is not used, because this broker has moved: unless this is a \
-                 copy, name a running member in seed.brokers"
-                    .to_owned(),
-            ),
             None => Some("its address is unknown".to_owned()),
         }
     }

@@ -136,6 +136,12 @@ impl Node {
         for (peer, address) in &transport.fence.read(|roster| roster.addresses.clone()) {
             transport.add_address(BrokerId(*peer), (AddressSource::Stored, address), &handler);
         }
+        for (peer, address) in &transport
+            .fence
+            .read(|roster| roster.former_addresses.clone())
+        {
+            transport.add_address(BrokerId(*peer), (AddressSource::Former, address), &handler);
+        }
         for (voter, address) in &admission_voters {
             transport.set_peer(BrokerId(*voter), address, &handler);
         }

@@ -25,10 +25,15 @@ impl Transport {
         (source, address): (AddressSource, &str),
         handler: &Arc<dyn Handler>,
     ) {
-        let may_be_original = source == AddressSource::Registered && self.has_moved_from(id);
-        if id == self.identity.broker || address.is_empty() || may_be_original {
+        if id == self.identity.broker || address.is_empty() {
             return;
         }
+        let source = match source {
+            AddressSource::Registered if self.fence.read(Roster::has_moved) => {
+                AddressSource::Former
+            }
+            source => source,
+        };
         let start = || Peer::start(id, (source, address), self, handler);
         let peer = self.peers.write().entry(id).or_insert_with(start).clone();
         peer.set_address(source, address);
@@ -42,12 +47,6 @@ impl Transport {
             AddressSource::Registered => roster.record_registered(id.0, address),
             _ => false,
         });
-    }
-
-    /// Whether this broker ignores the address that `peer` had before this broker moved.
-    pub fn has_moved_from(&self, peer: BrokerId) -> bool {
-        self.fence
-            .read(|roster| roster.former_addresses.contains_key(&peer.0))
     }
 
     /// Stores the roster soon, if `update` returns true.
@@ -66,7 +65,7 @@ impl Transport {
             let id = BrokerId(member.broker);
             let is_missing = match self.peer(id) {
                 Some(peer) => !peer.is_connected(),
-                None => self.has_moved_from(id),
+                None => self.fence.read(Roster::has_moved) && !self.is_unregistered(id),
             };
             if is_missing && member.address.len() <= ADDRESS_BYTES_MAX {
                 self.add_address(id, (AddressSource::Reported, &member.address), handler);

@@ -262,18 +262,12 @@ impl Transport {
     fn is_broker_certificate(&self, hosts: &Hosts) -> bool {
         let is_known = self.peers().iter().any(|peer| {
             let is_unregistered = self.unregistered.read().contains_key(&peer.id);
-            let mut addresses = peer.addresses().into_iter();
+            let former = peer.address_from(super::AddressSource::Former);
+            let former = Some(former).filter(|address| !address.is_empty());
+            let mut addresses = peer.addresses().into_iter().chain(former);
             !is_unregistered && addresses.any(|address| hosts.include(host_of(&address)))
         });
-        // A broker that has not been found since this one moved may still be on its host.
-        let former = self.fence.read(|roster| roster.former_addresses.clone());
-        let has_stayed = |(id, address): (&i32, &String)| {
-            let id = BrokerId(*id);
-            let is_missing = id != self.identity.broker && self.peer(id).is_none();
-            is_missing && !self.is_unregistered(id) && hosts.include(host_of(address))
-        };
         is_known
-            || former.iter().any(has_stayed)
             || self
                 .security
                 .joining_hosts

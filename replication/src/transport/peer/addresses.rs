@@ -17,13 +17,15 @@ pub enum AddressSource {
     Registered,
     /// The hello of another peer.
     Reported,
+    /// Stored or registered, for a broker that has moved. It is never tried, but TLS accepts its host.
+    Former,
 }
 
 #[derive(Debug, Default)]
 pub struct Addresses {
     /// The address of the last connection, unless the peer has announced a new one since.
     working: String,
-    by_source: [String; 5],
+    by_source: [String; 6],
 }
 
 impl Addresses {
@@ -51,7 +53,8 @@ impl Addresses {
     /// The different addresses, the most likely first.
     pub fn candidates(&self) -> Vec<String> {
         let mut candidates = Vec::new();
-        for address in std::iter::once(&self.working).chain(&self.by_source) {
+        let usable = &self.by_source[..AddressSource::Former as usize];
+        for address in std::iter::once(&self.working).chain(usable) {
             if !address.is_empty() && !candidates.contains(address) {
                 candidates.push(address.clone());
             }
@@ -72,6 +75,7 @@ mod tests {
             addresses.set(source, address);
         }
         addresses.set(Reported, "r");
+        addresses.set(Former, "f");
         assert_eq!(addresses.candidates(), ["c", "s", "r"]);
         addresses.set_working("r");
         addresses.set(Registered, "m");

@@ -37,6 +37,10 @@ pub(super) async fn keep_connected(
         let Some(transport) = transport.upgrade() else {
             return;
         };
+        if peer.addresses().is_empty() {
+            tokio::time::sleep(backoff.next_delay()).await;
+            continue;
+        }
         let error = match try_addresses(&peer, &transport, &handler).await {
             Ok(()) => {
                 backoff.reset();

@@ -192,7 +192,7 @@ impl Peer {
     }
 
     pub fn has_been_tried(&self) -> bool {
-        self.has_been_tried.load(Ordering::Acquire)
+        self.has_been_tried.load(Ordering::Acquire) || self.addresses().is_empty()
     }
 
     /// Why the peer rejects this process, if it works with another one that has this broker's id.
@@ -247,6 +247,11 @@ impl Peer {
     pub fn last_error(&self) -> Option<String> {
         if self.is_alive() && self.is_connected() {
             return None;
+        }
+        if self.addresses().is_empty() {
+            let reason = "its stored address is not used, because this broker has moved: unless this \
+                          is a copy, name a running member in seed.brokers";
+            return Some(reason.to_owned());
         }
         let last_error = self.last_error.lock().clone();
         if last_error.is_empty() {
