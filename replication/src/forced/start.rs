@@ -178,6 +178,7 @@ impl<'a> Survivor<'a> {
             if order.is_restored {
                 // They may be those of the original cluster.
                 roster.addresses.clear();
+                roster.former_addresses.values_mut().for_each(String::clear);
             }
             for (broker, address) in &order.addresses {
                 let has_agreed = choice

@@ -1,12 +1,14 @@
-//! Applies [the rule for a broker that has moved](crate::lineage::addresses) at the start.
+//! Decides which [stored addresses](crate::lineage::addresses) a starting broker calls.
 
 use crate::config::{MetadataMachine, NodeConfig};
 use crate::forced::closed;
 use crate::group::state_machine::decode_group_state;
-use crate::ids::METADATA_GROUP;
+use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::lineage::addresses::AddressMap;
 use crate::raft::types::{Command, Payload};
 use crate::registry::NodeShared;
+use crate::transport::{AddressSource, Handler, Transport};
+use std::sync::Arc;
 use tidelog_storage::journal::RecoveredGroup;
 
 /// Call before any connection is made, and before the metadata group is opened.
@@ -20,14 +22,14 @@ pub async fn check(shared: &NodeShared, config: &NodeConfig, machine: &mut dyn M
     }
     let stored = shared.recovered.lock().get(&METADATA_GROUP).cloned();
     let registered = registered_addresses(&stored.unwrap_or_default(), machine);
-    let seeds = config
-        .seeds
-        .iter()
-        .map(|seed| (seed.broker.0, seed.address.clone()));
-    let (me, seeds) = (config.broker.0, seeds.collect());
-    if transport
+    let me = config.broker.0;
+    let has_moved = transport
         .fence
-        .update(|roster| roster.start_at(me, address, &seeds, registered))
+        .update(|roster| roster.start_at(me, address, registered));
+    if has_moved
+        && !transport
+            .fence
+            .read(|roster| roster.trusts_former_addresses(me, &seeds_of(config)))
     {
         tracing::warn!(
             "this broker has moved to {address}, and seed.brokers names no stored address of another \
@@ -36,6 +38,33 @@ pub async fn check(shared: &NodeShared, config: &NodeConfig, machine: &mut dyn M
         );
     }
     transport.sync_fence().await;
+}
+
+/// Begins to call the seed brokers, and the peers at those stored addresses that apply.
+pub fn connect(transport: &Arc<Transport>, config: &NodeConfig, handler: &Arc<dyn Handler>) {
+    let (roster, seeds) = (transport.fence.read(Clone::clone), seeds_of(config));
+    // A reported address is called, but is not stored.
+    let former = match roster.trusts_former_addresses(config.broker.0, &seeds) {
+        true => AddressSource::Reported,
+        false => AddressSource::Former,
+    };
+    let mut missing = roster.former_addresses;
+    missing.retain(|peer, _| !roster.addresses.contains_key(peer));
+    for (source, addresses) in [
+        (AddressSource::Configured, seeds),
+        (AddressSource::Stored, roster.addresses),
+        (AddressSource::Registered, roster.voters_at_admission),
+        (former, missing),
+    ] {
+        for (peer, address) in addresses {
+            transport.add_address(BrokerId(peer), (source, &address), handler);
+        }
+    }
+}
+
+fn seeds_of(config: &NodeConfig) -> AddressMap {
+    let seeds = config.seeds.iter();
+    seeds.map(|s| (s.broker.0, s.address.clone())).collect()
 }
 
 /// Skips what cannot be decoded, because opening the metadata group reports that.

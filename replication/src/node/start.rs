@@ -32,7 +32,7 @@ use crate::registry::idle;
 use crate::registry::log_purge;
 use crate::registry::rebuild_marker::Rebuild;
 use crate::tasks::CancelOnDrop;
-use crate::transport::{AddressSource, Handler, Identity, Timing, Transport, server};
+use crate::transport::{Handler, Identity, Timing, Transport, server};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,7 +84,6 @@ impl Node {
             },
             config.tls.clone(),
         );
-        let admission_voters = roster.voters_at_admission.clone();
         restore_standing(&transport, &config, roster, is_new);
         conflicts::begin_run(&transport, &config, &journal, is_journal_lost).await?;
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
@@ -129,22 +128,7 @@ impl Node {
 
         context.timers.start(&transport.tasks);
         serving.into_iter().for_each(serve);
-        for seed in &config.seeds {
-            let address = (AddressSource::Configured, seed.address.as_str());
-            transport.add_address(seed.broker, address, &handler);
-        }
-        for (peer, address) in &transport.fence.read(|roster| roster.addresses.clone()) {
-            transport.add_address(BrokerId(*peer), (AddressSource::Stored, address), &handler);
-        }
-        for (peer, address) in &transport
-            .fence
-            .read(|roster| roster.former_addresses.clone())
-        {
-            transport.add_address(BrokerId(*peer), (AddressSource::Former, address), &handler);
-        }
-        for (voter, address) in &admission_voters {
-            transport.set_peer(BrokerId(*voter), address, &handler);
-        }
+        relocation::connect(&transport, &config, &handler);
         conflicts::start(&shared, &metadata);
         journal.start_checkpoints(shared.clone());
         let node = Arc::new(Node {

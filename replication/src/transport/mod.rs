@@ -211,7 +211,7 @@ impl Transport {
             .into_keys()
             .filter(|peer| self.is_unregistered(*peer))
         {
-            self.update_addresses(|roster| roster.addresses.remove(&peer.0).is_some());
+            self.update_addresses(|roster| roster.forget_address(peer.0));
         }
     }
 
