@@ -1,15 +1,13 @@
-//! `tidelog cluster force-recover`, after the loss of a majority.
+//! `tidelog cluster force-recover`, after the loss of a majority. Each procedure has one test here, and
+//! its variants are in `tests/simulation/src/recovery/`.
 
 mod groups;
 mod metadata;
-mod orders;
 mod partitions;
 mod readers;
 mod returning;
 mod snapshots;
-mod transactions;
 
-use std::fs;
 use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
@@ -45,24 +43,6 @@ async fn await_durable(cluster: &Cluster, id: BrokerId) -> Result<()> {
         let (_, page) = http_get(cluster.broker(id).http, "/metrics").await?;
         let is_synced = page.contains("\ntidelog_journal_queued_bytes 0\n");
         Ok(is_synced.then_some(()))
-    })
-    .await
-}
-
-async fn await_log(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<()> {
-    await_log_after(cluster, id, 0, expected).await
-}
-
-/// Ignores the first `skipped` bytes of the log, which has the output of all runs of the broker.
-async fn await_log_after(
-    cluster: &Cluster,
-    id: BrokerId,
-    skipped: usize,
-    expected: &str,
-) -> Result<()> {
-    wait::until(expected, RECOVERY_TIMEOUT, async || {
-        let logged = fs::read_to_string(&cluster.broker(id).log_path)?;
-        Ok(logged[skipped..].contains(expected).then_some(()))
     })
     .await
 }

@@ -1,9 +1,6 @@
 //! The cluster has a controller, and only some partitions have lost their majority.
 
 use anyhow::{Result, ensure};
-use tidelog_tests::batch::Batch;
-use tidelog_tests::produce::produce;
-use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
 use super::groups::{Groups, await_positions, commit_with_epoch, expect_first_offsets};
@@ -11,7 +8,7 @@ use super::{await_durable, wait_until_healed, write};
 use super::{commit, committed, create_on, entry, expect_values, force_recover};
 use crate::RECOVERY_TIMEOUT;
 use crate::corruption::{broker_log_bytes, wait_for_failed_exit};
-use crate::lost_disk::{start, status_with_controller, take_disk};
+use crate::lost_disk::take_disk;
 
 /// Five brokers. Those from 1 to 3 have the committed offsets.
 async fn start_five() -> Result<Cluster> {
@@ -71,6 +68,11 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
         behind["has_survivor"] == true && behind["end_offset"].is_null(),
         "{plan}"
     );
+    let waiting_for = plan["waiting_for"].as_str().unwrap_or_default();
+    ensure!(
+        waiting_for.ends_with("a restart on the brokers 2, 3"),
+        "{plan}"
+    );
     cluster.start_one(3)?;
     expect_values(&cluster, "first", &[3], []).await?;
 
@@ -122,102 +124,15 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     expect_values(&cluster, "kept", &[1, 2, 4], 0..11).await?;
     ensure!(write(&cluster, "gone", 21..22).await? == 9);
     ensure!(force(&cluster, "4,5", "--yes").await? == report);
-    Ok(())
-}
-
-/// A survivor that is down is never skipped, because it may have the best log.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
-async fn a_frozen_replica_stays_closed_across_a_restart_until_every_survivor_has_reported()
--> Result<()> {
-    let mut cluster = start_five().await?;
-    cluster.join(6).await?;
-    create_on(&cluster, "orders", "1,4,5,6").await?;
-    write(&cluster, "orders", 0..10).await?;
-    expect_values(&cluster, "orders", &[1], 0..10).await?;
-    cluster.broker_mut(1).kill()?;
-    write(&cluster, "orders", 10..12).await?;
-    cluster.broker_mut(6).stop().await?;
-    take_disk(&mut cluster, 4)?;
-    take_disk(&mut cluster, 5)?;
-    cluster.start_one(1)?;
-    wait::until("the plan names broker 6", RECOVERY_TIMEOUT, async || {
-        let plan = force_recover(&cluster, 1, "4,5", "--dry-run")?;
-        let waiting_for = plan["waiting_for"].as_str().unwrap_or_default();
-        Ok(waiting_for
-            .starts_with("broker 6 does not respond")
-            .then_some(()))
-    })
-    .await?;
-
-    let mut command = std::process::Command::new(tidelog_tests::cluster::binary()?);
-    command.args([
+    // With a controller, the command needs no data directory.
+    let remote = cluster.command(&[
         "cluster",
         "force-recover",
+        "--json",
         "--lost",
         "4,5",
         "--yes",
-        "--bootstrap",
-    ]);
-    let mut command = command
-        .arg(cluster.bootstrap())
-        .stdout(std::process::Stdio::null())
-        .spawn()?;
-    let begun = wait::until("the recovery has begun", RECOVERY_TIMEOUT, async || {
-        let report = force_recover(&cluster, 1, "4,5", "--dry-run")?;
-        Ok((report["state"] == "running").then_some(()))
-    });
-    let begun = begun.await;
-    // The brokers finish the recovery without the command.
-    command.kill()?;
-    command.wait()?;
-    begun?;
-    cluster.broker_mut(1).kill()?;
-    cluster.restart(1).await?;
-    let status = status_with_controller(&cluster).await?;
-    ensure!(status["recovery"][0]["check"] == "recovery", "{status}");
-    cluster.restart(6).await?;
-    let report = force(&cluster, "4,5", "--yes").await?;
-    let orders = entry(&report, "orders", 0);
-    ensure!(
-        orders["broker"] == 6 && orders["may_have_lost"] == false,
-        "{orders}"
-    );
-    write(&cluster, "orders", 12..13).await?;
-    expect_values(&cluster, "orders", &[1, 6], 0..13).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
-async fn a_sole_replica_that_was_lost_with_a_disk_is_reopened_on_the_running_broker() -> Result<()>
-{
-    let mut cluster = start(3).await?;
-    create_on(&cluster, "single", "2").await?;
-    write(&cluster, "single", 0..10).await?;
-    commit(&cluster, "billing", "single", 6).await?;
-    take_disk(&mut cluster, 2)?;
-    cluster.restart(2).await?;
-    let report = force(&cluster, "2", "--yes").await?;
-    ensure!(
-        report["partitions"]
-            .as_array()
-            .is_some_and(|all| all.len() == 1),
-        "{report}"
-    );
-    ensure!(entry(&report, "single", 0)["broker"] == 2, "{report}");
-
-    // A producer continues its sequence.
-    let batch = Batch::of(&[b"10"]).with_producer(7, 0, 10).encode();
-    let written = wait::until("the record is written", RECOVERY_TIMEOUT, async || {
-        let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
-        let result = produce(&mut wire, "single", 0, batch.clone()).await?;
-        ensure!(result.error_code == 0, "{result:?}");
-        Ok(Some(result.base_offset))
-    });
-    ensure!(written.await? == 6);
-    cluster.broker_mut(2).kill()?;
-    cluster.restart(2).await?;
-    cluster.command(&["topic", "move", "single", "--to", "1", "--wait", "60"])?;
-    ensure!(write(&cluster, "single", 11..12).await? == 7);
-    wait_until_healed(&cluster).await
+    ])?;
+    ensure!(serde_json::from_str::<serde_json::Value>(&remote)? == report);
+    Ok(())
 }

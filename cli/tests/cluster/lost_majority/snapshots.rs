@@ -197,8 +197,11 @@ async fn snapshots_from_different_moments_become_one_history_beside_their_origin
         "{single}"
     );
     ensure!(committed(&copy, "billing", "single").await? == Some(10));
+    let transaction = &report["transactions"][0];
     ensure!(
-        report["transactions"][0]["outcome"] == "aborted",
+        transaction["outcome"] == "aborted"
+            && transaction["transactional_id"] == "payer"
+            && transaction["ended_in"][0] == "pending-0",
         "{report}"
     );
     ensure!(wait_until_stable(&copy, "pending", 0).await?.values == ["0"]);
