@@ -130,3 +130,24 @@ async fn a_clone_at_other_addresses_never_calls_its_original() -> Result<()> {
     write(&cluster, TOPIC, 10..20).await?;
     expect_values(&cluster, TOPIC, &[1, 2, 3], 0..20).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn an_older_copy_is_detected_after_more_isolated_starts_than_a_timeline_has_runs()
+-> Result<()> {
+    let mut cluster = start(3).await?;
+    let mut twin = cluster.configure_twin()?;
+    cluster.broker_mut(3).stop().await?;
+    copy(&cluster.broker(3).data_dir, &twin.broker(3).data_dir)?;
+    cluster.restart(3).await?;
+    for _ in 0..35 {
+        twin.start_one(3)?;
+        await_readiness(twin.broker(3), 503, "status: registering").await?;
+        await_readiness(twin.broker(3), 503, "this broker has moved").await?;
+        twin.broker_mut(3).kill()?;
+    }
+    cluster.broker_mut(3).kill()?;
+    copy(&twin.broker(3).data_dir, &cluster.broker(3).data_dir)?;
+    cluster.start_one(3)?;
+    await_readiness(cluster.broker(3), 200, "older-copy-1").await
+}

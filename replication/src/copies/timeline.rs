@@ -42,8 +42,8 @@ pub fn begin_run(timeline: &mut Timeline, id: u64, found_end: u64) {
 }
 
 /// Lets the run `id` take the place of the last one, if that was never announced. Otherwise many refused
-/// starts would push the runs that reveal a copy out of the timeline. The end of the run before stays,
-/// because a refused start writes to the journal too.
+/// or isolated starts would push the runs that reveal a copy out of the timeline. The end of the run
+/// before stays, because such a start writes to the journal too.
 pub fn repeat_run(timeline: &mut Timeline, id: u64) -> bool {
     let refused = timeline
         .runs

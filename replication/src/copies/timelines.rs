@@ -30,6 +30,7 @@ pub struct Timelines {
     has_changed: AtomicBool,
     has_new_runs: AtomicBool,
     on_change: Notify,
+    on_claim: Notify,
     /// The journal has not been written for a while.
     is_idle: AtomicBool,
     on_write_after_idle: Notify,
@@ -277,7 +278,18 @@ impl Timelines {
             contested_since: OnceLock::new(),
         });
         state.claims.insert(peer, Arc::downgrade(&claim));
+        self.on_claim.notify_one();
         Ok(claim)
+    }
+
+    /// Whether a peer has been accepted in this run.
+    pub fn has_met_peer(&self) -> bool {
+        !self.state.lock().claims.is_empty()
+    }
+
+    /// Waits until a peer has been accepted in this run. Only one task may wait, and only once.
+    pub async fn met_peer(&self) {
+        self.on_claim.notified().await;
     }
 
     /// Ends the connections of the peers that match `is_selected`.

@@ -84,9 +84,21 @@ pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
         let transport = &shared.transport;
         let take_part = async {
             await_check(transport).await;
-            announce_run(transport).await;
-            transport.status.update(|facts| facts.is_checked = true);
-            shared.request_election_check();
+            let pass_check = || {
+                transport
+                    .status
+                    .update(|facts| facts.is_checked |= !facts.is_refused);
+                shared.request_election_check();
+            };
+            // A broker that reaches no peer serves what it can, but its run does not count yet.
+            if !transport.timelines.has_met_peer() {
+                pass_check();
+                transport.timelines.met_peer().await;
+            }
+            if !transport.status.facts().is_refused {
+                announce_run(transport).await;
+            }
+            pass_check();
             record_taking_part(transport, &metadata).await;
         };
         tokio::join!(

@@ -248,12 +248,23 @@ impl Peer {
         if self.is_alive() && self.is_connected() {
             return None;
         }
-        if self.addresses().is_empty() {
-            let reason = "its stored address is not used, because this broker has moved: unless this \
-                          is a copy, name a running member in seed.brokers";
-            return Some(reason.to_owned());
-        }
         let last_error = self.last_error.lock().clone();
+        let has = |source| !self.address_from(source).is_empty();
+        if has(AddressSource::Former)
+            && ![
+                AddressSource::Announced,
+                AddressSource::Stored,
+                AddressSource::Reported,
+            ]
+            .into_iter()
+            .any(has)
+        {
+            let separator = if last_error.is_empty() { "" } else { "; " };
+            return Some(format!(
+                "{last_error}{separator}its stored address is not used, because this broker has \
+                 moved: unless this is a copy, name a running member in seed.brokers"
+            ));
+        }
         if last_error.is_empty() {
             return Some(format!("no response from {} yet", self.address()));
         }
