@@ -201,6 +201,14 @@ impl Cluster {
         running.len() == joined && nodes.all(|node| node.metadata_leader().is_some())
     }
 
+    /// Makes every periodic task of the running brokers panic.
+    pub fn inject_panics(&self) {
+        for broker in self.running.lock().values() {
+            broker.cluster.tasks.inject_panics();
+            broker.cluster.node.tasks().inject_panics();
+        }
+    }
+
     /// Whether all brokers that have joined are ready.
     pub fn all_are_ready(&self) -> bool {
         let is_ready = |broker: &Arc<Broker>| world::unready_reasons(broker).is_empty();

@@ -111,11 +111,16 @@ impl Run<'_, Cluster> {
         let end = self.hosts.sim.elapsed() + time;
         let (store, seed) = (self.cluster.store.clone(), self.cluster.options.seed);
         let mut store_faults = store.map(|store| StoreFaults::new(store, seed));
+        let mut panic_at = (seed % 3 == 1).then(|| end - time / 2);
         while self.hosts.sim.elapsed() < end {
             faults.tick(self);
             let now = self.hosts.sim.elapsed();
             if let Some(event) = store_faults.as_mut().and_then(|faults| faults.tick(now)) {
                 self.note(&event);
+            }
+            if panic_at.take_if(|at| now >= *at).is_some() {
+                self.note("all periodic tasks panic");
+                self.cluster.inject_panics();
             }
             meanwhile(self);
             self.step()?;
