@@ -20,17 +20,6 @@ use super::{RECOVERY_TIMEOUT, verify_topic_history};
 const STEP: u64 = 300;
 const READER: ProcessId = 1;
 
-/// Waits until a started broker exits with a failure, and returns its log from byte
-/// `printed_before` on.
-pub async fn wait_for_failed_exit(broker: &mut Broker, printed_before: usize) -> Result<String> {
-    broker.wait_for_failed_exit().await?;
-    Ok(broker.log_of_all_runs()?.split_off(printed_before))
-}
-
-pub fn broker_log_bytes(broker: &Broker) -> usize {
-    fs::metadata(&broker.log_path).map_or(0, |meta| meta.len() as usize)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
 async fn a_data_dir_of_another_broker_or_cluster_is_rejected() -> Result<()> {

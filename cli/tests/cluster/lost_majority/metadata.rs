@@ -11,7 +11,6 @@ use super::{TOPIC, refusal, start_with_records, wait_until_healed, write};
 use super::{await_commit_on, await_controller, await_durable};
 use super::{commit, committed, create_on, entry, expect_values, force_recover, recover_alone};
 use crate::RECOVERY_TIMEOUT;
-use crate::corruption::broker_log_bytes;
 use crate::lost_disk::{checksums, return_disk, start_failing, take_disk};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,7 +31,6 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     let before = checksums(&data_dir)?;
     let plan = force_recover(&cluster, 1, "3,2", "--dry-run")?;
     ensure!(checksums(&data_dir)? == before);
-    let earlier_runs = broker_log_bytes(cluster.broker(1));
     let report = recover_alone(&mut cluster, 1, "2,3").await?;
     for report in [&plan, &report] {
         let (orders, pairs) = (entry(report, TOPIC, 0), entry(report, "pairs", 0));
@@ -53,11 +51,7 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     }
     for result in ["allowed", "done"] {
         let event = format!(r#""event":"change","result":"{result}","principal":"Uid:"#);
-        wait::until(&event, RECOVERY_TIMEOUT, async || {
-            let logged = fs::read_to_string(&cluster.broker(1).log_path)?;
-            Ok(logged[earlier_runs..].contains(&event).then_some(()))
-        })
-        .await?;
+        cluster.broker(1).wait_for_log(&event).await?;
     }
     ensure!(entry(&report, TOPIC, 0)["highest_committed_offset"] == 7);
     ensure!(write(&cluster, TOPIC, 20..22).await? == 10);

@@ -7,7 +7,6 @@ use super::groups::{Groups, await_positions, commit_with_epoch, expect_first_off
 use super::{await_durable, wait_until_healed, write};
 use super::{commit, committed, create_on, entry, expect_values, force_recover};
 use crate::RECOVERY_TIMEOUT;
-use crate::corruption::{broker_log_bytes, wait_for_failed_exit};
 use crate::lost_disk::take_disk;
 
 /// Five brokers. Those from 1 to 3 have the committed offsets.
@@ -113,9 +112,8 @@ async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     ensure!(committed(&cluster, "billing", "behind").await? == Some(10));
     ensure!(write(&cluster, "kept", 10..11).await? == 10);
 
-    let logged = broker_log_bytes(cluster.broker(4));
     cluster.broker(4).resume()?;
-    let logged = wait_for_failed_exit(cluster.broker_mut(4), logged).await?;
+    let logged = cluster.broker_mut(4).wait_for_failed_exit().await?;
     ensure!(logged.contains("declared this one lost"), "{logged}");
     take_disk(&mut cluster, 4)?;
     cluster.start_all().await?;
