@@ -4,8 +4,9 @@
 use anyhow::{Result, ensure};
 use std::fs;
 use std::net::TcpListener;
+use tidelog_tests::broker::http_get;
 use tidelog_tests::cluster::free_port;
-use tidelog_tests::{BrokerId, Cluster, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, read, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
 use super::copies::await_readiness;
@@ -81,8 +82,14 @@ async fn a_copy_without_the_seeds_of_its_cluster_leaves_the_original_intact() ->
     set_seeds(&twin, 3, &[])?;
     for _ in 0..2 {
         twin.start_one(3)?;
-        await_readiness(twin.broker(3), 503, "status: registering").await?;
-        await_readiness(twin.broker(3), 503, "this broker has moved").await?;
+        await_readiness(twin.broker(3), 503, "status: moved").await?;
+        let served = read::read_replica_once(twin.broker(3).kafka, "sole", 0, 1);
+        ensure!(served.await.is_err(), "the copy serves clients");
+        let (_, metrics) = http_get(twin.broker(3).http, "/metrics").await?;
+        ensure!(
+            metrics.contains("\ntidelog_raft_groups_led 0\n"),
+            "the copy leads a partition"
+        );
         twin.broker_mut(3).kill()?;
     }
 
@@ -136,18 +143,21 @@ async fn a_clone_at_other_addresses_never_calls_its_original() -> Result<()> {
 async fn an_older_copy_is_detected_after_more_isolated_starts_than_a_timeline_has_runs()
 -> Result<()> {
     let mut cluster = start(3).await?;
-    let mut twin = cluster.configure_twin()?;
+    let older = cluster.broker(3).data_dir.with_extension("older");
     cluster.broker_mut(3).stop().await?;
-    copy(&cluster.broker(3).data_dir, &twin.broker(3).data_dir)?;
+    copy(&cluster.broker(3).data_dir, &older)?;
     cluster.restart(3).await?;
-    for _ in 0..35 {
-        twin.start_one(3)?;
-        await_readiness(twin.broker(3), 503, "status: registering").await?;
-        await_readiness(twin.broker(3), 503, "this broker has moved").await?;
-        twin.broker_mut(3).kill()?;
+    for id in 1..=3 {
+        cluster.broker_mut(id).stop().await?;
     }
-    cluster.broker_mut(3).kill()?;
-    copy(&twin.broker(3).data_dir, &cluster.broker(3).data_dir)?;
+    copy(&older, &cluster.broker(3).data_dir)?;
+    for _ in 0..35 {
+        cluster.start_one(3)?;
+        await_readiness(cluster.broker(3), 503, "status: registering").await?;
+        cluster.broker_mut(3).kill()?;
+    }
+    cluster.start_one(1)?;
+    cluster.restart(2).await?;
     cluster.start_one(3)?;
     await_readiness(cluster.broker(3), 200, "older-copy-1").await
 }

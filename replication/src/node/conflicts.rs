@@ -1,7 +1,7 @@
 //! What a node does about copies of data directories ([`crate::copies`]): it lets its peers check its
 //! own directory, stores the timelines, and halts if its history is not the cluster's.
 
-use super::Node;
+use super::{Node, relocation};
 use crate::config::NodeConfig;
 use crate::copies::{self, JournalOrigin};
 use crate::error::ReplicationError;
@@ -83,6 +83,7 @@ pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
     transport.tasks.essential("directory-check", async move {
         let transport = &shared.transport;
         let take_part = async {
+            relocation::await_peer(transport, &metadata).await;
             await_check(transport).await;
             let pass_check = || {
                 transport

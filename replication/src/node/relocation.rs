@@ -2,6 +2,7 @@
 
 use crate::config::{MetadataMachine, NodeConfig};
 use crate::forced::closed;
+use crate::group::RaftGroup;
 use crate::group::state_machine::decode_group_state;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::lineage::addresses::AddressMap;
@@ -48,6 +49,11 @@ pub fn connect(transport: &Arc<Transport>, config: &NodeConfig, handler: &Arc<dy
         true => AddressSource::Reported,
         false => AddressSource::Former,
     };
+    let is_isolated =
+        roster.has_moved() && roster.addresses.is_empty() && former == AddressSource::Former;
+    transport
+        .status
+        .update(|facts| facts.is_isolated = is_isolated && !facts.is_new);
     let mut missing = roster.former_addresses;
     missing.retain(|peer, _| !roster.addresses.contains_key(peer));
     for (source, addresses) in [
@@ -60,6 +66,19 @@ pub fn connect(transport: &Arc<Transport>, config: &NodeConfig, handler: &Arc<dy
             transport.add_address(BrokerId(peer), (source, &address), handler);
         }
     }
+}
+
+/// Keeps an isolated broker from passing its check until it finds a peer, unless it is the only voter.
+/// A copy would otherwise lead its partitions without other replicas, apply their retention to the
+/// original's object store, and send its clients to the original's brokers.
+pub async fn await_peer(transport: &Transport, metadata: &RaftGroup) {
+    while transport.status.facts().is_isolated
+        && !transport.timelines.has_met_peer()
+        && !metadata.has_live_majority()
+    {
+        tokio::time::sleep_until(transport.next_tick(transport.timing.heartbeat)).await;
+    }
+    transport.status.update(|facts| facts.is_isolated = false);
 }
 
 fn seeds_of(config: &NodeConfig) -> AddressMap {

@@ -23,6 +23,8 @@ pub struct Facts {
     pub awaits_survivors: bool,
     /// The peers have rejected this start for good.
     pub is_refused: bool,
+    /// The broker has moved away from its peers, and has found none since, so it may be a copy.
+    pub is_isolated: bool,
     /// No reachable peer has objected to the directory.
     pub is_checked: bool,
     /// The directory has neither helped to form a cluster nor been admitted to one.
@@ -47,6 +49,7 @@ pub enum BrokerStatus {
     Replaced,
     AwaitingSurvivors,
     Refused,
+    Moved,
     Checking,
     Joining,
     CopyingMetadata,
@@ -86,6 +89,7 @@ impl BrokerStatus {
             _ if facts.awaits_survivors => Self::AwaitingSurvivors,
             // A broker that is rejected later needs its status to transfer its leaderships.
             _ if facts.is_refused && !facts.is_checked => Self::Refused,
+            _ if facts.is_isolated && !facts.is_checked => Self::Moved,
             _ if !facts.is_checked => Self::Checking,
             _ if facts.is_new && !facts.may_form => Self::Joining,
             _ if facts.is_rebuilding && !facts.is_registered => Self::CopyingMetadata,
@@ -104,7 +108,7 @@ impl BrokerStatus {
         match self {
             Self::OlderCopy | Self::Conflict | Self::Replaced => &[],
             Self::AwaitingSurvivors => &[UseData],
-            Self::Refused | Self::Checking => &[UseData, AcceptPeers, DescribeCluster],
+            Self::Refused | Self::Moved | Self::Checking => &[UseData, AcceptPeers, DescribeCluster],
             // Such a broker would tell its clients that their topics are gone.
             Self::Joining | Self::CopyingMetadata | Self::Restoring =>
                 &[UseData, AcceptPeers, TakePart, DescribeCluster],
@@ -130,6 +134,7 @@ impl BrokerStatus {
             Self::Replaced => "replaced",
             Self::AwaitingSurvivors => "awaiting-survivors",
             Self::Refused => "refused",
+            Self::Moved => "moved",
             Self::Checking => "checking",
             Self::Joining => "joining",
             Self::CopyingMetadata => "copying-metadata",

@@ -3,7 +3,7 @@ use super::*;
 use std::collections::BTreeSet;
 
 fn all_facts() -> impl Iterator<Item = Facts> {
-    (0..1_u32 << 12).map(|bits| {
+    (0..1_u32 << 13).map(|bits| {
         let bit = |position: u32| bits >> position & 1 == 1;
         Facts {
             is_replaced: bit(0),
@@ -18,6 +18,7 @@ fn all_facts() -> impl Iterator<Item = Facts> {
             is_registered: bit(9),
             awaits_restore: bit(10),
             is_metadata_frozen: bit(11),
+            is_isolated: bit(12),
         }
     })
 }

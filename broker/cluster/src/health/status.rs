@@ -31,6 +31,12 @@ pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<S
         AwaitingSurvivors | Restoring => {
             vec!["a forced recovery is in progress, and has not reached the partitions".to_owned()]
         }
+        Moved => vec![
+            "this broker has moved, and serves nothing until it finds a member of its cluster: unless \
+             it is a copy, name a running member in seed.brokers"
+                .to_owned(),
+        ],
+        Checking if !node.facts().is_rebuilding => vec!["the other brokers are checking the data directory".to_owned()],
         Joining if !node.met_cluster().is_empty() => vec![format!(
             "the data directory is empty, and cluster {} has not admitted it yet: {refusal}",
             printable(&node.met_cluster())
