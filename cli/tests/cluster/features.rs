@@ -167,7 +167,8 @@ async fn a_data_dir_of_a_newer_build_is_not_modified() -> Result<()> {
     cluster.broker_mut(3).stop().await?;
     let file = cluster.broker(3).data_dir.join("broker.json");
     let text = std::fs::read_to_string(&file)?;
-    let newer = text.replace(
+    // With the old checksum, the file would be corrupt instead of newer.
+    let newer = text.replace("checksum", "unknown").replace(
         &format!("\"format_version\": {NEWEST}"),
         &format!("\"format_version\": {}", NEWEST + 1),
     );

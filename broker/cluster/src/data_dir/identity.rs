@@ -63,6 +63,8 @@ pub(super) enum Defect {
     Empty,
     #[error("is corrupt ({0})")]
     Corrupt(String),
+    #[error("is corrupt (its checksum does not match)")]
+    Checksum,
     #[error("is from before the broker joined its cluster")]
     BeforeJoining,
     #[error("belongs to another data directory than peers.json")]
@@ -76,7 +78,7 @@ fn decode(bytes: &[u8]) -> Result<Contents, Defect> {
     let found: Contents =
         serde_json::from_slice(bytes).map_err(|error| Defect::Corrupt(error.to_string()))?;
     if (found.checksum.as_ref()).is_some_and(|stored| *stored != found.identity.checksum()) {
-        return Err(Defect::Corrupt("its checksum does not match".to_owned()));
+        return Err(Defect::Checksum);
     }
     if found.identity.format_version < FIRST {
         return Err(Defect::Corrupt("its format version is 0".to_owned()));
@@ -96,7 +98,9 @@ fn read_contents(file: &Path) -> Result<Result<Contents, Defect>, DataDirError> 
     };
     // The file of a newer build may have other fields, and must not be taken for a corrupt one.
     let fields: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let decoded = decode(&bytes);
     match fields["format_version"].as_u64() {
+        _ if matches!(decoded, Err(Defect::Checksum)) => Ok(decoded),
         Some(version) if version > u64::from(NEWEST) => Err(DataDirError::Unreadable {
             path: file.to_owned(),
             reason: format!(
@@ -104,7 +108,7 @@ fn read_contents(file: &Path) -> Result<Result<Contents, Defect>, DataDirError> 
                  supports {FIRST} to {NEWEST}: start this broker with the build of the other brokers"
             ),
         }),
-        _ => Ok(decode(&bytes)),
+        _ => Ok(decoded),
     }
 }
 
@@ -224,7 +228,7 @@ mod tests {
     fn member() -> (TempDir, Identity) {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity {
-            format_version: 9,
+            format_version: NEWEST,
             broker_id: BROKER.0,
             incarnation: Uuid::from_u128(7),
             cluster_id: "c".to_owned(),

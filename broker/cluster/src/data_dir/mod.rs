@@ -424,6 +424,8 @@ mod tests {
         drop(open(dir.path(), 1).expect("known"));
 
         let newer = format!("\"format_version\": {}", NEWEST + 1);
+        // With the old checksum, the file would be corrupt instead of newer.
+        let text = text.replace("checksum", "unknown");
         std::fs::write(&file, text.replace(&stored, &newer)).expect("written");
         let result = open(dir.path(), 1).map(|_| ());
         let message = result.expect_err("unsupported version").to_string();
