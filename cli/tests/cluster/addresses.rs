@@ -22,7 +22,7 @@ fn move_broker(cluster: &mut Cluster, id: BrokerId) -> Result<()> {
     Ok(())
 }
 
-fn set_seeds(cluster: &Cluster, id: BrokerId, seeds: &[BrokerId]) -> Result<()> {
+pub fn set_seeds(cluster: &Cluster, id: BrokerId, seeds: &[BrokerId]) -> Result<()> {
     let seed = |id: &BrokerId| format!("{id}@{}", cluster.broker(*id).peer);
     let seeds = Vec::from_iter(seeds.iter().map(seed)).join(",");
     cluster.broker(id).write_config(&seeds, &[])

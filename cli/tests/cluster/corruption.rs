@@ -71,14 +71,10 @@ async fn another_cluster_that_calls_a_reused_address_does_not_stop_its_broker() 
     }
     // Broker 2 of the other cluster uses the address for a while.
     other.broker_mut(2).stop().await?;
-    let own = cluster.broker(2).data_dir.clone();
-    let kept = own.with_extension("kept");
-    fs::rename(&own, &kept)?;
-    fs::rename(&other.broker(2).data_dir, &own)?;
-    cluster.restart(2).await?;
-    cluster.broker_mut(2).stop().await?;
-    fs::rename(&own, &other.broker(2).data_dir)?;
-    fs::rename(&kept, &own)?;
+    other.broker_mut(2).peer = cluster.broker(2).peer;
+    super::addresses::set_seeds(&other, 2, &[1, 2, 3])?;
+    other.restart(2).await?;
+    other.broker_mut(2).stop().await?;
 
     cluster.start_one(2)?;
     let has_both = |log: &str| log.matches("rejected a peer").count() >= 2;
