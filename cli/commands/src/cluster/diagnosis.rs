@@ -30,6 +30,9 @@ pub struct Diagnosis {
     /// The voters of the metadata quorum and its observers. Empty if they are unknown.
     pub voters: Vec<i32>,
     pub observers: Vec<i32>,
+    /// The registered brokers that are down. A voter that has lost its seat is briefly neither a voter
+    /// nor an observer.
+    pub down: Vec<i32>,
     pub unwritable: Unwritable,
     /// Rebuilds in progress, replicas that were lost for good, and brokers that cannot write.
     pub recovery: Vec<ClusterFinding>,

@@ -132,7 +132,12 @@ impl ClusterSnapshot {
             Ok(findings) => (findings, None),
             Err(error) => (Vec::new(), Some(error)),
         };
+        let mut down = Vec::new();
         let moving = if quorum_error.is_none() {
+            let described = timeout(diagnosis::REQUEST_TIMEOUT, no_retry.describe_brokers());
+            if let Ok(Ok((_, brokers))) = described.await {
+                down.extend(brokers.iter().map(|broker| broker.id));
+            }
             ongoing_reassignments(admin, None).await?
         } else {
             // A broker that is cut off from the others may still consider itself the controller.
@@ -153,6 +158,7 @@ impl ClusterSnapshot {
                 quorum_error,
                 voters,
                 observers,
+                down,
                 unwritable,
                 recovery,
             },
@@ -201,6 +207,7 @@ impl<'a> Status<'a> {
         let mut ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         ids.extend(partitions.iter().flat_map(|(_, p)| &p.replicas));
         ids.extend(diagnosis.voters.iter().chain(&diagnosis.observers));
+        ids.extend(&diagnosis.down);
         ids.sort_unstable();
         ids.dedup();
         let brokers = ids.into_iter().map(|id| {
