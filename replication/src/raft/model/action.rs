@@ -104,6 +104,10 @@ pub enum Action {
     Download(BrokerId),
     /// The leader begins or ceases to use the relay.
     SwitchRelay,
+    /// A follower begins or ceases to refuse the appends of its leader, so as to take over.
+    SwitchRefusal,
+    /// Time passes, in a world that has a clock.
+    Wait,
     NotifyCommit,
     Sync,
     /// Restarts without the writes that are not durable.

@@ -21,6 +21,9 @@ impl World {
     pub fn fingerprint(&self) -> u64 {
         let hasher = &mut DefaultHasher::new();
         self.history.hash(hasher);
+        if self.has_clock {
+            (&self.refusals, self.lease_ages()).hash(hasher);
+        }
         if let Some(copy) = &self.copy {
             (copy.broker, copy.is_relied_on).hash(hasher);
             std::mem::discriminant(&copy.stage).hash(hasher);

@@ -5,7 +5,7 @@
 //! directories. `forced` recovers from the loss of any replicas. `copies` restores older copies of
 //! directories, and `fork` checks what follows if one goes unnoticed. The files of scripts have
 //! sequences that are too long to be found by chance. `relay` lets messages overtake appends.
-//! The model has no clock: leases are checked by the random runs in `tests/`.
+//! Only `leases` has a clock, with which it looks for stale reads while a live leader is replaced.
 //!
 //! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the
 //! bounds of the exhaustive searches. `RAFT_SEED` is the seed of the first walk.
@@ -19,6 +19,7 @@ mod forced;
 mod forced_scripts;
 mod fork;
 mod invariants;
+mod leases;
 mod progress;
 mod recovery;
 mod relay;

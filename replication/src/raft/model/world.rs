@@ -59,6 +59,10 @@ pub struct World {
     pub links: Vec<Link>,
     pub history: History,
     pub now: Instant,
+    /// Time passes only with [`Action::Wait`], so [`World::check_leases`] applies.
+    pub has_clock: bool,
+    /// The leader whose appends each replica refuses.
+    pub refusals: BTreeMap<BrokerId, BrokerId>,
     /// No step will be a fault, so [`World::check_relay`] applies.
     pub is_faultless: bool,
     /// The replicas that are connected to each other.
@@ -96,6 +100,8 @@ impl World {
             links: vec![Link::default(); (setup.brokers * setup.brokers) as usize],
             history: History::new(setup.initial_voters),
             now,
+            has_clock: false,
+            refusals: BTreeMap::new(),
             is_faultless: false,
             connected: Set::first(setup.brokers),
         }
@@ -155,6 +161,8 @@ impl World {
             Action::Response(to) => !self.link(id, to).responses.is_empty(),
             Action::Download(to) => node.io.relayed.iter().any(|(peer, ..)| *peer == to),
             Action::SwitchRelay => raft.is_leader(),
+            Action::SwitchRefusal => raft.leader().is_some_and(|leader| leader != id),
+            Action::Wait => self.has_clock && id == BrokerId(1),
             Action::NotifyCommit => raft.pending_commit_notification().is_some(),
             Action::Sync => !node.is_synced(),
             Action::Crash => true,
@@ -178,8 +186,10 @@ impl World {
 
     /// Takes an enabled step, and checks the invariants.
     pub fn step(&mut self, (id, action): Step) {
-        // The model has no clock: every lease has expired by the next step.
-        self.now += 2 * LEASE;
+        // Without a clock, every lease has expired by the next step.
+        if !self.has_clock {
+            self.now += 2 * LEASE;
+        }
         match action {
             Action::Run(operation, scope) => {
                 self.connect(scope.reachable.with(id));
@@ -197,6 +207,8 @@ impl World {
             Action::Response(to) => self.deliver_response(id, to),
             Action::Download(to) => self.with(id, |node, _| node.io.release_relayed(to, 1)),
             Action::SwitchRelay => self.with(id, |node, _| node.io.has_relay ^= true),
+            Action::SwitchRefusal => self.switch_refusal(id),
+            Action::Wait => self.now += super::leases::WAIT,
             Action::NotifyCommit => self.notify_commit(id),
             Action::Sync => self.with(id, |node, now| node.sync(now, usize::MAX)),
             Action::Crash => self.restart(id, Replica::crash),
@@ -226,6 +238,9 @@ impl World {
         }
         self.end_rebuilds();
         self.check_invariants();
+        if self.has_clock {
+            self.check_leases();
+        }
         if self.is_faultless {
             self.check_relay();
         }
@@ -389,7 +404,9 @@ impl World {
             Packet::Response(..) => unreachable!("responses have their own queue"),
         };
         let sender = (from, request | epoch);
-        if !self.replica(to).recovery.phase.admits(guarded) {
+        let is_refused = self.refusals.get(&to) == Some(&from)
+            && matches!(packet, Packet::Request(_, Request::Append { .. }));
+        if is_refused || !self.replica(to).recovery.phase.admits(guarded) {
             return self.respond(to, sender, Response::Rejected("guarded"));
         }
         match packet {
