@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 const UNSUPPORTED_VERSION: i16 = 35;
 /// A handle; clones share the connection.
@@ -84,7 +84,7 @@ impl Drop for Inner {
 
 impl Connection {
     /// Connects to `address` (`host:port`), negotiates API versions and authenticates, all within
-    /// the connect timeout. Fetching an OAuth token does not count against it.
+    /// the connect timeout. Fetching an OAuth token and resolving the host do not count against it.
     pub(crate) async fn open(address: &str, config: &ClientConfig) -> Result<Connection> {
         let address: Arc<str> = address.into();
         let fail = |reason: String| Error::Connection {
@@ -113,7 +113,7 @@ impl Connection {
             }
             Ok(connection)
         };
-        match timeout(config.connect_timeout, opening).await {
+        match tidelog_resolver::timeout(config.connect_timeout, opening).await {
             Ok(opened) => opened,
             Err(_) => Err(fail(Error::no_answer_within(config.connect_timeout))),
         }

@@ -31,7 +31,8 @@ impl Connected {
         if let Some(connector) = &config.connector {
             return connector.connect(address).await.map(Connected::Other);
         }
-        let stream = TcpStream::connect(address).await?;
+        let addresses = tidelog_resolver::resolve(address).await?;
+        let stream = TcpStream::connect(&addresses[..]).await?;
         stream.set_nodelay(true)?;
         Ok(Connected::Tcp(stream))
     }

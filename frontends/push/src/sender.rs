@@ -6,24 +6,18 @@ use crate::pool::{Connection, Pool};
 use crate::targets::Targets;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-use parking_lot::Mutex;
-use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use tidelog_http_client::{Stream, TlsClient, TrustRoots, Url, retry_after, with_cause};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::sync::OnceCell;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
 const URL_BYTES_MAX: usize = 2048;
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// How long the sender waits for an address while the host has another one.
 const FALLBACK_DELAY: Duration = Duration::from_secs(3);
-
-/// The addresses of a host, or why it has none.
-type Lookup = OnceCell<Result<Vec<SocketAddr>, String>>;
 
 /// Calls allowed receivers. Clones share their connections.
 #[derive(Clone)]
@@ -36,8 +30,6 @@ struct Shared {
     targets: Targets,
     tls: TlsClient,
     pool: Pool,
-    /// Concurrent attempts share a lookup, so that a name whose server hangs blocks few threads.
-    lookups: Mutex<HashMap<(String, u16), Weak<Lookup>>>,
 }
 
 impl Sender {
@@ -47,7 +39,6 @@ impl Sender {
             targets,
             tls: TlsClient::new(trust_roots),
             pool: Pool::default(),
-            lookups: Mutex::default(),
         });
         Sender {
             shared,
@@ -133,7 +124,8 @@ impl Sender {
         let url = self.listed(&request.url)?;
         let request = request.to_http(&url)?;
         let failed = |reason| PushError::Connection(format!("{}: {reason}", url.authority()));
-        let addresses = self.resolve(&url).await.map_err(failed)?;
+        let addresses = tidelog_resolver::resolve_host(url.host(), url.port()).await;
+        let addresses = addresses.map_err(|error| failed(error.to_string()))?;
         if !self.shared.targets.allows_addresses(&addresses) {
             return Err(PushError::ForbiddenAddress(url.host().to_owned()));
         }
@@ -148,24 +140,6 @@ impl Sender {
         let mut connection = connection.map_err(|error| failed(error.to_string()))?;
         let response = connection.requests.send_request(request).await;
         Ok((connection, response.map_err(|e| failed(with_cause(&e)))?))
-    }
-
-    async fn resolve(&self, url: &Url) -> Result<Vec<SocketAddr>, String> {
-        let lookup = {
-            let mut lookups = self.shared.lookups.lock();
-            lookups.retain(|_, lookup| lookup.strong_count() > 0);
-            let slot = lookups
-                .entry((url.host().to_owned(), url.port()))
-                .or_default();
-            let lookup = slot.upgrade().unwrap_or_default();
-            *slot = Arc::downgrade(&lookup);
-            lookup
-        };
-        let resolve = || async {
-            let found = lookup_host((url.host(), url.port())).await;
-            found.map(Iterator::collect).map_err(|e| e.to_string())
-        };
-        lookup.get_or_init(resolve).await.clone()
     }
 
     async fn connect(&self, url: &Url, checked: &[SocketAddr]) -> io::Result<Connection> {

@@ -10,12 +10,14 @@
 #![warn(missing_docs)]
 
 mod connection;
+mod names;
 mod proxy;
 mod tls;
 mod url;
 
 pub use connection::{Stream, TlsClient, connect};
 pub use hyper::Method;
+pub use names::tcp_connector;
 pub use tls::TrustRoots;
 pub use url::Url;
 
@@ -205,7 +207,7 @@ impl Fetcher {
                 }
             }
         };
-        let response = tokio::time::timeout(self.timeout, in_flight).await;
+        let response = tidelog_resolver::timeout(self.timeout, in_flight).await;
         response.unwrap_or_else(|_| {
             Err(FetchError::Timeout {
                 url: first.to_string(),

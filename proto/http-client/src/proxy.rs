@@ -1,11 +1,10 @@
 //! Opens connections, directly or through the HTTP proxy that the environment names.
 
 use crate::url::Url;
-use crate::with_cause;
+use crate::{tcp_connector, with_cause};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use hyper::http::uri::Scheme;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::TcpStream;
@@ -47,7 +46,9 @@ impl Route<'_> {
     /// Opens the connection on which the TLS handshake or the request is sent.
     pub async fn connect(&self) -> Result<TcpStream, String> {
         let Some(proxy) = &self.proxy else {
-            let stream = TcpStream::connect((self.url.host(), self.url.port())).await;
+            let addresses = tidelog_resolver::resolve_host(self.url.host(), self.url.port()).await;
+            let addresses = addresses.map_err(|error| error.to_string())?;
+            let stream = TcpStream::connect(&addresses[..]).await;
             return stream.map_err(|error| error.to_string());
         };
         let stream = self.connect_through(proxy).await;
@@ -56,14 +57,14 @@ impl Route<'_> {
 
     async fn connect_through(&self, proxy: &Intercept) -> Result<TcpStream, String> {
         if !self.url.is_encrypted() {
-            let stream = HttpConnector::new().oneshot(proxy.uri().clone()).await;
+            let stream = tcp_connector().oneshot(proxy.uri().clone()).await;
             return Ok(stream.map_err(|error| with_cause(&error))?.into_inner());
         }
         let mut headers = HeaderMap::from_iter([(header::USER_AGENT, crate::USER_AGENT)]);
         if let Some(credentials) = proxy.basic_auth() {
             headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
-        let tunnel = Tunnel::new(proxy.uri().clone(), HttpConnector::new()).with_headers(headers);
+        let tunnel = Tunnel::new(proxy.uri().clone(), tcp_connector()).with_headers(headers);
         let stream = tunnel.oneshot(self.url.uri().clone()).await;
         Ok(stream.map_err(|error| with_cause(&error))?.into_inner())
     }

@@ -73,7 +73,7 @@ impl tower::Service<Uri> for Connector {
     fn call(&mut self, server: Uri) -> Self::Future {
         let (connector, connect) = (self.clone(), self.timeouts.connect);
         Box::pin(async move {
-            let reason = match tokio::time::timeout(connect, connector.open(&server)).await {
+            let reason = match tidelog_resolver::timeout(connect, connector.open(&server)).await {
                 Ok(Ok(stream)) => return Ok(TokioIo::new(stream)),
                 Ok(Err(reason)) => reason,
                 Err(_) => format!("no response within {connect:?}"),

@@ -5,11 +5,10 @@ use crate::config::{PROXY, ProxyUrl};
 use hyper::header::{self, HeaderValue};
 use hyper::http::uri::Scheme;
 use hyper::{HeaderMap, Uri};
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::Matcher;
 use std::fmt;
-use tidelog_http_client::{Stream, TlsClient, TrustRoots, USER_AGENT, with_cause};
+use tidelog_http_client::{Stream, TlsClient, TrustRoots, USER_AGENT, tcp_connector, with_cause};
 use tower::ServiceExt as _;
 
 pub struct Proxy {
@@ -60,7 +59,7 @@ impl Proxy {
 
     pub async fn connect(&self, server: &Uri) -> Result<Box<dyn Stream>, String> {
         let failed = |reason: String| format!("proxy {}: {reason}", origin_of(&self.uri));
-        let mut connector = HttpConnector::new();
+        let mut connector = tcp_connector();
         connector.set_nodelay(true);
         if self.forwards_to(server) {
             let stream = connector.oneshot(self.uri.clone()).await;
