@@ -11,6 +11,7 @@
 //! | `raft` | the Raft core of partitions, which only decides and does no I/O |
 //! | `copies` | detects that a broker runs on a copy of its data directory |
 //! | `lineage` | decides which data directories may work together |
+//! | `connectivity` | derives from the brokers' reports which are up, fit to lead, or to blame for a fault of the network |
 //! | `transport` | the connections to each peer, shared by all groups |
 //! | [`journal_volume`] | checks, moves and gives up a journal outside the data directory |
 //! | `catch_up` | copies records from another replica after a snapshot |
@@ -24,6 +25,7 @@
 
 mod catch_up;
 mod config;
+mod connectivity;
 mod copies;
 pub mod error;
 mod file_lock;
@@ -53,6 +55,7 @@ mod waiters;
 pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use config::{MetadataMachine, NodeConfig, PeerAddress};
+pub use connectivity::{NetworkFault, PathState};
 pub use copies::has_intact_timelines;
 pub use error::{ProposeError, ReplicationError};
 pub use file_lock::FileLock;
@@ -76,5 +79,5 @@ pub use tidelog_storage::ids::GroupId;
 pub use transport::relay::{RelayConfig, RelayMetrics, RelayStore};
 pub use transport::throttle::Throttle as RateLimiter;
 pub use transport::{Admission, Application, RpcHandler};
-pub use transport::{PeerKeys, PeerTls};
+pub use transport::{PeerKeys, PeerMetrics, PeerTls};
 pub use waiters::Waiters;

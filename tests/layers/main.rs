@@ -29,7 +29,7 @@ const BROKER: &[(&str, Option<&str>)] = &[
 ];
 const REPLICATION: &str = "
     ids error tasks host file_lock open_files slices waiters remote_reader state_files status raft copies lineage
-    transport journal_volume config catch_up group partition registry leadership rebuild forced node";
+    connectivity transport journal_volume config catch_up group partition registry leadership rebuild forced node";
 
 /// The folders whose crates the crates of each folder may depend on. The first match applies.
 const CRATES: &[(&str, &[&str])] = &[

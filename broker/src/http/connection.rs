@@ -98,9 +98,7 @@ impl Port {
                 );
                 continue;
             };
-            if let Err(error) = stream.close_when_unresponsive() {
-                tracing::debug!("http.listener: cannot enable TCP keepalive: {error}");
-            }
+            stream.close_when_unresponsive();
             let (tls, routes, stop) = (self.tls.clone(), routes.clone(), stop.clone());
             let activity = slot.activity();
             // No body is read before the client has authenticated, so it needs no part of its own.

@@ -1,6 +1,6 @@
 //! gRPC over this crate's connections.
 
-use crate::{Activity, Slot, Stream};
+use crate::{Activity, Slot, Stream, Watched};
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use std::io::{self, IoSlice};
@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 
-impl Stream {
+impl Watched<Stream> {
     /// Creates a gRPC channel on this connection. The channel does not reconnect when the
     /// connection ends, and ignores the socket options of `endpoint`.
     ///

@@ -7,7 +7,8 @@
 //! in the broker simulation (`tests/simulation`).
 //!
 //! [`tls`] opens encrypted connections. A
-//! [`ConnectionLimiter`] bounds the number of a port's connections and their idle time.
+//! [`ConnectionLimiter`] bounds the number of a port's connections and their idle time. A
+//! [`Watched`] stream and a [`SocketHandle`] show whether a connection works.
 //!
 //! Access control and protocols belong to higher layers. The client (`client/`) does not use this
 //! crate: it has its own connections, which its users can replace.
@@ -18,13 +19,19 @@ mod grpc;
 mod limiter;
 mod network;
 mod simulated;
+mod socket;
 mod stream;
+mod tcp_info;
 pub mod tls;
 mod vectored;
+mod watched;
 
 pub use grpc::LimitedStream;
 pub use limiter::{Activity, Busy, ConnectionLimiter, Slot, Suspended};
 pub use network::{Listener, Network};
 pub use simulated::{SimulatedListener, SimulatedNetwork, SimulatedStream};
+pub use socket::SocketHandle;
 pub use stream::{ReadHalf, Stream, WriteHalf};
+pub use tcp_info::TcpCounters;
 pub use vectored::SendBuffer;
+pub use watched::Watched;

@@ -6,8 +6,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream, lookup_host};
-use tokio::time::timeout;
+use tidelog_resolver::{Completion, Resolver};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
 
 /// The real or simulated network.
 #[derive(Clone)]
@@ -36,15 +37,33 @@ impl Network {
         })
     }
 
-    /// Connects to `HOST:PORT`, with a timeout of `limit` for each of the host's addresses.
+    /// Connects to `HOST:PORT`, with a timeout of `limit` for each of the host's addresses. Resolving
+    /// the host does not count against it.
     ///
     /// # Errors
     /// Fails if the host cannot be resolved or reached. With several addresses, returns the last
     /// error.
-    pub async fn connect(&self, address: &str, limit: Duration) -> io::Result<Stream> {
+    pub async fn connect(
+        &self,
+        address: &str,
+        resolver: &Resolver,
+        limit: Duration,
+    ) -> io::Result<Stream> {
         match self {
-            Network::System => connect_tcp(address, limit).await.map(Stream::Tcp),
+            Network::System => {
+                let socket = connect_tcp(resolver.resolve(address).await?, limit).await?;
+                Ok(Stream::of_socket(socket))
+            }
             Network::Simulated(network) => {
+                if let Some(delay) = network.lookup_delay() {
+                    let look_up = |completion: Completion| {
+                        tokio::spawn(async move {
+                            sleep(delay).await;
+                            completion.complete(Ok(Vec::new()));
+                        });
+                    };
+                    resolver.resolve_with(address, look_up).await?;
+                }
                 let connected = timeout(limit, network.connect(address.to_owned()));
                 connected.await?.map(Stream::Simulated)
             }
@@ -52,14 +71,11 @@ impl Network {
     }
 }
 
-async fn connect_tcp(address: &str, limit: Duration) -> io::Result<TcpStream> {
+async fn connect_tcp(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<TcpStream> {
     let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-    for address in lookup_host(address).await? {
+    for address in addresses {
         match timeout(limit, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
+            Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last_error = error,
             Err(_) => last_error = io::ErrorKind::TimedOut.into(),
         }
@@ -82,8 +98,7 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                let _ = stream.set_nodelay(true);
-                Ok((Stream::Tcp(stream), peer))
+                Ok((Stream::of_socket(stream), peer))
             }
             Listener::Simulated(listener) => {
                 let (stream, peer) = listener.accept().await?;
@@ -144,19 +159,21 @@ mod tests {
     #[tokio::test]
     async fn connecting_to_an_unresponsive_host_times_out() {
         let network = Network::Simulated(Arc::new(Silent));
-        let connected = network.connect("broker-1:9094", Duration::from_millis(5));
+        let resolver = Resolver::new(Duration::ZERO);
+        let connected = network.connect("broker-1:9094", &resolver, Duration::from_millis(5));
         let error = connected.await.err().expect("the connection times out");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]
-    async fn connections_inherit_the_sizes_of_the_buffers() -> io::Result<()> {
+    async fn connections_are_supervised_and_inherit_the_sizes_of_the_buffers() -> io::Result<()> {
         let listener = Network::System.bind("127.0.0.1:0").await?;
         listener.set_buffer_sizes(Some(20_000), Some(30_000))?;
         let _client = TcpStream::connect(("127.0.0.1", listener.port().expect("a port"))).await?;
         let (Stream::Tcp(socket), _) = listener.accept().await? else {
             panic!("not TCP")
         };
+        assert!(sockopt::socket_keepalive(&socket)?);
         // Linux doubles the sizes for its own bookkeeping.
         assert_eq!(sockopt::socket_send_buffer_size(&socket)?, 40_000);
         assert_eq!(sockopt::socket_recv_buffer_size(&socket)?, 60_000);

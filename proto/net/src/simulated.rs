@@ -1,8 +1,10 @@
 //! The traits that a simulation implements to replace the real network.
 
+use crate::TcpCounters;
 use futures_util::future::BoxFuture;
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The network as one simulated host sees it.
@@ -11,6 +13,10 @@ pub trait SimulatedNetwork: Send + Sync {
     fn bind(&self, address: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedListener>>>;
     /// Connects to `HOST:PORT`.
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedStream>>>;
+    /// How long it takes to resolve a name; `None` if it takes no time.
+    fn lookup_delay(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// Accepts connections of a simulated network.
@@ -23,4 +29,8 @@ pub trait SimulatedListener: Send + Sync {
 pub trait SimulatedStream: AsyncRead + AsyncWrite + Send + Unpin {
     /// Waits for the first byte without consuming it. Returns `None` at the end of the stream.
     fn peek(&mut self) -> BoxFuture<'_, io::Result<Option<u8>>>;
+    /// Returns a function that reads the current counters of this connection.
+    fn counters(&self) -> Box<dyn Fn() -> TcpCounters + Send + Sync> {
+        Box::new(TcpCounters::default)
+    }
 }

@@ -15,8 +15,8 @@ use tokio_rustls::TlsStream;
 /// Maximum wait for socket buffer space when sending the TLS `close_notify`.
 const CLOSE_NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// See [`Stream::close_when_unresponsive`].
-const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(60);
+/// The kernel closes a connection whose other side has been silent for this long.
+pub(crate) const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(60);
 
 /// A TLS stream over another stream, with a read-ahead buffer.
 type Encrypted = TlsStream<BufReader<Stream>>;
@@ -43,6 +43,32 @@ pub enum WriteHalf {
 }
 
 impl Stream {
+    /// Makes the kernel close an idle connection a minute after the other side has vanished.
+    pub(crate) fn of_socket(socket: TcpStream) -> Stream {
+        let configure = || -> io::Result<()> {
+            socket.set_nodelay(true)?;
+            sockopt::set_socket_keepalive(&socket, true)?;
+            sockopt::set_tcp_keepidle(&socket, UNRESPONSIVE_AFTER / 2)?;
+            sockopt::set_tcp_keepintvl(&socket, UNRESPONSIVE_AFTER / 6)?;
+            Ok(sockopt::set_tcp_keepcnt(&socket, 3)?)
+        };
+        if let Err(error) = configure() {
+            tracing::debug!("cannot enable TCP keepalive: {error}");
+        }
+        Stream::Tcp(socket)
+    }
+
+    /// Makes the kernel also close a TCP connection whose other side has accepted no data for a minute,
+    /// even if it responds. Call it before a TLS handshake.
+    pub fn close_when_unresponsive(&self) {
+        if let Stream::Tcp(socket) = self
+            && let Err(error) =
+                sockopt::set_tcp_user_timeout(socket, UNRESPONSIVE_AFTER.as_millis() as u32)
+        {
+            tracing::debug!("cannot set the TCP user timeout: {error}");
+        }
+    }
+
     pub fn into_split(self) -> (ReadHalf, WriteHalf) {
         match self {
             Stream::Tcp(stream) => {
@@ -58,21 +84,6 @@ impl Stream {
                 (ReadHalf::Tls(from), WriteHalf::Tls(to))
             }
         }
-    }
-
-    /// Makes the kernel close a TCP connection when the other side has vanished, or has accepted no
-    /// data, for a minute. Call it before a TLS handshake.
-    ///
-    /// # Errors
-    /// Fails if the system does not support the socket options.
-    pub fn close_when_unresponsive(&self) -> io::Result<()> {
-        if let Stream::Tcp(socket) = self {
-            sockopt::set_socket_keepalive(socket, true)?;
-            sockopt::set_tcp_keepidle(socket, UNRESPONSIVE_AFTER / 2)?;
-            sockopt::set_tcp_keepintvl(socket, UNRESPONSIVE_AFTER / 6)?;
-            sockopt::set_tcp_user_timeout(socket, UNRESPONSIVE_AFTER.as_millis() as u32)?;
-        }
-        Ok(())
     }
 
     /// Waits for the first byte without consuming it. Returns `None` at the end of the stream.

@@ -18,7 +18,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -88,6 +88,12 @@ pub mod message {
         PreloadReply(super::PreloadReply),
         #[prost(message, tag = "33")]
         Relayed(super::Relayed),
+        #[prost(message, tag = "34")]
+        Probe(super::Probe),
+        #[prost(message, tag = "35")]
+        Receipt(super::Receipt),
+        #[prost(message, tag = "36")]
+        Paths(super::Paths),
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
@@ -336,6 +342,77 @@ pub struct Heartbeat {
     pub disk_total_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub disk_free_bytes: u64,
+}
+/// Asks for a `Receipt` on the same connection. The builds of metadata.version 10 and later respond.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Probe {
+    /// Shows whether full-sized packets arrive. The receipt repeats it.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub padding: ::prost::bytes::Bytes,
+}
+/// After the first `Probe`, the receiver also sends one each second while bytes arrive.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Receipt {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub padding: ::prost::bytes::Bytes,
+}
+/// The peers that the sender can replicate to. It is sent on each new connection, and after each change.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Paths {
+    #[prost(message, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<Path>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Path {
+    #[prost(int32, tag = "1")]
+    pub peer: i32,
+    #[prost(enumeration = "path::State", tag = "2")]
+    pub state: i32,
+}
+/// Nested message and enum types in `Path`.
+pub mod path {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Good = 0,
+        Doubtful = 1,
+        Lossy = 2,
+        Tunnelled = 3,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Good => "GOOD",
+                Self::Doubtful => "DOUBTFUL",
+                Self::Lossy => "LOSSY",
+                Self::Tunnelled => "TUNNELLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "GOOD" => Some(Self::Good),
+                "DOUBTFUL" => Some(Self::Doubtful),
+                "LOSSY" => Some(Self::Lossy),
+                "TUNNELLED" => Some(Self::Tunnelled),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Vote {

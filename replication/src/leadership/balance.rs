@@ -1,13 +1,14 @@
 //! Leader balancing: moves leadership back to preferred replicas, and off brokers that are in
-//! maintenance or cannot write.
+//! maintenance, cannot write or have a faulty network.
 
+use crate::connectivity::Fitness;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
+use crate::registry::NodeShared;
 use crate::registry::disks::WriteFault;
-use crate::registry::{Fitness, NodeShared};
 use crate::tasks;
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
@@ -17,30 +18,33 @@ use tokio::time::{Instant, sleep_until};
 const BALANCE_INTERVAL: Duration = Duration::from_millis(1000);
 /// If a leader transfer has not completed within this time, any live replica becomes the target.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(900);
+/// The transfers of one round. A fault does not leave the time to spread them out.
 const TRANSFERS_MAX: usize = 50;
-/// A broker whose disk has become full keeps its leaderships for this long. The disks of replicas often
-/// fill up together, and a new leader serves no reads until it has applied the last records. After this
-/// time, a follower has either applied them or reported that it is full too.
-const FULL_DISK_DELAY: Duration = Duration::from_millis(1500);
+const URGENT_TRANSFERS_MAX: usize = 1_000;
+/// A broker that cannot write keeps its leaderships for this long. The disks of replicas often fill up or
+/// hang together, and a new leader serves no reads until it has applied the last records. After this time,
+/// a follower has either applied them or reported the same fault.
+const WRITE_FAULT_DELAY: Duration = Duration::from_millis(1500);
 /// Delay before a follower asks for the commit index. The leader normally sends it sooner.
 const COMMIT_REQUEST_DELAY: Duration = Duration::from_secs(5);
 /// Timeout for the leader to confirm its leadership.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Transfers leadership to preferred replicas that have caught up (if
-/// `rebalance` is set) and off this broker while it is in maintenance or cannot write, retries
+/// `rebalance` is set) and off this broker while another replica is fitter, retries
 /// stalled transfers, and refreshes the commit index of lagging followers.
 ///
-/// Leadership moves back only after the set of live, writable brokers has been stable for `rebalance`:
+/// Leadership moves back only after the brokers and their paths have been stable for `rebalance`:
 /// consumer groups move with their coordinators, and should not move again before they have
 /// settled.
 pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
     let mut live_brokers: HashSet<BrokerId> = HashSet::new();
     let mut stable_since = Instant::now();
+    let mut was_affected = BTreeSet::new();
     let mut was_stable = false;
     let mut lagging = HashMap::new();
     let mut idle_rounds = 0;
-    let mut full_since = None;
+    let mut unwritable_since = None;
     let mut maintenance = shared.maintenance.subscribe();
     let me = shared.transport.identity.broker;
     loop {
@@ -50,20 +54,23 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
             () = shared.disks.fault_changed.notified() => true,
         };
         let now = Instant::now();
-        let is_draining = shared.fitness(me) < Fitness::Fit;
-        let is_full = shared.disks.of(me).fault == Some(WriteFault::DiskFull);
-        full_since = is_full.then(|| full_since.unwrap_or(now));
-        let awaits_disk_reports = full_since.is_some_and(|since| now - since < FULL_DISK_DELAY);
+        let affected = shared.transport.connectivity().affected().clone();
+        let can_write = |broker| shared.disks.of(broker).fault.is_none();
+        let may_be_unfit =
+            !can_write(me) || affected.contains(&me) || maintenance.borrow().contains(&me);
+        unwritable_since = (!can_write(me)).then(|| unwritable_since.unwrap_or(now));
+        let awaits_disk_reports =
+            unwritable_since.is_some_and(|since| now - since < WRITE_FAULT_DELAY);
         // Keep checking while draining: a transfer may have to wait for a follower to catch up.
-        let mut changed = is_draining || fitness_changed;
+        let mut changed = may_be_unfit || fitness_changed;
         let alive = shared
             .transport
             .peers()
             .into_iter()
-            .filter(|peer| peer.is_alive() && shared.fitness(peer.id) > Fitness::CannotWrite);
+            .filter(|peer| peer.is_alive() && can_write(peer.id));
         let alive: HashSet<BrokerId> = alive.map(|peer| peer.id).collect();
-        if alive != live_brokers {
-            live_brokers = alive;
+        if alive != live_brokers || affected != was_affected {
+            (live_brokers, was_affected) = (alive, affected);
             stable_since = now;
             changed = true;
         }
@@ -95,18 +102,21 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
                 Some((_, since)) if now.duration_since(since) < TRANSFER_TIMEOUT => None,
                 Some(_) => best_transferee(&shared, &group),
                 None if awaits_disk_reports => None,
-                None if is_draining => fitter_transferee(&shared, &group),
+                None if may_be_unfit && shared.fitness(me, &group) < Fitness::Fit => {
+                    fitter_transferee(&shared, &group)
+                }
                 None => group.replicas().first().copied().filter(|preferred| {
                     stable
                         && *preferred != me
-                        && shared.fitness(*preferred) == Fitness::Fit
+                        && shared.fitness(*preferred, &group) == Fitness::Fit
                         && shared.transport.is_available(*preferred)
                         && group.is_ready_leader()
                         && group.is_voter(*preferred)
                         && is_caught_up(&group, *preferred)
                 }),
             };
-            if transfers < TRANSFERS_MAX
+            let is_urgent = || shared.fitness(me, &group) <= Fitness::Impaired;
+            if (transfers < TRANSFERS_MAX || transfers < URGENT_TRANSFERS_MAX && is_urgent())
                 && let Some(transferee) = transferee
             {
                 transfers += 1;
@@ -147,20 +157,23 @@ fn fitter_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerId>
                 false => shared.transport.is_alive(r),
             }
     };
-    if !group.is_ready_leader() || !group.inspect(|raft| raft.members().majority(can_vote)) {
+    // A leader whose disk hangs may never apply its first entry.
+    let is_settled =
+        group.is_ready_leader() || shared.disks.of(me).fault == Some(WriteFault::SyncsHang);
+    if !is_settled || !group.inspect(|raft| raft.members().majority(can_vote)) {
         return None;
     }
     let members = group.members();
     let is_eligible = |r: &BrokerId| {
         *r != me
             && members.is_voter(*r)
-            && shared.fitness(*r) > shared.fitness(me)
+            && shared.fitness(*r, group) > shared.fitness(me, group)
             && shared.transport.is_available(*r)
             && is_caught_up(group, *r)
     };
     let replicas = group.replicas();
     let eligible = replicas.iter().copied().filter(is_eligible);
-    eligible.min_by_key(|r| Reverse(shared.fitness(*r)))
+    eligible.min_by_key(|r| Reverse(shared.fitness(*r, group)))
 }
 
 /// Of the fittest live voters, the one with the longest log.
@@ -173,7 +186,12 @@ pub fn best_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerI
         .copied()
         .filter(|r| *r != shared.transport.identity.broker && shared.transport.is_available(*r))
         .filter(|r| members.is_voter(*r))
-        .max_by_key(|r| (shared.fitness(*r), matched.get(r).copied().unwrap_or(0)))
+        .max_by_key(|r| {
+            (
+                shared.fitness(*r, group),
+                matched.get(r).copied().unwrap_or(0),
+            )
+        })
 }
 
 /// A follower learns the commit index from the leader's next message, or from a delayed

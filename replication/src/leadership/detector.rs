@@ -16,7 +16,7 @@ const IDLE_JOURNAL_MS: u64 = 1_000;
 /// The builds that support this `metadata.version` know the write faults of their peers.
 const FIRST_VERSION_WITH_WRITE_FAULTS: u32 = 9;
 
-/// Sends heartbeats and marks unresponsive peers as suspected.
+/// Sends heartbeats, supervises the peers and their connections, and shares the result.
 pub async fn heartbeats(shared: Arc<NodeShared>) {
     let timing = shared.transport.timing;
     // This process may have been suspended or starved of CPU. That time must not count against its
@@ -25,10 +25,16 @@ pub async fn heartbeats(shared: Arc<NodeShared>) {
     let mut last_ms = shared.transport.now_ms();
     let timelines = &shared.transport.timelines;
     let (mut journal_end, mut written_ms) = (0, last_ms);
+    let mut next_tick = shared.transport.next_tick(timing.heartbeat);
     loop {
         let is_tick = tokio::select! {
-            () = sleep_until(shared.transport.next_tick(timing.heartbeat)) => true,
+            biased;
+            () = sleep_until(next_tick) => true,
             () = timelines.written_after_idle() => false,
+            () = shared.transport.paths.lost_peer.notified() => {
+                refresh_connectivity(&shared);
+                continue;
+            }
         };
         if !is_tick {
             send_heartbeats(&shared).await;
@@ -38,17 +44,56 @@ pub async fn heartbeats(shared: Arc<NodeShared>) {
         let now_ms = shared.transport.now_ms();
         let counted = Duration::from_millis(now_ms - last_ms).min(counted_max);
         send_heartbeats(&shared).await;
-        for peer in shared.transport.peers() {
-            if peer.check_liveness(last_ms, counted, timing.suspicion) {
-                tracing::warn!("broker {} is not responding: suspected dead", peer.id);
-                shared.peer_suspected(peer.id);
-            }
-        }
+        check_peers(&shared, counted);
+        refresh_connectivity(&shared);
         last_ms = now_ms;
+        next_tick = shared.transport.next_tick(timing.heartbeat);
         if std::mem::replace(&mut journal_end, timelines.journal_end()) != journal_end {
             written_ms = now_ms;
         } else if now_ms - written_ms >= IDLE_JOURNAL_MS {
             timelines.set_idle();
+        }
+    }
+}
+
+/// `counted` is the time since the last check during which this process was running.
+fn check_peers(shared: &NodeShared, counted: Duration) {
+    let (peers, suspicion) = (shared.transport.peers(), shared.transport.timing.suspicion);
+    for peer in &peers {
+        if peer.check_liveness(counted, suspicion) {
+            let symptom = match peer.is_heard() {
+                true => "is connected in only one direction",
+                false => "is not responding",
+            };
+            tracing::warn!("broker {} {symptom}: suspected dead", peer.id);
+            shared.peer_suspected(peer.id);
+        }
+        if let Some(kind) = peer.check_connections(counted, suspicion) {
+            tracing::warn!(
+                "the {kind} connection to broker {} has stalled, and is replaced",
+                peer.id
+            );
+            // The fault may be at this broker.
+            peers.iter().for_each(|other| other.verify_path());
+        }
+    }
+}
+
+fn refresh_connectivity(shared: &NodeShared) {
+    let reached = || {
+        let all = shared.transport.connectivity();
+        Vec::from_iter(
+            all.reports()
+                .get(&shared.transport.identity.broker)
+                .into_iter()
+                .flat_map(|own| own.keys().copied()),
+        )
+    };
+    let before = reached();
+    if shared.transport.refresh_connectivity() {
+        shared.request_election_check();
+        if reached() != before {
+            shared.leaders.in_sync_checks.add_all();
         }
     }
 }
@@ -72,12 +117,14 @@ pub async fn send_heartbeats(shared: &NodeShared) {
     }
 }
 
-/// Whether the leader known to this replica is alive and still leads the group.
+/// Whether the leader known to this replica is alive and still leads the group, and is not being
+/// [replaced](super::takeover).
 pub fn is_leader_alive(shared: &NodeShared, group: &RaftGroup) -> bool {
     let (leader, epoch) = group.leader();
     leader.is_some_and(|leader| {
         leader == shared.transport.identity.broker
             || shared.transport.is_alive(leader)
                 && shared.leaders.still_leads(leader, group.id, epoch)
+                && !shared.is_replacing(group.id, leader)
     })
 }

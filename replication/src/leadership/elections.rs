@@ -1,11 +1,12 @@
 //! Starts elections in groups whose leader is dead or unknown.
 
 use super::detector::is_leader_alive;
+use crate::connectivity::Fitness;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::ids::METADATA_GROUP;
 use crate::raft::Raft;
-use crate::registry::{Fitness, NodeShared};
+use crate::registry::NodeShared;
 use crate::status::BrokerAction;
 use crate::tasks;
 use std::cmp::Reverse;
@@ -42,6 +43,9 @@ const ELECTIONS_MAX: usize = 512;
 /// If the preferred leader is dead and has not bootstrapped a group within this time, the next live
 /// replica does. If the preferred leader is alive, the others wait much longer.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
+/// For this long, a replica that has lost its leader defers to the voters that still reach it. A tunnel
+/// usually connects the two much sooner.
+const DEFERENCE_MAX: Duration = Duration::from_secs(30);
 
 struct Leaderless {
     since: Instant,
@@ -144,7 +148,7 @@ async fn scan(
             let began = state.bootstrapped_at.unwrap_or(state.since);
             // The first initial voter may be unable to, if it is rebuilding after journal
             // corruption.
-            let slot = rank_among(shared, &group.initial_voters_by_preference());
+            let slot = rank_among(shared, &group, &group.initial_voters_by_preference());
             if now.duration_since(began) >= BOOTSTRAP_DELAY * (1 + 3 * slot) {
                 state.bootstrapped_at = Some(now);
                 group.bootstrap();
@@ -154,7 +158,10 @@ async fn scan(
         }
         let is_over = state.election.as_ref().is_none_or(|e| e.is_finished());
         // Without a live majority the election cannot succeed, and would only delay other groups.
-        if is_over && group.has_live_majority() {
+        if is_over
+            && group.has_live_majority()
+            && (now - state.since >= DEFERENCE_MAX || !is_led_beyond_reach(shared, &group))
+        {
             let start_at = campaign_time(
                 state.since,
                 group.inspect(|raft| raft.campaign_blocked_until()),
@@ -167,6 +174,32 @@ async fn scan(
     }
     *leaderless = still_leaderless;
     all_led
+}
+
+/// Whether the leader has a majority although this broker does not reach it. An idle group has no lease
+/// that would protect such a leader from an election.
+fn is_led_beyond_reach(shared: &NodeShared, group: &RaftGroup) -> bool {
+    let transport = &shared.transport;
+    let is_lost =
+        |leader: &BrokerId| !transport.is_alive(*leader) && !shared.is_replacing(group.id, *leader);
+    let Some(leader) = group.leader().0.filter(is_lost) else {
+        return false;
+    };
+    let all = transport.connectivity();
+    let reaches = |voter| {
+        // The report of a peer that has just connected may not have arrived.
+        transport
+            .peer(voter)
+            .is_some_and(|peer| peer.is_alive() && peer.reports_paths())
+            && all
+                .reports()
+                .get(&voter)
+                .is_none_or(|report| report.contains_key(&leader))
+    };
+    group.inspect(|raft| {
+        raft.members()
+            .majority(|voter| voter == leader || reaches(voter))
+    })
 }
 
 /// When a replica of this `rank` campaigns in a group that it has seen leaderless `since`. Under
@@ -231,13 +264,13 @@ async fn until(group: &RaftGroup, condition: impl Fn() -> bool) {
 
 /// This broker's position among the group's live replicas.
 fn rank(shared: &NodeShared, group: &RaftGroup) -> u32 {
-    rank_among(shared, &group.replicas())
+    rank_among(shared, group, &group.replicas())
 }
 
-fn rank_among(shared: &NodeShared, replicas: &[BrokerId]) -> u32 {
+fn rank_among(shared: &NodeShared, group: &RaftGroup, replicas: &[BrokerId]) -> u32 {
     let alive = |id| shared.transport.is_alive(id);
     let me = shared.transport.identity.broker;
-    rank_of(replicas, me, alive, |id| shared.fitness(id))
+    rank_of(replicas, me, alive, |id| shared.fitness(id, group))
 }
 
 /// The position of `me` among the live `replicas`, with the fittest first.

@@ -184,6 +184,9 @@ fn dispatch_to_group(
         ));
     }
     match body {
+        Body::Append(_) if shared.is_replacing(group.id, from) => {
+            to.reject("this replica is electing a leader that can commit");
+        }
         Body::Append(append)
             if !append.entries.is_empty() && group.id != METADATA_GROUP && group.log.is_full() =>
         {

@@ -1,10 +1,10 @@
 //! Transfers leadership to a given replica on request.
 
 use crate::boxed;
+use crate::connectivity::Fitness;
 use crate::ids::BrokerId;
 use crate::leadership::balance;
 use crate::node::Node;
-use crate::registry::Fitness;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub enum LeaderTransferError {
     #[error("this broker does not lead the group")]
     NotLeader,
-    /// The target's broker is dead, is shutting down or cannot write, or the target did not catch up
+    /// The target's broker is dead, is shutting down or is unfit, or the target did not catch up
     /// in time.
     #[error("the replica is not alive, or has not caught up")]
     NotAvailable,
@@ -49,7 +49,7 @@ impl Node {
                 return Ok(());
             }
             let is_usable =
-                shared.transport.is_available(to) && shared.fitness(to) > Fitness::CannotWrite;
+                shared.transport.is_available(to) && shared.fitness(to, &group) > Fitness::Impaired;
             if !group.replicas().contains(&to) || !is_usable {
                 return Err(LeaderTransferError::NotAvailable);
             }

@@ -11,7 +11,8 @@
 //! `incoming` handles messages from peers, and `rpc` carries the broker's own requests.
 //! `membership` changes a group's replicas, `leader_transfer` transfers its leadership, and
 //! `confirm` confirms leadership. `metadata_group` runs group 0. `status`, `in_sync`, `quorum` and
-//! `metrics` report on the broker. `relay` sets up the replication through remote storage.
+//! `metrics` report on the broker, and `network` on its peers.
+//! `relay` sets up the replication through remote storage.
 
 pub mod admission;
 mod confirm;
@@ -26,6 +27,7 @@ pub mod leader_transfer;
 pub mod membership;
 pub mod metadata_group;
 mod metrics;
+mod network;
 pub mod quorum;
 mod recovery;
 mod relay;
@@ -116,50 +118,18 @@ impl Node {
         self.shared.partitions()
     }
 
-    /// The announced leader of any group in the cluster; `None` if unknown or if the leader's
-    /// broker is suspected dead.
+    /// The announced leader of any group in the cluster; `None` if it is unknown, or if neither
+    /// this broker nor a peer reaches it.
     pub fn leader_of(&self, group: GroupId) -> Option<LeaderInfo> {
         self.shared
             .leaders
             .get(group)
-            .filter(|info| self.shared.transport.is_alive(info.leader))
+            .filter(|info| self.shared.transport.is_up(info.leader))
     }
 
     /// A receiver that is notified whenever any group's leader changes.
     pub fn watch_leaders(&self) -> watch::Receiver<u64> {
         self.shared.leaders.watch()
-    }
-
-    /// Whether the broker's peer port refuses connections, so that its process must be gone.
-    pub fn is_refusing(&self, broker: BrokerId) -> bool {
-        let peers = self.shared.transport.peers();
-        (peers.iter()).any(|peer| peer.id == broker && peer.is_refusing())
-    }
-
-    /// The live brokers, including this one, sorted by id.
-    pub fn alive_brokers(&self) -> Vec<BrokerId> {
-        let mut alive: Vec<BrokerId> = self
-            .shared
-            .transport
-            .peers()
-            .iter()
-            .filter(|p| p.is_alive())
-            .map(|p| p.id)
-            .chain([self.config.broker])
-            .collect();
-        alive.sort_unstable();
-        alive
-    }
-
-    /// A human-readable reason why `broker` is unreachable; `None` if it is reachable.
-    pub fn peer_error(&self, broker: BrokerId) -> Option<String> {
-        if broker == self.config.broker {
-            return None;
-        }
-        match self.shared.transport.peer(broker) {
-            Some(peer) => peer.last_error(),
-            None => Some("its address is unknown".to_owned()),
-        }
     }
 
     /// Sets the id of the cluster that this broker's data belongs to.

@@ -24,7 +24,7 @@ use crate::group::speculative_writes::SpeculativeWrites;
 use crate::group::workers::Workers;
 use crate::host::Host;
 use crate::ids::BrokerId;
-use crate::leadership::{balance, detector, elections};
+use crate::leadership::{balance, detector, elections, takeover};
 use crate::lineage::roster::Roster;
 use crate::rebuild;
 use crate::registry::NodeShared;
@@ -162,6 +162,7 @@ impl Node {
         );
         tasks.periodic("heartbeats", shared, detector::heartbeats);
         tasks.periodic("elections", shared, elections::elections);
+        tasks.periodic("leader-takeover", shared, takeover::run);
         tasks.periodic("in-sync-replicas", shared, in_sync::report_changes);
         tasks.periodic("log-purge", shared, log_purge::run_purger);
         let rebalance_after = config.rebalance_after_ms.map(Duration::from_millis);

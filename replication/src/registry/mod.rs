@@ -12,6 +12,7 @@ pub(crate) mod load;
 pub mod log_purge;
 pub(crate) mod rebuild_marker;
 
+use crate::connectivity::{Condition, Fitness};
 use crate::group::RaftGroup;
 use crate::group::leaders::LeaderTable;
 use crate::group::log_bytes::LogBytes;
@@ -22,6 +23,7 @@ use crate::ids::BrokerId;
 use crate::partition::Partition;
 use crate::transport::RpcHandler;
 use crate::transport::Transport;
+use arc_swap::ArcSwap;
 use disks::Disks;
 use load::JournalLoad;
 use parking_lot::{Mutex, RwLock};
@@ -35,15 +37,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 type LogAndMachine = (Arc<GroupLog>, Arc<GroupMachine>);
-
-/// How suitable a broker is as a leader, in ascending order. A broker leads a group only if no more
-/// suitable one can.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fitness {
-    CannotWrite,
-    InMaintenance,
-    Fit,
-}
 
 /// State shared by a node's tasks and its message handler.
 pub struct NodeShared {
@@ -68,6 +61,8 @@ pub struct NodeShared {
     /// Leader transfers in progress, with their epoch and start time. Raft accepts no more writes
     /// in that epoch.
     pub transfers: Mutex<HashMap<GroupId, (i32, Instant)>>,
+    /// The leaders that the local replicas are taking over from.
+    pub replaced_leaders: ArcSwap<BTreeMap<GroupId, BrokerId>>,
     /// Brokers that the metadata marks as in maintenance.
     pub maintenance: watch::Sender<BTreeSet<BrokerId>>,
     pub disks: Disks,
@@ -101,6 +96,7 @@ impl NodeShared {
             election_check_requested: AtomicBool::new(true),
             stopping: AtomicBool::new(false),
             transfers: Mutex::default(),
+            replaced_leaders: ArcSwap::default(),
             maintenance: watch::Sender::default(),
             disks: Disks::default(),
             rebuild,
@@ -138,6 +134,7 @@ impl NodeShared {
 
     pub fn peer_suspected(&self, peer: BrokerId) {
         tracing::debug!("starting elections for Raft groups led by broker {peer}");
+        self.transport.paths.lost_peer.notify_one();
         self.leaders.in_sync_checks.add_all();
         self.request_election_check();
     }
@@ -152,15 +149,25 @@ impl NodeShared {
         self.election_check_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// How suitable `broker` is as a leader.
-    pub fn fitness(&self, broker: BrokerId) -> Fitness {
-        if self.disks.of(broker).fault.is_some() {
-            Fitness::CannotWrite
-        } else if self.maintenance.borrow().contains(&broker) {
-            Fitness::InMaintenance
-        } else {
-            Fitness::Fit
-        }
+    /// How suitable `broker` is as the leader of `group`. Takes the group's lock.
+    pub fn fitness(&self, broker: BrokerId, group: &RaftGroup) -> Fitness {
+        let condition = Condition {
+            has_write_fault: self.disks.of(broker).fault.is_some(),
+            is_in_maintenance: self.maintenance.borrow().contains(&broker),
+        };
+        let connectivity = self.transport.connectivity();
+        let voters = match connectivity.affected().contains(&broker) {
+            true => group.inspect(|raft| {
+                Vec::from_iter(raft.members().configs.last().into_iter().flatten().copied())
+            }),
+            false => Vec::new(),
+        };
+        connectivity.fitness(broker, condition, &voters)
+    }
+
+    /// Whether the local replica of `group` refuses the appends of `leader`, so as to elect another.
+    pub fn is_replacing(&self, group: GroupId, leader: BrokerId) -> bool {
+        self.replaced_leaders.load().get(&group) == Some(&leader)
     }
 
     pub fn is_stopping(&self) -> bool {

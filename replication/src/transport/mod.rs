@@ -12,6 +12,9 @@
 //! rejects this broker. A new data directory takes part in a [`formation`], or asks for its admission
 //! with a [`single_request`]. `discovery` learns and stores where the peers are.
 //!
+//! `probes` supervise each connection. The brokers share the state of their `paths`, and a `tunnel`
+//! bypasses a broken one.
+//!
 //! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
 //! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
 //! interface through which the broker serves RPCs.
@@ -25,7 +28,9 @@ mod handshake;
 mod hello;
 pub mod interruptions;
 mod outbox;
+mod paths;
 mod peer;
+mod probes;
 mod rejections;
 pub mod relay;
 mod reply;
@@ -34,10 +39,11 @@ pub mod server;
 pub mod single_request;
 pub mod throttle;
 mod tls;
+mod tunnel;
 
 pub use handshake::replaced_message;
 pub use hello::incarnation_from_wire;
-pub use peer::{AddressSource, Peer, RequestError};
+pub use peer::{AddressSource, Peer, PeerMetrics, RequestError};
 use rejections::Rejections;
 pub use reply::ReplyTo;
 pub use rpc::{Admission, Application, RpcHandler};
@@ -64,6 +70,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 use throttle::Throttle;
 use tidelog_proto_peer::peer::message::Body;
+use tidelog_resolver::Resolver;
 use tokio::time::Instant;
 
 /// Version of the peer protocol that this build uses.
@@ -143,6 +150,8 @@ pub struct Transport {
     /// Set if the broker has remote storage.
     pub relay: std::sync::OnceLock<Arc<relay::Relay>>,
     pub in_other_racks: ArcSwap<BTreeSet<BrokerId>>,
+    pub paths: paths::Paths,
+    resolver: Resolver,
     pub leases: BrokerLeases,
     pub interruptions: Interruptions,
     pub bytes_in: AtomicU64,
@@ -179,6 +188,9 @@ impl Transport {
             host,
             started: Instant::now(),
             started_at,
+            paths: paths::Paths::default(),
+            // The handshake shows who is at an address, however old that is.
+            resolver: Resolver::new(Duration::MAX),
             throttle: Throttle::default(),
             remote_reader: std::sync::OnceLock::new(),
             relay: std::sync::OnceLock::new(),
@@ -285,14 +297,7 @@ impl Transport {
         self.started.elapsed().as_millis() as u64
     }
 
-    /// Records that a message arrived from `id`.
-    pub(crate) fn record_contact(&self, id: BrokerId) {
-        if let Some(peer) = self.peers.read().get(&id) {
-            peer.record_contact(self.now_ms());
-        }
-    }
-
-    /// Whether `id` is this broker, or a peer heard from within the suspicion timeout.
+    /// Whether `id` is this broker, or a peer whose connections work in both directions.
     pub fn is_alive(&self, id: BrokerId) -> bool {
         id == self.identity.broker || self.peers.read().get(&id).is_some_and(|p| p.is_alive())
     }

@@ -4,9 +4,11 @@
 use super::direct::SharedWriter;
 use super::hello::HelloRejection;
 use super::outbox::Outbox;
+use super::probes::{Receipts, notice};
 use super::relay::Preloads;
 use super::{
     AddressSource, Application, Handler, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk,
+    tunnel,
 };
 use crate::error::ReplicationError;
 use crate::host::Host;
@@ -21,7 +23,9 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_net::{Activity, Busy, ConnectionLimiter, LimitedStream, Listener, Slot, Stream};
+use tidelog_net::{
+    Activity, Busy, ConnectionLimiter, LimitedStream, Listener, Slot, Stream, Watched,
+};
 use tidelog_proto_peer::peer::peer_server::{Peer as PeerService, PeerServer};
 use tidelog_proto_peer::peer::refused::Kind;
 use tidelog_proto_peer::peer::{Admit, Envelope, Hello, Message, Refused, message::Body};
@@ -38,7 +42,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(15);
 /// The port accepts this many connections, plus [`CONNECTIONS_PER_PEER`] for each known broker.
 const CONNECTIONS_BASE: usize = 128;
-/// A broker uses two. The others are for connections that it has replaced but that are still open.
+/// A broker uses two. The others are for its tunnels, and for connections that it has replaced but that
+/// are still open.
 const CONNECTIONS_PER_PEER: usize = 8;
 /// Calls on one gRPC connection. A broker makes one.
 const STREAMS_MAX: u32 = 4;
@@ -125,17 +130,15 @@ async fn accept(
 }
 
 impl Service {
-    /// Routes a connection to gRPC or the bulk protocol, by its first byte.
+    /// Routes a connection to gRPC, the bulk protocol or a tunnel, by its first byte.
     async fn route(
-        self,
+        mut self,
         stream: Stream,
         from: SocketAddr,
         mut slot: Slot,
         grpc: mpsc::Sender<io::Result<LimitedStream>>,
     ) {
-        if let Err(error) = stream.close_when_unresponsive() {
-            tracing::debug!("peer listener: cannot enable TCP keepalive: {error}");
-        }
+        stream.close_when_unresponsive();
         let opened = tokio::select! {
             biased;
             opened = self.transport.open(stream, from) => opened,
@@ -144,15 +147,24 @@ impl Service {
         let Some((first, stream)) = opened else {
             return;
         };
-        if first != bulk::MAGIC[0] {
-            let _ = grpc.send(Ok(LimitedStream::new(stream, slot))).await;
-            return;
-        }
         let activity = slot.activity();
-        tokio::select! {
-            biased;
-            () = self.serve_bulk(stream, activity) => {}
-            () = slot.expired() => {}
+        if first == bulk::MAGIC[0] {
+            tokio::select! {
+                biased;
+                () = self.serve_bulk(stream, activity) => {}
+                () = slot.expired() => {}
+            }
+        } else if first == tunnel::MAGIC[0] {
+            tokio::select! {
+                biased;
+                ended = self.transport.serve_tunnel(stream, activity) => {
+                    tracing::debug!("the tunnel from {from} has ended: {ended:?}");
+                }
+                _ = self.stop.wait_for(|stopped| *stopped) => {}
+                () = slot.expired() => {}
+            }
+        } else {
+            let _ = grpc.send(Ok(LimitedStream::new(stream, slot))).await;
         }
     }
 
@@ -160,6 +172,7 @@ impl Service {
         Session {
             transport: self.transport.clone(),
             handler: self.handler.clone(),
+            receipts: Receipts::new(&outbox),
             outbox,
             from: None,
             activity,
@@ -172,7 +185,10 @@ impl Service {
     /// Serves one bulk connection until it ends.
     async fn serve_bulk(mut self, stream: Stream, activity: Activity) {
         let (from, to) = stream.into_split();
-        let mut from = bulk::buffered(from);
+        let outbox = Outbox::of(&self.transport.timelines);
+        let mut session = self.session(outbox.clone(), activity);
+        let receipts = session.receipts.clone();
+        let mut from = bulk::buffered(Watched::new(from, move || receipts.on_bytes()));
         let mut magic = [0; bulk::MAGIC.len()];
         if from.read_exact(&mut magic).await.is_err() || magic != *bulk::MAGIC {
             tracing::warn!(
@@ -180,8 +196,6 @@ impl Service {
             );
             return;
         }
-        let outbox = Outbox::of(&self.transport.timelines);
-        let mut session = self.session(outbox.clone(), activity);
         // The set aborts the task, which owns half of the socket, also if this future is dropped.
         let mut replies = JoinSet::new();
         {
@@ -212,6 +226,8 @@ impl Service {
                     }
                 }
                 Ok(None) => break,
+                // A broker resets the connections that it gives up.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset => break,
                 Err(error) => {
                     tracing::warn!("peer listener: {error}");
                     break;
@@ -258,6 +274,7 @@ struct Session {
     busy: Option<Busy>,
     has_sent_single_request: bool,
     preloads: Preloads,
+    receipts: Arc<Receipts>,
 }
 
 impl Session {
@@ -278,6 +295,7 @@ impl Session {
                 self.outbox.finish();
                 return;
             }
+            self.receipts.on_bytes();
         }
         self.outbox.close();
     }
@@ -300,7 +318,15 @@ impl Session {
         let Some(_held) = pass.hold() else {
             return false;
         };
-        self.transport.record_contact(*from);
+        if let Some(peer) = self.transport.peer(*from) {
+            peer.liveness.record_contact();
+            let is_probe = |message: &Message| matches!(message.body, Some(Body::Probe(_)));
+            if !messages.as_slice().iter().all(is_probe) {
+                peer.liveness.record_request();
+            } else if !follows_handshake {
+                peer.retry_now();
+            }
+        }
         if follows_handshake {
             let timelines = &self.transport.timelines;
             timelines.observe(&pass.claim, envelope.journal_end);
@@ -311,6 +337,8 @@ impl Session {
             let Some(body) = message.body else { continue };
             let to = ReplyTo::new(&self.outbox, message.group, message.request);
             match body {
+                Body::Probe(probe) => self.receipts.on_probe(probe),
+                Body::Paths(paths) => self.transport.receive_report(*from, &paths),
                 Body::Preload(request) => {
                     self.preloads.begin(self.transport.relay.get(), request, to)
                 }
@@ -416,10 +444,6 @@ impl Session {
     }
 
     fn reply(&self, body: Body) {
-        self.outbox.push(Message {
-            group: 0,
-            request: 0,
-            body: Some(body),
-        });
+        self.outbox.push(notice(body));
     }
 }

@@ -68,7 +68,7 @@ impl Transport {
         body: Body,
         limit: Duration,
     ) -> Result<Body, String> {
-        let reply = tokio::time::timeout(limit, self.exchange(address, body)).await;
+        let reply = tidelog_resolver::timeout(limit, self.exchange(address, body)).await;
         match reply.map_err(|_| format!("{address} did not respond in time"))? {
             Ok(Some(Body::Refused(refused))) => Err(refused.reason),
             Ok(Some(reply)) => Ok(reply),

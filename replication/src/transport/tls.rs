@@ -10,7 +10,7 @@
 //! connection close.
 
 use super::Transport;
-use super::peer::{CONNECT_TIMEOUT, HELLO_RESPONSE_TIMEOUT};
+use super::peer::HELLO_RESPONSE_TIMEOUT;
 use crate::ids::BrokerId;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashSet;
@@ -126,8 +126,40 @@ impl Transport {
     /// # Errors
     /// Those of [`tidelog_net::Network::connect`], and handshake failures.
     pub(super) async fn connect(&self, address: &str) -> io::Result<Stream> {
-        let network = self.host.network();
-        let stream = network.connect(address, CONNECT_TIMEOUT).await?;
+        self.connect_within(address, self.connect_timeout_max())
+            .await
+    }
+
+    /// Like [`Transport::connect`], with a `limit` for TCP's handshake.
+    pub(super) async fn connect_within(
+        &self,
+        address: &str,
+        limit: Duration,
+    ) -> io::Result<Stream> {
+        self.secure(self.connect_plain(address, limit).await?, address)
+            .await
+    }
+
+    /// A peer whose round trip takes longer could not stay alive anyway.
+    pub(super) fn connect_timeout_max(&self) -> Duration {
+        self.timing
+            .suspicion
+            .clamp(Duration::from_secs(1), HELLO_RESPONSE_TIMEOUT)
+    }
+
+    pub(super) async fn connect_plain(&self, address: &str, limit: Duration) -> io::Result<Stream> {
+        let stream = self
+            .host
+            .network()
+            .connect(address, &self.resolver, limit)
+            .await?;
+        // An older build does not respond to probes.
+        stream.close_when_unresponsive();
+        Ok(stream)
+    }
+
+    /// Performs the TLS handshake with the broker at `address`, if this broker connects with TLS.
+    pub(super) async fn secure(&self, stream: Stream, address: &str) -> io::Result<Stream> {
         let Some(tls) = self
             .security
             .tls

@@ -1,4 +1,5 @@
 //! Counts on the controller how long each broker has been unreachable, which decides when it is dead.
+//! A broker that any peer of the controller reaches is not unreachable.
 //!
 //! Only observed time counts, so neither an outage of the whole cluster nor a wrong clock declares a
 //! broker dead. The counts are stored in the metadata in steps, where the next controller finds them.

@@ -131,10 +131,11 @@ async fn accept<S, C>(
         ..*terms
     };
     let has_handshake = tls.is_some() || listener.sasl.is_some();
-    let start = |(stream, peer, admitted): (_, SocketAddr, _), account: Account| {
+    let start = |(stream, peer, admitted): (Stream, SocketAddr, _), account: Account| {
         let (tls, optional_tls, listener) = (tls.clone(), optional_tls.clone(), listener.clone());
         let (serve, mut stop) = (serve.clone(), closed.clone());
         tasks::spawn(async move {
+            let supervision = stream.close_when_vanished();
             let mut _tls_memory = None;
             let opened = match (tls, optional_tls) {
                 (None, None) => Some((stream, Principal::anonymous())),
@@ -163,7 +164,11 @@ async fn accept<S, C>(
                     account,
                     ..Session::new(principal, peer, listener)
                 };
-                serve(stream, session, stop).await;
+                tokio::select! {
+                    biased;
+                    () = serve(stream, session, stop) => {}
+                    never = supervision => match never {},
+                }
             } else if let Some(reason) = account.close_reason() {
                 log_close(&account, (peer, &listener.name), &reason.to_string());
             }

@@ -63,6 +63,6 @@ impl Transport {
         let announced = own_timeline(hello).map_or(&[][..], std::slice::from_ref);
         let peer = self.peer(BrokerId(hello.broker));
         !copies::are_compatible(&self.timelines.all(), announced)
-            || peer.is_some_and(|peer| peer.connected_since().is_some())
+            || peer.is_some_and(|peer| peer.is_connected() && peer.is_heard())
     }
 }

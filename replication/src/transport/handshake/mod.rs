@@ -124,7 +124,7 @@ impl Transport {
     /// Gives the peer's id to the process that has sent `hello`, unless another one holds it.
     fn claim_id(&self, hello: &Hello) -> Result<Arc<Claim>, HelloRejection> {
         let process = (BrokerId(hello.broker), hello.address.as_str());
-        let is_alive = self.is_alive(process.0);
+        let is_alive = self.peer(process.0).is_some_and(|peer| peer.is_heard());
         let claim = self.timelines.claim(process, own_timeline(hello), is_alive);
         // A halt revokes only the claims that exist.
         if let Some(reason) = self.halt_reason() {
@@ -224,7 +224,7 @@ impl Transport {
         let own = self.history.to_wire();
         let recoveries = hello.into_iter().flat_map(|hello| &hello.recoveries);
         let unknown = recoveries.filter(|recovery| !own.contains(recovery));
-        let has_peers = self.peers().iter().any(|peer| peer.is_alive());
+        let has_peers = self.peers().iter().any(|peer| peer.is_heard());
         unknown
             .filter_map(MetadataRecovery::from_wire)
             .any(|recovery| recovery.is_restored || has_peers)

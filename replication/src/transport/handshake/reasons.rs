@@ -63,7 +63,7 @@ impl Transport {
     /// A further clause if another process with the sender's id is connected, and otherwise nothing.
     fn other_process(&self, hello: &Hello) -> String {
         let peer = self.peer(BrokerId(hello.broker));
-        let running = peer.filter(|peer| peer.connected_since().is_some());
+        let running = peer.filter(|peer| peer.is_connected() && peer.is_heard());
         match running.map(|peer| peer.address()) {
             Some(other) if other != hello.address => {
                 format!(", and {}", two_processes(hello, &other))

@@ -1,38 +1,46 @@
 //! The outgoing connections to one peer: their queues and pending requests, and the peer's liveness.
 //!
-//! `connect` maintains the connections, and tries the peer's `addresses` for that.
+//! `connect` chooses among the peer's `addresses` and tunnels, `open` opens the connections, and `serve`
+//! carries their messages. `supervision` checks each of them, and the peer's `liveness`.
 
 mod addresses;
 mod connect;
+mod liveness;
+mod open;
+mod serve;
+mod supervision;
 
 pub use addresses::AddressSource;
+pub use supervision::PeerMetrics;
 
 use super::outbox::Outbox;
+use super::probes::notice;
 use super::{Handler, Transport};
+use crate::connectivity::{LossHistory, PathState};
 use crate::ids::BrokerId;
 use crate::lineage::fence::Pass;
 use crate::raft::SendResult;
 use crate::tasks;
 use addresses::Addresses;
+use liveness::Liveness;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
+use supervision::Channel;
 use tidelog_proto_peer::peer::{self as wire, Message, message::Body};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
-/// Connect timeout. It is short because a new attempt notices a recovered network sooner.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a broker that accepted the connection may take to send its hello. It may be overloaded.
 pub const HELLO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats use the bulk connection once it has been idle for this long. Otherwise they could be
 /// delayed behind batches on a slow link.
 const BULK_IDLE_TIME: Duration = Duration::from_secs(10);
-/// Even then, one in this many heartbeats uses gRPC, so that no middlebox drops that connection as
-/// idle.
-const GRPC_EVERY: u64 = 32;
+/// The builds that support this `metadata.version` respond to probes, report their paths, and open
+/// tunnels.
+const FIRST_VERSION_WITH_PATHS: u32 = 10;
 /// Larger RPCs use the bulk connection, where they do not delay heartbeats.
 const SMALL_CALL_BYTES_MAX: usize = 64 << 10;
 
@@ -53,48 +61,36 @@ pub enum RequestError {
     Unexpected(BrokerId),
 }
 
+/// Both connections to a peer. Dropping this closes them, and fails their pending requests.
 struct Connection {
-    outbox: Arc<Outbox>,
+    /// The gRPC stream.
+    control: Channel,
     /// For requests and replies that carry batches.
-    bulk: Arc<Outbox>,
+    bulk: Channel,
+    /// The broker through which the connections are tunnelled.
+    via: Option<BrokerId>,
     opened: Instant,
     bulk_used: Instant,
-    /// Heartbeats sent since `bulk` became idle.
-    idle_heartbeats: u64,
+    /// The time since the losses were sampled.
+    unsampled: Duration,
     pending: HashMap<u64, oneshot::Sender<Body>>,
     pass: Pass,
+    /// Dropping it wakes the task that serves the connections.
+    _open: oneshot::Sender<()>,
 }
 
 impl Connection {
-    fn new(outbox: Arc<Outbox>, bulk: Arc<Outbox>, pass: Pass) -> Connection {
-        Connection {
-            pass,
-            outbox,
-            bulk,
-            opened: Instant::now(),
-            bulk_used: Instant::now(),
-            idle_heartbeats: 0,
-            pending: HashMap::new(),
-        }
-    }
-
     fn use_bulk(&mut self) -> &Arc<Outbox> {
         self.bulk_used = Instant::now();
-        self.idle_heartbeats = 0;
-        &self.bulk
+        &self.bulk.outbox
     }
 
     /// The connection for the next heartbeat. A gRPC message costs several times as much as a bulk
     /// frame, and heartbeats are most of the traffic between idle brokers.
-    fn for_heartbeat(&mut self) -> &Outbox {
-        if self.bulk_used.elapsed() < BULK_IDLE_TIME {
-            return &self.outbox;
-        }
-        self.idle_heartbeats += 1;
-        if self.idle_heartbeats.is_multiple_of(GRPC_EVERY) {
-            &self.outbox
-        } else {
-            &self.bulk
+    fn for_heartbeat(&self) -> &Outbox {
+        match self.bulk_used.elapsed() < BULK_IDLE_TIME {
+            true => &self.control.outbox,
+            false => &self.bulk.outbox,
         }
     }
 }
@@ -114,11 +110,12 @@ pub struct Peer {
     /// Why the last stream ended or failed to open.
     last_error: Mutex<String>,
     next_request: AtomicU64,
-    last_contact_ms: AtomicU64,
-    /// How long the peer has been unresponsive, counting only time in which this process was
-    /// running.
-    unresponsive_ms: AtomicU64,
-    alive: AtomicBool,
+    pub(super) liveness: Liveness,
+    losses: Mutex<LossHistory>,
+    /// The current or last connections go through a third broker.
+    is_tunnelled: AtomicBool,
+    connections: AtomicU64,
+    stalls: AtomicU64,
     /// The last attempt to connect was refused, so the peer's process is gone.
     is_refusing: AtomicBool,
     /// The peer has announced that it is shutting down.
@@ -126,7 +123,7 @@ pub struct Peer {
     closed: AtomicBool,
     /// Newest `metadata.version` that the peer supports, from its last hello; 0 before the first.
     metadata_version: AtomicU32,
-    /// Interrupts the current stream, or the backoff before the next attempt.
+    /// Interrupts the backoff before the next attempt.
     interrupt: Notify,
 }
 
@@ -141,9 +138,11 @@ impl Peer {
             on_connect: Notify::new(),
             last_error: Mutex::default(),
             next_request: AtomicU64::new(2),
-            last_contact_ms: AtomicU64::new(0),
-            unresponsive_ms: AtomicU64::new(0),
-            alive: AtomicBool::new(false),
+            liveness: Liveness::default(),
+            losses: Mutex::default(),
+            is_tunnelled: AtomicBool::new(false),
+            connections: AtomicU64::new(0),
+            stalls: AtomicU64::new(0),
             is_refusing: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -200,8 +199,23 @@ impl Peer {
         self.id_in_use.lock().clone()
     }
 
+    /// Whether the connections of both directions work.
     pub fn is_alive(&self) -> bool {
-        self.alive.load(Ordering::Acquire)
+        self.liveness.is_alive()
+    }
+
+    /// Whether any message has arrived from the peer within the suspicion timeout.
+    pub fn is_heard(&self) -> bool {
+        self.liveness.is_heard()
+    }
+
+    /// False for an older build.
+    pub fn reports_paths(&self) -> bool {
+        self.supported_metadata_version() >= Some(FIRST_VERSION_WITH_PATHS)
+    }
+
+    pub(super) fn is_connected_directly(&self) -> bool {
+        self.is_connected() && self.path_state() > PathState::Tunnelled
     }
 
     pub fn is_stopping(&self) -> bool {
@@ -248,6 +262,9 @@ impl Peer {
         if self.is_alive() && self.is_connected() {
             return None;
         }
+        if self.is_connected() {
+            return Some("it has not connected to this broker".to_owned());
+        }
         let last_error = self.last_error.lock().clone();
         let has = |source| !self.address_from(source).is_empty();
         if has(AddressSource::Former)
@@ -271,44 +288,15 @@ impl Peer {
         Some(last_error)
     }
 
-    pub(super) fn record_contact(&self, now_ms: u64) {
-        self.last_contact_ms.store(now_ms, Ordering::Release);
-        self.alive.store(true, Ordering::Release);
-    }
-
-    /// Marks the peer as dead if it has been unresponsive for longer than `suspicion`. `counted` is
-    /// the time to add since the last check at `last_ms`. Returns true if the peer is newly
-    /// suspected.
-    pub(crate) fn check_liveness(
-        &self,
-        last_ms: u64,
-        counted: Duration,
-        suspicion: Duration,
-    ) -> bool {
-        if self.last_contact_ms.load(Ordering::Acquire) >= last_ms {
-            self.unresponsive_ms.store(0, Ordering::Release);
-            return false;
-        }
-        let counted_ms = counted.as_millis() as u64;
-        let unresponsive_ms =
-            self.unresponsive_ms.fetch_add(counted_ms, Ordering::AcqRel) + counted_ms;
-        unresponsive_ms > suspicion.as_millis() as u64 && self.suspect()
-    }
-
-    fn suspect(&self) -> bool {
-        let was_alive = self.alive.swap(false, Ordering::AcqRel);
-        if was_alive {
-            // In-flight requests to a hung peer would otherwise wait forever.
-            self.disconnect();
-            self.interrupt.notify_one();
-        }
-        was_alive
-    }
-
     pub(super) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.disconnect();
         self.interrupt.notify_one();
+    }
+
+    /// Ends the pause before the next attempt to connect, because the peer has shown that it runs.
+    pub(super) fn retry_now(&self) {
+        self.interrupt.notify_waiters();
     }
 
     /// Closes a connection whose pass has ended, with its queued messages.
@@ -316,35 +304,28 @@ impl Peer {
         let pass = self.connection.lock().as_ref().map(|c| c.pass.clone());
         if pass.is_some_and(|pass| pass.hold().is_none()) {
             self.disconnect();
-            self.interrupt.notify_one();
         }
     }
 
     fn disconnect(&self) {
-        if let Some(connection) = self.connection.lock().take() {
-            connection.outbox.close();
-            connection.bulk.close();
-        }
+        *self.connection.lock() = None;
     }
 
     /// Sends a heartbeat, if there is a connection.
     pub fn send_heartbeat(&self, heartbeat: wire::Heartbeat) {
-        if let Some(connection) = &mut *self.connection.lock() {
-            connection.for_heartbeat().push(Message {
-                group: 0,
-                request: 0,
-                body: Some(Body::Heartbeat(heartbeat)),
-            });
+        if let Some(connection) = &*self.connection.lock() {
+            connection
+                .for_heartbeat()
+                .push(notice(Body::Heartbeat(heartbeat)));
         }
     }
 
     /// Sends a message without expecting a reply. It is dropped if there is no connection.
     pub fn send(&self, group: u64, body: Body) {
         if let Some(connection) = &*self.connection.lock() {
-            connection.outbox.push(Message {
+            connection.control.outbox.push(Message {
                 group,
-                request: 0,
-                body: Some(body),
+                ..notice(body)
             });
         }
     }
@@ -359,7 +340,7 @@ impl Peer {
         let outbox = if bulk {
             connection.use_bulk().clone()
         } else {
-            connection.outbox.clone()
+            connection.control.outbox.clone()
         };
         Some((request, outbox, receiver))
     }
@@ -450,55 +431,6 @@ impl Peer {
             .and_then(|c| c.pending.remove(&request));
         if let Some(waiting) = waiting {
             let _ = waiting.send(body);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn local_pauses_do_not_make_a_peer_suspect() {
-        let suspicion = Duration::from_millis(500);
-        let interval = Duration::from_millis(100);
-        let peer = Peer::new(BrokerId(2));
-        peer.record_contact(1_000);
-        assert!(!peer.check_liveness(1_000, interval, suspicion));
-        // This process was paused for a minute, of which two heartbeat intervals count.
-        assert!(!peer.check_liveness(61_000, 2 * interval, suspicion));
-        for last_ms in [61_100, 61_200, 61_300] {
-            assert!(!peer.check_liveness(last_ms, interval, suspicion));
-        }
-        peer.record_contact(61_400);
-        assert!(!peer.check_liveness(61_400, interval, suspicion) && peer.is_alive());
-        let suspected =
-            (1..9).position(|n| peer.check_liveness(61_400 + n * 100, interval, suspicion));
-        assert_eq!((suspected, peer.is_alive()), (Some(5), false));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn heartbeats_use_the_bulk_connection_only_while_it_is_idle() {
-        let claim = crate::copies::Timelines::default().claim((BrokerId(2), ""), None, false);
-        let claim = claim.ok().expect("the only process");
-        let pass = crate::lineage::fence::Fence::new(1).pass(BrokerId(2), 2, claim);
-        let mut connection = Connection::new(Outbox::new(), Outbox::new(), pass);
-        let (grpc, bulk) = (connection.outbox.clone(), connection.bulk.clone());
-        let count_grpc = |times: u64, connection: &mut Connection| {
-            let mut over_grpc = 0;
-            for _ in 0..times {
-                let outbox = connection.for_heartbeat();
-                assert!(std::ptr::eq(outbox, &*grpc) || std::ptr::eq(outbox, &*bulk));
-                over_grpc += u64::from(std::ptr::eq(outbox, &*grpc));
-            }
-            over_grpc
-        };
-        for _ in 0..2 {
-            assert_eq!(count_grpc(3, &mut connection), 3);
-            tokio::time::advance(BULK_IDLE_TIME).await;
-            assert_eq!(count_grpc(GRPC_EVERY - 1, &mut connection), 0);
-            assert_eq!(count_grpc(1 + 2 * GRPC_EVERY, &mut connection), 3);
-            connection.use_bulk();
         }
     }
 }

@@ -1,0 +1,195 @@
+//! Checks a peer and each connection to it, at every heartbeat.
+
+use super::Peer;
+use crate::connectivity::PathState;
+use crate::ids::BrokerId;
+use crate::transport::outbox::Outbox;
+use crate::transport::probes::{Verdict, Watchdog, large_probe, notice};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tidelog_net::{SocketHandle, Stream, TcpCounters, Watched};
+use tidelog_proto_peer::peer::{Probe, message::Body};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// A path that delivers this much in one sample loses packets only because it is full, for example behind
+/// a policer. It would be as full for any other leader.
+const CONGESTED_BYTES: u64 = 1 << 20;
+
+/// One outgoing connection. Dropping it closes the connection.
+pub(super) struct Channel {
+    pub outbox: Arc<Outbox>,
+    socket: SocketHandle,
+    has_received: Arc<AtomicBool>,
+    watchdog: Watchdog,
+    /// The counters at the last sample.
+    sampled: TcpCounters,
+}
+
+impl Channel {
+    pub fn new(stream: &Stream, outbox: Arc<Outbox>) -> io::Result<Channel> {
+        Ok(Channel {
+            outbox,
+            socket: stream.handle()?,
+            has_received: Arc::default(),
+            watchdog: Watchdog::default(),
+            sampled: TcpCounters::default(),
+        })
+    }
+
+    /// Wraps the stream from which this connection is read.
+    pub fn watch<S>(&self, stream: S) -> Watched<S> {
+        let has_received = self.has_received.clone();
+        Watched::new(stream, move || has_received.store(true, Ordering::Relaxed))
+    }
+
+    /// Probes the connection if that is due. Returns whether it has stalled.
+    fn check(&mut self, counted: Duration, suspicion: Duration) -> bool {
+        let has_received = self.has_received.swap(false, Ordering::Relaxed);
+        let verdict = self.watchdog.check(has_received, counted, suspicion);
+        if verdict == Verdict::Probe {
+            self.outbox.push(notice(Body::Probe(Probe::default())));
+        }
+        verdict == Verdict::Stalled
+    }
+
+    /// The segments since the last sample. Retransmissions that have led to nothing are left out, because
+    /// they mean an outage or a stall, which is judged by itself.
+    fn sample(&mut self) -> TcpCounters {
+        let now = self.socket.counters();
+        let before = std::mem::replace(&mut self.sampled, now);
+        let lost = now
+            .lost_segments
+            .wrapping_sub(before.lost_segments)
+            .cast_signed()
+            .max(0)
+            .cast_unsigned();
+        match now
+            .acknowledged_bytes
+            .wrapping_sub(before.acknowledged_bytes)
+        {
+            0 => TcpCounters::default(),
+            acknowledged_bytes => TcpCounters {
+                acknowledged_bytes,
+                sent_segments: now.sent_segments.wrapping_sub(before.sent_segments),
+                lost_segments: lost,
+                ..now
+            },
+        }
+    }
+}
+
+impl Drop for Channel {
+    fn drop(&mut self) {
+        self.outbox.close();
+    }
+}
+
+/// The state of the path to one peer.
+#[derive(Debug, Clone, Copy)]
+pub struct PeerMetrics {
+    pub peer: BrokerId,
+    pub state: PathState,
+    /// The share of the recent segments that was lost, from 0 to 1.
+    pub loss_ratio: f64,
+    /// Zero without a direct connection.
+    pub round_trip: Duration,
+    /// How often the connections were opened.
+    pub connections: u64,
+    /// How often they were closed because one had stalled.
+    pub stalls: u64,
+}
+
+impl Peer {
+    /// Returns true if the peer is newly suspected. `counted` is the time since the last check during
+    /// which this process was running.
+    pub(crate) fn check_liveness(&self, counted: Duration, suspicion: Duration) -> bool {
+        if self.is_connected() {
+            self.liveness.record_connection();
+        }
+        let is_suspected = self.liveness.check(counted, suspicion);
+        if is_suspected && !self.is_heard() {
+            // In-flight requests to a hung peer would otherwise wait forever.
+            self.disconnect();
+        }
+        is_suspected
+    }
+
+    /// Probes both connections, and samples their losses. If one has stalled, closes both and returns
+    /// its name.
+    pub(crate) fn check_connections(
+        &self,
+        counted: Duration,
+        suspicion: Duration,
+    ) -> Option<&'static str> {
+        let mut locked = self.connection.lock();
+        let connection = locked.as_mut().filter(|_| self.reports_paths())?;
+        let is_direct = connection.via.is_none();
+        connection.unsampled += counted;
+        if connection.unsampled >= SAMPLE_INTERVAL && is_direct {
+            connection.unsampled = Duration::ZERO;
+            let (control, bulk) = (connection.control.sample(), connection.bulk.sample());
+            let is_congested = bulk.acknowledged_bytes >= CONGESTED_BYTES;
+            self.losses.lock().record(
+                control.sent_segments + bulk.sent_segments,
+                if is_congested {
+                    0
+                } else {
+                    control.lost_segments + bulk.lost_segments
+                },
+            );
+        }
+        let control = connection
+            .control
+            .check(counted, suspicion)
+            .then_some("gRPC");
+        let stalled = control.or(connection.bulk.check(counted, suspicion).then_some("bulk"))?;
+        *locked = None;
+        self.stalls.fetch_add(1, Ordering::Relaxed);
+        if is_direct {
+            self.losses.lock().record_stall();
+        }
+        Some(stalled)
+    }
+
+    /// Makes the bulk connection stall if its path drops full-sized packets. Little traffic would not
+    /// reveal that.
+    pub(crate) fn verify_path(&self) {
+        if let Some(connection) = self
+            .connection
+            .lock()
+            .as_mut()
+            .filter(|_| self.reports_paths())
+        {
+            connection.use_bulk().push(notice(large_probe()));
+        }
+    }
+
+    pub fn path_state(&self) -> PathState {
+        if !self.is_alive() {
+            PathState::Down
+        } else if self.is_tunnelled.load(Ordering::Acquire) {
+            PathState::Tunnelled
+        } else {
+            self.losses.lock().state()
+        }
+    }
+
+    pub fn metrics(&self) -> PeerMetrics {
+        let round_trip = self
+            .connection
+            .lock()
+            .as_ref()
+            .map(|c| c.bulk.sampled.round_trip);
+        let loss_ratio = self.losses.lock().ratio();
+        PeerMetrics {
+            peer: self.id,
+            state: self.path_state(),
+            loss_ratio,
+            round_trip: round_trip.unwrap_or_default(),
+            connections: self.connections.load(Ordering::Relaxed),
+            stalls: self.stalls.load(Ordering::Relaxed),
+        }
+    }
+}
