@@ -51,6 +51,8 @@ pub struct Cluster {
     pub reassigning: usize,
     /// All registered brokers, by id.
     pub brokers: Vec<Broker>,
+    /// The brokers and the pairs of brokers whose network is faulty.
+    pub network: Vec<Finding>,
 }
 
 /// Something that an operator must know before the cluster is used in production.

@@ -6,6 +6,7 @@ mod budget;
 mod front_end;
 mod links;
 pub mod page;
+mod peers;
 mod process;
 mod quotas;
 mod records;

@@ -109,6 +109,7 @@ fn local_view(collector: &Collector) -> Cluster {
             .filter(|name| !is_internal(name))
             .count(),
         brokers: brokers.collect(),
+        network: super::checks::network::check(node),
         ..Cluster::default()
     };
     let index_of = |id: &BrokerId| image.brokers.keys().position(|known| known == id);

@@ -8,12 +8,14 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 25] = [
+const CHECKS: [&str; 27] = [
     "replicas",
     "racks",
     "quorum",
     "disk-full",
     "disk-hangs",
+    "network",
+    "network-pair",
     "tls",
     "certificates",
     "authentication",

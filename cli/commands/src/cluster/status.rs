@@ -338,6 +338,8 @@ impl<'a> Status<'a> {
         let (disks, recovery): (Vec<_>, Vec<_>) = (recovery.into_iter()).partition(|found| {
             [diagnosis::DISK_FULL, diagnosis::DISK_HANGS].contains(&&*found.check)
         });
+        let (network, recovery): (Vec<_>, Vec<_>) =
+            (recovery.into_iter()).partition(|found| found.check.starts_with("network"));
         let unwritable = &self.diagnosis.unwritable;
         let mut refusing = unwritable.lack_replicas.clone();
         let known = BTreeSet::from_iter(&unwritable.lack_replicas);
@@ -371,6 +373,7 @@ impl<'a> Status<'a> {
             "voters": self.diagnosis.voters,
             "voters_down": self.voters_down(),
             "disks": Vec::from_iter(disks.into_iter().map(check::to_json)),
+            "network": Vec::from_iter(network.into_iter().map(check::to_json)),
             "problems": self.problems(),
             "recovery": Vec::from_iter(recovery.into_iter().map(check::to_json)),
             // Without a controller, no findings are requested.

@@ -6,6 +6,7 @@
 
 mod clocks;
 mod conflicts;
+pub(super) mod network;
 mod queue_settings;
 pub mod recovery;
 mod redundancy;
@@ -53,7 +54,11 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
     let ask = async |id: BrokerId| {
         let sent_ms = now_ms();
         let response = query(collector, id, StatsQuery::Check(())).await;
-        let check = response.and_then(|response| response.check);
+        // A broker that is connected in only one direction responds, although it is down.
+        let is_up = collector.cluster.node.alive_brokers().contains(&id);
+        let check = response
+            .and_then(|response| response.check)
+            .filter(|_| is_up);
         (id.0, check, sent_ms..=now_ms())
     };
     // Until the cluster has formed, the metadata lists no broker.

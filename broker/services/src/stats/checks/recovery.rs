@@ -1,5 +1,6 @@
 //! Finds the brokers that are being rebuilt, the replicas that were lost for good, and what a forced
-//! recovery has left to do. `cluster status` shows these findings, with those of `write_faults`.
+//! recovery has left to do. `cluster status` shows these findings, with those of `write_faults` and
+//! `network`.
 
 use std::collections::BTreeSet;
 use tidelog_broker_api::stats::Finding;
@@ -33,6 +34,7 @@ pub async fn check(cluster: &Cluster, is_visible: &(dyn Fn(&str) -> bool + Sync)
         .chain(running_recovery(cluster, &image))
         .chain(declared_lost(&image))
         .chain(super::write_faults::check(cluster))
+        .chain(super::network::check(&cluster.node))
         .chain(cluster.is_held().then(held))
         .collect()
 }

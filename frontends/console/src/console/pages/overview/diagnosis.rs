@@ -31,6 +31,7 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
     let mut found = Vec::new();
     found.extend(reported(cluster));
     found.extend(unreachable(cluster));
+    found.extend(network_faults(cluster));
     found.extend(unresponsive(cluster));
     if !is_total_outage(cluster) {
         found.extend(under_replicated(cluster));
@@ -117,6 +118,15 @@ fn unreachable(cluster: &Cluster) -> impl Iterator<Item = Problem> {
                 "Show broker".to_owned(),
             )),
         })
+    })
+}
+
+fn network_faults(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    cluster.network.iter().map(|finding| Problem {
+        severity: Severity::Warning,
+        text: finding.problem.trim_end_matches('.').to_owned(),
+        remedy: "Check the routes, the MTU and the firewalls. The brokers' logs name the errors.",
+        link: None,
     })
 }
 
@@ -215,6 +225,17 @@ mod tests {
         found
             .map(|problem| (problem.severity, problem.text))
             .collect()
+    }
+
+    #[test]
+    fn a_broken_pair_is_a_warning() {
+        let mut cluster = cluster(vec![Some(BrokerReport::default())]);
+        cluster.network.push(crate::stats::Finding {
+            problem: "Brokers 1 and 2 do not reach each other.".to_owned(),
+            ..Default::default()
+        });
+        let text = "Brokers 1 and 2 do not reach each other".to_owned();
+        assert_eq!(texts(&cluster), [(Severity::Warning, text)]);
     }
 
     #[test]

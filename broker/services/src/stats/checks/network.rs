@@ -1,0 +1,45 @@
+//! Finds the broker or the pairs of brokers whose network is faulty.
+
+use tidelog_broker_api::stats::Finding;
+use tidelog_replication::{NetworkFault, Node, PathState};
+
+/// A fault between two zones affects the product of their sizes.
+const FINDINGS_MAX: usize = 50;
+
+pub fn check(node: &Node) -> Vec<Finding> {
+    let faults = node.network_faults().into_iter().take(FINDINGS_MAX);
+    faults.map(|fault| describe(node, fault)).collect()
+}
+
+fn describe(node: &Node, fault: NetworkFault) -> Finding {
+    match fault {
+        NetworkFault::Broker(id) => Finding {
+            check: "network".to_owned(),
+            problem: format!(
+                "Broker {id} loses packets or has no direct connection to most brokers, while the \
+                 network between the others works. It hands its leaderships to them."
+            ),
+            remedy: "Check the broker's network interface, its MTU and its firewall; see \
+                     docs/guides/network-faults.md."
+                .to_owned(),
+            brokers: vec![id.0],
+            topics: Vec::new(),
+        },
+        NetworkFault::Pair(a, b) => {
+            let symptom = match node.path_between(a, b) {
+                PathState::Down => "do not reach each other, although both are up",
+                PathState::Tunnelled => "reach each other only through a third broker",
+                _ => "lose packets or connections between them, or have recently",
+            };
+            Finding {
+                check: "network-pair".to_owned(),
+                problem: format!("Brokers {a} and {b} {symptom}."),
+                remedy: "Check the routes, the MTU and the firewalls between the two; see \
+                         docs/guides/network-faults.md."
+                    .to_owned(),
+                brokers: vec![a.0, b.0],
+                topics: Vec::new(),
+            }
+        }
+    }
+}
