@@ -6,6 +6,7 @@
 //! clock, which a simulation can pause and advance.
 
 use crate::tasks;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_net::{Network, SimulatedNetwork};
@@ -27,8 +28,10 @@ pub trait SimulatedHost: SimulatedNetwork {
     /// # Errors
     /// Same as [`Journal::open`].
     fn open_journal(&self, config: JournalConfig) -> Result<(Journal, Recovered), StorageError>;
-    /// Simulated duration of the next disk operation.
-    fn disk_latency(&self) -> Duration;
+    /// Waits for as long as the next disk operation takes.
+    fn disk_operation(&self) -> BoxFuture<'static, ()>;
+    /// How long a sync has been waiting for a stalled disk.
+    fn sync_stall(&self) -> Duration;
     /// The engine that this broker runs the metadata group on.
     fn metadata_engine(&self) -> MetadataEngine;
 }
@@ -72,9 +75,9 @@ impl Host {
         match self {
             Host::System => tokio::task::spawn_blocking(work),
             Host::Simulated(host) => {
-                let time = host.disk_latency();
+                let operation = host.disk_operation();
                 tasks::spawn(async move {
-                    tokio::time::sleep(time).await;
+                    operation.await;
                     work()
                 })
             }

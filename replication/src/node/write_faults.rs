@@ -93,7 +93,10 @@ impl Monitor {
     /// Limits the memory while a sync hangs. Returns whether one hangs, or has hung recently.
     fn check_syncs(&mut self) -> bool {
         let (shared, now) = (&self.shared, Instant::now());
-        let delays = shared.journal.sync_delays();
+        let mut delays = shared.journal.sync_delays();
+        if let Host::Simulated(host) = &shared.transport.host {
+            delays.commit = host.sync_stall();
+        }
         // A checkpoint keeps the entries that are applied meanwhile.
         let kept_bytes = shared.log_bytes.get().saturating_sub(TARGET_BYTES_MAX);
         let waiting_bytes = shared.journal.waiting_bytes().max(kept_bytes);

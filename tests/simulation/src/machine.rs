@@ -16,7 +16,17 @@ use tidelog_net::{SimulatedListener, SimulatedNetwork, SimulatedStream};
 use tidelog_replication::host::{MetadataEngine, SimulatedHost};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Journal, JournalConfig, JournalStepper, Recovered};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+/// What waits for a stalled disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stall {
+    /// The journal, as if it had a volume of its own.
+    Journal,
+    /// The journal, and all work for the blocking threads.
+    AllFiles,
+}
 
 /// The machine state that survives a broker crash.
 pub struct Machine {
@@ -30,6 +40,10 @@ pub struct Machine {
     pub lies: bool,
     /// Added to every sync of the journal.
     sync_delay: Mutex<Duration>,
+    pub stall: watch::Sender<Option<Stall>>,
+    sync_stalled_since: Mutex<Option<Instant>>,
+    /// The time that resolving a name takes.
+    pub lookup_delay: Mutex<Option<Duration>>,
     /// Takes effect at the broker's next start.
     metadata_engine: Mutex<MetadataEngine>,
 }
@@ -43,6 +57,9 @@ impl Machine {
             slowness: AtomicU64::new(1),
             lies,
             sync_delay: Mutex::default(),
+            stall: watch::Sender::default(),
+            sync_stalled_since: Mutex::default(),
+            lookup_delay: Mutex::default(),
             metadata_engine: Mutex::new(MetadataEngine::Openraft),
         })
     }
@@ -63,6 +80,14 @@ impl Machine {
         *self.metadata_engine.lock() = engine;
     }
 
+    async fn await_end_of_stall(&self) {
+        if self.stall.borrow().is_some() {
+            *self.sync_stalled_since.lock() = Some(Instant::now());
+            let _ = self.stall.subscribe().wait_for(Option::is_none).await;
+            *self.sync_stalled_since.lock() = None;
+        }
+    }
+
     fn latency(&self, low_us: u64, high_us: u64) -> Duration {
         let usual = self.random.lock().micros(low_us, high_us);
         usual * self.slowness.load(Ordering::Relaxed) as u32
@@ -73,6 +98,10 @@ impl Machine {
 pub struct MachineHost(pub Arc<Machine>);
 
 impl SimulatedNetwork for MachineHost {
+    fn lookup_delay(&self) -> Option<Duration> {
+        *self.0.lookup_delay.lock()
+    }
+
     fn bind(&self, address: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedListener>>> {
         let (links, me) = (self.0.links.clone(), self.0.broker);
         Box::pin(async move {
@@ -112,8 +141,21 @@ impl SimulatedHost for MachineHost {
         Ok((journal, recovered))
     }
 
-    fn disk_latency(&self) -> Duration {
-        self.0.latency(20, 3_000)
+    fn disk_operation(&self) -> BoxFuture<'static, ()> {
+        let (latency, mut stall) = (self.0.latency(20, 3_000), self.0.stall.subscribe());
+        Box::pin(async move {
+            tokio::time::sleep(latency).await;
+            let _ = stall
+                .wait_for(|stall| *stall != Some(Stall::AllFiles))
+                .await;
+        })
+    }
+
+    fn sync_stall(&self) -> Duration {
+        self.0
+            .sync_stalled_since
+            .lock()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     fn metadata_engine(&self) -> MetadataEngine {
@@ -157,6 +199,7 @@ async fn write_and_sync(power: PowerLossGuard, filled: Arc<Notify>) {
             }
             let delay = *power.machine.sync_delay.lock();
             tokio::time::sleep(latency + delay).await;
+            power.machine.await_end_of_stall().await;
             power.stepper.finish();
         }
     }
@@ -165,6 +208,8 @@ async fn write_and_sync(power: PowerLossGuard, filled: Arc<Notify>) {
 async fn maintain_files(journal: Journal, stepper: JournalStepper, machine: Arc<Machine>) {
     loop {
         tokio::time::sleep(machine.latency(1_000, 60_000)).await;
-        stepper.maintain_files(&journal);
+        if machine.stall.borrow().is_none() {
+            stepper.maintain_files(&journal);
+        }
     }
 }

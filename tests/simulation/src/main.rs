@@ -10,8 +10,8 @@
 //! `cancellation` drops the calls of the Rust client, and `metadata` runs the metadata group on both
 //! Raft engines at once.
 //!
-//! `shape` draws a cluster from the seed. `formation` and `recovery` are each a `script`, which starts
-//! and kills whole brokers as a cluster test does, and can read their `logs`.
+//! `shape` draws a cluster from the seed. `formation`, `recovery` and `liveness` are each a `script`, which
+//! starts and kills whole brokers as a cluster test does, and can read their `logs`.
 //!
 //! It is only a test, and may depend on any crate.
 
@@ -19,9 +19,11 @@ mod broker;
 mod cancellation;
 mod entropy;
 mod faults;
+mod flow;
 mod formation;
 mod history;
 mod link;
+mod liveness;
 mod logs;
 mod machine;
 mod metadata;
@@ -103,6 +105,13 @@ fn seeds_of_lost_majorities_hold() {
 #[ignore = "run by .ci/run slow"]
 fn seeds_of_restores_hold() {
     assert_seeds_pass(SimulationKind::Restores, 2);
+}
+
+/// Like [`seeds_hold`], with each fault that stays in place in turn.
+#[test]
+#[ignore = "run by .ci/full simulation"]
+fn seeds_of_lasting_faults_hold() {
+    assert_seeds_pass(SimulationKind::Liveness, liveness::FAULTS.len() as u64);
 }
 
 fn assert_seeds_pass(kind: SimulationKind, default_seeds: u64) {

@@ -2,8 +2,8 @@
 //! abort ends only that run.
 
 use crate::entropy;
-use crate::world::{Options, PANICKED, Report, STEPS};
-use crate::{broker, formation, logs, recovery, replication, script};
+use crate::world::{Options, PANICKED, Report, STEPS, TICK};
+use crate::{broker, formation, liveness, logs, recovery, replication, script};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -35,10 +35,12 @@ pub enum SimulationKind {
     LostMajorities,
     /// A cluster of any shape is restored from snapshots.
     Restores,
+    /// Clients are served while a fault stays in place.
+    Liveness,
 }
 
 impl SimulationKind {
-    const ALL: [SimulationKind; 10] = [
+    const ALL: [SimulationKind; 11] = [
         SimulationKind::Replication,
         SimulationKind::MixedEngines,
         SimulationKind::Brokers,
@@ -49,6 +51,7 @@ impl SimulationKind {
         SimulationKind::Recoveries,
         SimulationKind::LostMajorities,
         SimulationKind::Restores,
+        SimulationKind::Liveness,
     ];
 
     fn name(self) -> &'static str {
@@ -63,6 +66,7 @@ impl SimulationKind {
             SimulationKind::Recoveries => "recoveries",
             SimulationKind::LostMajorities => "lost-majorities",
             SimulationKind::Restores => "restores",
+            SimulationKind::Liveness => "liveness",
         }
     }
 
@@ -79,6 +83,7 @@ impl SimulationKind {
             SimulationKind::Recoveries => "seeds_of_recoveries_hold",
             SimulationKind::LostMajorities => "seeds_of_lost_majorities_hold",
             SimulationKind::Restores => "seeds_of_restores_hold",
+            SimulationKind::Liveness => "seeds_of_lasting_faults_hold",
         }
     }
 }
@@ -199,18 +204,22 @@ pub fn run_here() {
     };
     let dir = dir.expect("a temporary directory");
     let kept = std::env::var_os("SIMULATION_DIR").map(PathBuf::from);
+    let requested = std::env::var("SIMULATION_OF").unwrap_or_default();
+    let kind = SimulationKind::ALL
+        .into_iter()
+        .find(|kind| kind.name() == requested);
+    let kind = kind.expect("SIMULATION_OF is set");
     let options = Options {
+        tick: match kind {
+            SimulationKind::Liveness => liveness::TICK,
+            _ => TICK,
+        },
         seed: env_number("SIMULATION_SEED").expect("SIMULATION_SEED is set"),
         dir: kept.clone().unwrap_or_else(|| dir.path().to_owned()),
         keeps_history: kept.is_some(),
         show: env_number("SIMULATION_SHOW").is_some(),
         lying_disks: env_number("SIMULATION_LYING_DISKS") == Some(1),
     };
-    let requested = std::env::var("SIMULATION_OF").unwrap_or_default();
-    let kind = SimulationKind::ALL
-        .into_iter()
-        .find(|kind| kind.name() == requested);
-    let kind = kind.expect("SIMULATION_OF is set");
     logs::install();
     std::panic::set_hook(Box::new(move |panic| {
         PANICKED.store(true, Ordering::Relaxed);
@@ -239,6 +248,7 @@ pub fn run_here() {
             SimulationKind::Recoveries => script::run(&options, recovery::run_case),
             SimulationKind::LostMajorities => script::run(&options, recovery::any_loss::run),
             SimulationKind::Restores => script::run(&options, recovery::snapshots::run),
+            SimulationKind::Liveness => script::run(&options, liveness::run),
         }
     });
     let outcome = thread.join();

@@ -215,7 +215,7 @@ impl<'a, C: Cluster> Run<'a, C> {
 pub fn hosts<'a>(options: &Options, brokers: usize, random: &mut Random) -> Hosts<'a> {
     let links = Arc::new(Links::default());
     Hosts {
-        sim: world::sim(random),
+        sim: world::sim(options.tick, random),
         brokers,
         machines: world::machines(options, brokers, &links),
         links,

@@ -71,6 +71,8 @@ pub struct Options {
     pub show: bool,
     /// Whether disks report syncs before they complete.
     pub lying_disks: bool,
+    /// The simulated time of one step. A message takes at least that long.
+    pub tick: Duration,
 }
 
 /// The summary of a successful run.
@@ -90,10 +92,10 @@ pub struct Hosts<'a> {
 }
 
 /// A simulation without hosts.
-pub fn sim<'a>(random: &mut Random) -> Sim<'a> {
+pub fn sim<'a>(tick: Duration, random: &mut Random) -> Sim<'a> {
     turmoil::Builder::new()
         .rng_seed(random.next())
-        .tick_duration(TICK)
+        .tick_duration(tick)
         .simulation_duration(Duration::from_secs(3600))
         .min_message_latency(Duration::ZERO)
         .max_message_latency(random.millis(1, 4))

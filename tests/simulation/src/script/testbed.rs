@@ -56,12 +56,12 @@ pub struct Testbed {
     pub seed: u64,
     pub dir: PathBuf,
     pub history: Mutex<History>,
-    pub(super) links: Arc<Links>,
+    pub links: Arc<Links>,
     pub(super) processes: Mutex<BTreeMap<usize, Process>>,
     /// The hosts whose data directories belong to another history than the one that is checked.
     pub(super) unobserved: Mutex<BTreeSet<usize>>,
     random: Mutex<Random>,
-    machines: BTreeMap<usize, Arc<Machine>>,
+    pub machines: BTreeMap<usize, Arc<Machine>>,
     switches: Mutex<Vec<(usize, Power)>>,
 }
 
