@@ -2,7 +2,7 @@
 //! history.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use tidelog_jepsen::run::disk::DiskOptions;
 use tidelog_jepsen::run::life::{self, EventKind, Script};
+use tidelog_jepsen::run::liveness::{self, Fault, Victim};
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::{self, Options, WORKLOADS, schedule};
 use tokio::signal::unix::{SignalKind, signal};
@@ -30,6 +31,8 @@ enum Command {
     Link(Setup),
     /// Play an operator's years against brokers in three racks, and check the cluster and its status after each event
     Life(Life),
+    /// Leave a fault in place, and demand that clients are served and that the status names the cause
+    Liveness(Liveness),
 }
 
 #[derive(Args)]
@@ -48,14 +51,18 @@ struct Setup {
     out: Option<PathBuf>,
 }
 
+fn find_binary(path: &Path) -> Result<PathBuf> {
+    path.canonicalize().with_context(|| {
+        format!(
+            "{} not found: run cargo build -p tidelog, or pass --binary",
+            path.display()
+        )
+    })
+}
+
 impl Setup {
     fn binary(&self) -> Result<PathBuf> {
-        self.binary.canonicalize().with_context(|| {
-            format!(
-                "{} not found: run cargo build -p tidelog, or pass --binary",
-                self.binary.display()
-            )
-        })
+        find_binary(&self.binary)
     }
 
     /// Empties the report's directory, whose default name starts with `prefix`.
@@ -138,6 +145,40 @@ struct Life {
     /// Path of Prometheus' promtool, which evaluates the alert rules
     #[arg(long, env = "PROMTOOL", default_value = "promtool")]
     promtool: PathBuf,
+}
+
+#[derive(Args)]
+struct Liveness {
+    /// The faults, each of which gets a new cluster; default: all
+    #[arg(long = "fault", value_name = "NAME", value_delimiter = ',')]
+    faults: Vec<Fault>,
+    /// Go through the faults again and again for this long; default: once
+    #[arg(long)]
+    minutes: Option<f64>,
+    /// Seed of the first case; each further case has the next seed
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Number of brokers; default: 3 or 5, by the seed
+    #[arg(long, value_parser = clap::value_parser!(i32).range(3..=5))]
+    brokers: Option<i32>,
+    /// The broker that suffers the fault; default: by the seed
+    #[arg(long)]
+    victim: Option<Victim>,
+    /// Longest time for which a client may make no progress
+    #[arg(long, default_value_t = 15_000)]
+    stall_limit_ms: u64,
+    /// Keep each fault for at least this long; the checks need about 45 s anyway
+    #[arg(long, default_value_t = 0)]
+    hold_seconds: u32,
+    /// A setting for all brokers, with a TOML value; with an empty value, the broker's default applies
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
+    settings: Vec<(String, String)>,
+    /// Path of the broker binary
+    #[arg(long, env = "TIDELOG_BIN", default_value = "target/debug/tidelog")]
+    binary: PathBuf,
+    /// Directory in which each case replaces its subdirectory FAULT-seed-N
+    #[arg(long, default_value = "target/jepsen/liveness")]
+    out: PathBuf,
 }
 
 fn setting(text: &str) -> Result<(String, String)> {
@@ -223,15 +264,35 @@ async fn link(setup: Setup) -> Result<bool> {
     for failure in &failures {
         println!("{failure}");
     }
-    let is_valid = failures.is_empty();
-    println!(
-        "verdict: {}",
-        if is_valid {
-            "no anomaly"
-        } else {
-            "ANOMALIES FOUND"
-        }
-    );
+    print_verdict(failures.is_empty());
+    Ok(failures.is_empty())
+}
+
+fn print_verdict(is_valid: bool) {
+    match is_valid {
+        true => println!("verdict: no anomaly"),
+        false => println!("verdict: ANOMALIES FOUND"),
+    }
+}
+
+async fn liveness(args: Liveness) -> Result<bool> {
+    let duration = args
+        .minutes
+        .map(|minutes| Duration::try_from_secs_f64(minutes * 60.0));
+    let options = liveness::Options {
+        duration: duration.transpose().context("--minutes")?,
+        binary: find_binary(&args.binary)?,
+        dir: std::path::absolute(args.out)?,
+        seed: args.seed,
+        faults: args.faults,
+        brokers: args.brokers,
+        victim: args.victim,
+        stall_max_ms: args.stall_limit_ms,
+        hold: Duration::from_secs(args.hold_seconds.into()),
+        settings: args.settings,
+    };
+    let is_valid = liveness::run(&options).await?;
+    print_verdict(is_valid);
     Ok(is_valid)
 }
 
@@ -264,6 +325,7 @@ async fn until_signal(command: Command) -> Result<bool> {
             Command::Run(args) => run(args).await,
             Command::Link(setup) => link(setup).await,
             Command::Life(args) => life(args).await,
+            Command::Liveness(args) => liveness(args).await,
         }
     };
     // Dropping the run stops its brokers and removes its namespaces.
@@ -276,7 +338,10 @@ async fn until_signal(command: Command) -> Result<bool> {
 
 fn main() -> ExitCode {
     let command = Cli::parse().command;
-    run::disk::enter_mount_namespace();
+    match command {
+        Command::Liveness(_) => run::disk::enter_mount_and_network_namespaces(),
+        _ => run::disk::enter_mount_namespace(),
+    }
     let runtime = tokio::runtime::Runtime::new().map_err(anyhow::Error::from);
     match runtime.and_then(|runtime| runtime.block_on(until_signal(command))) {
         Ok(true) => ExitCode::SUCCESS,

@@ -8,6 +8,7 @@ mod cycles;
 mod groups;
 pub mod life;
 pub mod link;
+pub mod liveness;
 mod log;
 mod messages;
 mod order;

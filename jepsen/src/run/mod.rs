@@ -18,7 +18,8 @@
 //!   the result, and [`html`] renders it. [`stalls`] finds the gaps between appends, and explains them
 //!   with the answers to the [`probes`].
 //!
-//! [`link`] is a separate run with two clusters, and [`life`] one that plays an operator's years.
+//! [`link`] is a separate run with two clusters, [`life`] one that plays an operator's years, and
+//! [`liveness`] one that demands progress while a fault stays in place.
 
 pub mod amqp;
 pub mod busy;
@@ -32,6 +33,7 @@ pub mod final_reads;
 pub mod html;
 pub mod life;
 pub mod link;
+pub mod liveness;
 mod logs;
 pub mod members;
 pub mod mqtt;

@@ -290,7 +290,7 @@ fn remove_stale() -> Result<()> {
     Ok(())
 }
 
-fn ip(arguments: &str) -> Result<()> {
+pub(super) fn ip(arguments: &str) -> Result<()> {
     run("ip", arguments)
 }
 
@@ -298,7 +298,7 @@ fn run(program: &str, arguments: &str) -> Result<()> {
     run_command(Command::new(program).args(arguments.split(' ')))
 }
 
-fn run_command(command: &mut Command) -> Result<()> {
+pub(super) fn run_command(command: &mut Command) -> Result<()> {
     let ended = command.output().with_context(|| {
         let program = command.get_program().to_string_lossy();
         format!("run {program}: install iproute2")

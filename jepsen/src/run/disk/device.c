@@ -6,6 +6,7 @@
 //                                flush makes it likely that the power is lost while writes are in flight
 //   on all|writes|blocks SEED    loses all cached writes, about half of them, or about half of their blocks; then
 //                                serves requests again, and prints the numbers of lost and of cached blocks
+//   stall, resume                leaves all requests waiting; serves them again
 // At the end of its input, it flushes the cache unless it is off, and exits.
 #define _GNU_SOURCE
 #define _FILE_OFFSET_BITS 64
@@ -32,6 +33,7 @@ struct cached_write {
     char data[];
 };
 
+static bool is_stalled;
 static int image;
 static size_t size;
 static enum { ON, GOING_OFF, OFF } power;
@@ -155,6 +157,9 @@ static bool obey_command(void) {
         size_t cached = cached_blocks;
         printf("%zu %zu\n", lose_cache(loss, seed), cached);
         power = ON;
+    } else if (!strcmp(line, "stall\n") || !strcmp(line, "resume\n")) {
+        is_stalled = !strcmp(line, "stall\n");
+        puts("done");
     } else {
         errno = EINVAL;
         require(!strcmp(line, "off\n"), line);
@@ -177,11 +182,11 @@ static void serve(struct fuse_session *session) {
     struct fuse_buf request = {0};
     while (!fuse_session_exited(session)) {
         if (power == GOING_OFF && now_ms() >= off_at_ms) power_off();
-        if (poll(inputs, 2, power == GOING_OFF ? 1 : -1) < 0) {
+        if (poll(inputs, is_stalled ? 1 : 2, power == GOING_OFF ? 1 : -1) < 0) {
             require(errno == EINTR, "poll");
         } else if (inputs[0].revents) {
             if (!obey_command()) return;
-        } else if (inputs[1].revents && fuse_session_receive_buf(session, &request) > 0) {
+        } else if (!is_stalled && inputs[1].revents && fuse_session_receive_buf(session, &request) > 0) {
             fuse_session_process_buf(session, &request);
         }
     }

@@ -112,6 +112,12 @@ impl Device {
         })
     }
 
+    /// Leaves all requests waiting, or serves them again.
+    pub fn set_stalled(&mut self, is_stalled: bool) -> Result<()> {
+        self.send(if is_stalled { "stall" } else { "resume" })?;
+        self.response().map(drop)
+    }
+
     fn send(&mut self, command: &str) -> Result<()> {
         let input = self.server.stdin.as_mut().expect("the input is piped");
         let sent = input.write_all(format!("{command}\n").as_bytes());

@@ -8,6 +8,7 @@
 //! - *Disk error*: only the shutdown, while the broker keeps running, so its writes and syncs fail.
 //! - *Full*: a filler file takes all free space.
 //! - *Stall*: the file system is frozen (`fsfreeze`), so writes and syncs block.
+//! - *Stalled device*: the device completes no request, while the page cache still accepts writes.
 //!
 //! The mounts are in this process's own mount namespace, so they disappear when it exits. See
 //! [`enter_mount_namespace`].
@@ -41,10 +42,26 @@ const UMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An environment variable that is set once the process has its own mount namespace.
 const MARK: &str = "TIDELOG_JEPSEN_OWN_MOUNTS";
+/// The options of `unshare`, and the value of [`MARK`], for a process that also has its own network.
+const MOUNTS_AND_NETWORK: &str = "--mount --net";
 
 /// Re-executes this program in a new mount namespace, unless it is in one already. Does not return
 /// on success. On failure it prints a message and returns, and disks cannot be created.
 pub fn enter_mount_namespace() {
+    enter_namespaces("--mount");
+}
+
+/// Like [`enter_mount_namespace`], and also leaves the machine's network.
+pub fn enter_mount_and_network_namespaces() {
+    enter_namespaces(MOUNTS_AND_NETWORK);
+}
+
+/// Whether [`enter_mount_and_network_namespaces`] has succeeded.
+pub(super) fn has_own_network() -> bool {
+    std::env::var_os(MARK).is_some_and(|value| value == MOUNTS_AND_NETWORK)
+}
+
+fn enter_namespaces(options: &str) {
     if std::env::var_os(MARK).is_some() {
         return;
     }
@@ -54,11 +71,12 @@ pub fn enter_mount_namespace() {
     // The brokers' namespaces are copies of this one. Unmounts must propagate to them, but not to
     // the host.
     let error = Command::new("unshare")
-        .args(["--mount", "--propagation", "slave", "sh", "-c"])
+        .args(options.split(' '))
+        .args(["--propagation", "slave", "sh", "-c"])
         .arg("mount --make-rshared / && exec \"$0\" \"$@\"")
         .arg(program)
         .args(std::env::args_os().skip(1))
-        .env(MARK, "1")
+        .env(MARK, options)
         .exec();
     eprintln!("cannot create a mount namespace: {error}");
 }
@@ -77,6 +95,7 @@ pub struct Disk {
     is_cut_pending: bool,
     is_mounted: bool,
     frozen: bool,
+    is_stalled: bool,
 }
 
 impl Disk {
@@ -102,6 +121,7 @@ impl Disk {
             is_cut_pending: false,
             is_mounted: false,
             frozen: false,
+            is_stalled: false,
         };
         disk.mount()?;
         Ok(disk)
@@ -274,8 +294,26 @@ impl Disk {
         Ok(())
     }
 
-    /// Unblocks writes and syncs.
+    /// Makes the device leave all requests waiting.
+    ///
+    /// # Errors
+    /// Fails if the disk has no write cache, or its device has exited.
+    pub fn stall_device(&mut self) -> Result<()> {
+        let device = self.device.as_mut();
+        device
+            .context("only a disk with a write cache can stall")?
+            .set_stalled(true)?;
+        self.is_stalled = true;
+        Ok(())
+    }
+
+    /// Undoes [`freeze`](Self::freeze) and [`stall_device`](Self::stall_device).
     pub fn thaw(&mut self) {
+        if std::mem::take(&mut self.is_stalled)
+            && let Some(device) = &mut self.device
+        {
+            let _ = device.set_stalled(false);
+        }
         if self.frozen {
             let _ = run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.dir));
             self.frozen = false;
