@@ -52,3 +52,15 @@ fn a_life_has_either_a_sequence_of_known_events_or_a_duration() {
         assert!(stderr.contains(reason), "{arguments:?}: {stderr}");
     }
 }
+
+#[test]
+fn a_liveness_run_needs_a_known_fault_and_a_majority_that_survives_it() {
+    for (argument, reason) in [
+        ("--fault=flood", "silent-name-server"),
+        ("--brokers=2", "3..=5"),
+        ("--minutes=-1", "--minutes"),
+    ] {
+        let stderr = stderr_of_failure(&["liveness", "--binary=/no/broker", argument]);
+        assert!(stderr.contains(reason), "{argument}: {stderr}");
+    }
+}

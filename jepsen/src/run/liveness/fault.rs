@@ -28,6 +28,8 @@ pub enum Fault {
     OneWayOut,
     /// No packet of a peer reaches the victim
     OneWayIn,
+    /// The victim reaches no peer listener, while its peers' connections to it work
+    OutgoingBlocked,
     /// The victim's packets to one peer are lost
     OneWayPair,
     /// The victim is cut from one peer
@@ -88,9 +90,11 @@ impl Fault {
         let is_control = matches!(self, Self::AllSlow | Self::AllLossy);
         Expectation {
             culprit: match self {
-                Self::OneWayOut | Self::OneWayIn | Self::Isolated | Self::Mtu => {
-                    Culprit::Unreachable(victim)
-                }
+                Self::OneWayOut
+                | Self::OneWayIn
+                | Self::OutgoingBlocked
+                | Self::Isolated
+                | Self::Mtu => Culprit::Unreachable(victim),
                 Self::OneWayPair | Self::Partial => Culprit::Pair(victim, peer),
                 Self::Loss => Culprit::Lossy(victim),
                 _ if !self.disks().is_empty() => Culprit::Disk(victim),

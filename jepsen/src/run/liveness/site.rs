@@ -10,7 +10,7 @@ use super::wire::{Path, Ports, Wire};
 use crate::check::liveness::Violation;
 use crate::run::disk::{Disk, DiskKind, DiskOptions};
 use crate::run::logs::{error_lines, is_disk_error};
-use crate::run::network::{Host, Network};
+use crate::run::network::{Host, Network, ip};
 use crate::run::peer::{PEER_PORT, Peer};
 use crate::run::process::Process;
 use crate::run::relay::HTTP_PORT;
@@ -116,6 +116,7 @@ impl Site {
             }
             Fault::OneWayOut => wire.one_way(&[victim], all, CUT)?,
             Fault::OneWayIn => wire.one_way(all, &[victim], CUT)?,
+            Fault::OutgoingBlocked => block_outgoing(network, victim, all)?,
             Fault::OneWayPair => wire.one_way(&[victim], &[peer], CUT)?,
             Fault::Partial => wire.between(&[victim], &[peer], CUT)?,
             Fault::Isolated => wire.between(&[victim], all, CUT)?,
@@ -140,6 +141,13 @@ impl Site {
     pub fn heal(&mut self) -> Result<()> {
         self.brokers.iter_mut().for_each(Process::thaw);
         self.name_servers.set_first_silent(false);
+        for &id in &self.ids {
+            // Fails unless the broker's outgoing connections are blocked.
+            let _ = ip(&format!(
+                "-n {} rule del table 1",
+                self.network.namespace(id)
+            ));
+        }
         self.wire.heal(&self.ids)
     }
 
@@ -162,6 +170,18 @@ impl Site {
         }
         Ok(found)
     }
+}
+
+/// Diverts a broker's packets for peer listeners to the bridge, and cuts it from its peers there.
+fn block_outgoing(network: &Network, id: i32, all: &[i32]) -> Result<()> {
+    for &peer in all.iter().filter(|peer| **peer != id) {
+        network.cut(Host::Broker(id), Host::Broker(peer))?;
+    }
+    let name = network.namespace(id);
+    ip(&format!("-n {name} route add default dev eth0 table 1"))?;
+    ip(&format!(
+        "-n {name} rule add ipproto tcp dport {PEER_PORT} table 1"
+    ))
 }
 
 /// An empty value restores the broker's default.
