@@ -47,10 +47,10 @@ impl JournalMetrics {
     }
 }
 
-/// How long the oldest syncs that have not returned yet have been running.
+/// How long the oldest disk operations that have not returned yet have been running.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SyncDelays {
-    /// Of the syncs that acknowledgements wait for.
+    /// Of the writes, reads and syncs that clients wait for.
     pub commit: Duration,
     /// Of the syncs of checkpoints.
     pub checkpoint: Duration,

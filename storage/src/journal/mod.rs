@@ -546,7 +546,7 @@ impl Journal {
         self.queued_bytes() + self.shared.segment_syncs.bytes()
     }
 
-    /// The syncs in progress on the journal's volume and the data volume. A journal without threads
+    /// The operations in progress on the journal's volume and the data volume. A journal without threads
     /// reports none, because the simulation must not depend on the real clock.
     pub fn sync_delays(&self) -> SyncDelays {
         if self.stepper.is_some() {
@@ -554,8 +554,9 @@ impl Journal {
         }
         let (volumes, now) = (&self.shared.volumes, std::time::Instant::now());
         let of_journal = volumes.journal.commits.longest(now);
+        let of_data = volumes.data.commits.longest(now);
         SyncDelays {
-            commit: of_journal.max(volumes.data.commits.longest(now)),
+            commit: of_journal.max(of_data).max(volumes.data.reads.longest(now)),
             checkpoint: volumes.data.checkpoints.longest(now),
         }
     }

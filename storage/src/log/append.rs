@@ -6,10 +6,11 @@ use super::segment::Segment;
 use super::transactions::{TxnStep, track_batch};
 use super::write::Caching;
 use super::write_back::queue_write_back;
-use super::{PartitionLog, Writer};
+use super::{PartitionLog, Writer, WriterGuard};
 use crate::batch::{BatchHeader, EndTxnMarker, HEADER_BYTES};
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset, ProducerId};
+use crate::volume::PendingOperation;
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::io::IoSlice;
@@ -155,6 +156,11 @@ impl PartitionLog {
         }
     }
 
+    /// Counts as a disk operation that acknowledgements wait for, until the result is dropped.
+    pub fn track_write(&self) -> PendingOperation<'static> {
+        self.volume.commits.begin()
+    }
+
     /// Whether a client's batch would be appended if it were applied now. Returns `None` while a
     /// write is in progress.
     pub fn would_append(&self, header: &BatchHeader) -> Option<bool> {
@@ -173,7 +179,7 @@ impl PartitionLog {
     /// readable.
     fn write_accepted(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterGuard<'_>,
         accepted: &[Accepted<'_>],
     ) -> Result<(), (usize, StorageError)> {
         let (interval, segment_ms) = {
@@ -183,7 +189,7 @@ impl PartitionLog {
         let caching = self.caching();
         let mut done = 0;
         while done < accepted.len() {
-            let segment = self.segment_for(&accepted[done].header);
+            let segment = writer.on_disk(|| self.segment_for(&accepted[done].header));
             let in_place = writer
                 .speculative
                 .count_in_place(&segment, &accepted[done..]);
@@ -207,11 +213,13 @@ impl PartitionLog {
                 let run = &next[..run.count().max(1)];
                 let bytes = run.iter().map(|a| a.header.size_in_bytes() as u64).sum();
                 if !writer.speculative.can_append(&segment, bytes) {
-                    self.roll(accepted[done].header.size_in_bytes() as u64);
+                    writer.on_disk(|| self.roll(accepted[done].header.size_in_bytes() as u64));
                     continue;
                 }
                 let slices: Vec<IoSlice<'_>> = run.iter().flat_map(Accepted::slices).collect();
-                segment.write(&slices).map_err(|e| (done, e))?;
+                writer
+                    .on_disk(|| segment.write(&slices))
+                    .map_err(|e| (done, e))?;
                 self.volume.count_written(bytes);
                 written_bytes = bytes;
                 run.len()
@@ -228,7 +236,8 @@ impl PartitionLog {
                     self.log_end_offset(),
                     "each batch begins at the end of the log"
                 );
-                segment.publish(&batch.header, interval);
+                // A checkpoint may be writing the index.
+                writer.on_disk(|| segment.publish(&batch.header, interval));
                 let (epoch, base_offset) = (batch.header.leader_epoch, batch.header.base_offset);
                 if writer.epochs.assign(epoch, base_offset) {
                     writer.epochs_dirty.store(true, Ordering::Release);

@@ -4,7 +4,7 @@ use super::checkpoint::LogState;
 use super::remote::{RemoteChange, RemoteList};
 use super::transactions::OpenTransactions;
 use super::write_back::write_back_in_background;
-use super::{PartitionLog, Writer};
+use super::{PartitionLog, WriterGuard};
 use crate::batch::{BatchHeader, batch_crc, rebuild};
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
@@ -13,10 +13,11 @@ use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 impl PartitionLog {
-    /// Encodes the state that another replica needs in addition to the batches.
+    /// Encodes the state that another replica needs in addition to the batches. The caller must
+    /// exclude appends.
     pub fn manifest(&self) -> Vec<u8> {
         let gone_below = self.gone_below();
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         let remote = self.remote.read().list.clone();
         LogState {
             gone_below,
@@ -49,7 +50,7 @@ impl PartitionLog {
     /// Returns [`StorageError::Corrupt`] if the manifest cannot be decoded.
     pub fn divergence_from(&self, manifest: &[u8]) -> Result<Option<Offset>, StorageError> {
         let state = LogState::read(manifest, &self.dir)?;
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         let shared = start.max(state.start_offset)..end.min(state.end_offset);
         let differing = writer.epochs.first_difference(&state.epochs(), shared);
@@ -145,8 +146,8 @@ impl PartitionLog {
     }
 
     /// Drops all data and restarts the log at `offset`.
-    fn restart_at(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
-        self.mark_start(offset)?;
+    fn restart_at(&self, writer: &mut WriterGuard<'_>, offset: Offset) -> Result<(), StorageError> {
+        writer.on_disk(|| self.mark_start(offset))?;
         if let Some(before) = &mut writer.before_catch_up {
             before.clear_segments();
         }
@@ -159,11 +160,11 @@ impl PartitionLog {
     /// Removes all segments, and moves the log end to `offset`.
     pub(super) fn discard_all(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterGuard<'_>,
         offset: Offset,
     ) -> Result<(), StorageError> {
         self.dir_sync.mark_dirty();
-        super::compaction::remove_temp_files(&self.dir)?;
+        writer.on_disk(|| super::compaction::remove_temp_files(&self.dir))?;
         let old = std::mem::take(&mut *self.segments.write());
         for segment in old {
             self.retire_segment(writer, segment)?;

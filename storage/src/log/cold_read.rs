@@ -4,7 +4,7 @@ use super::PartitionLog;
 use super::index::INDEX_STEP_MAX;
 use super::segment::Segment;
 use crate::ids::Offset;
-use crate::volume::{Priority, StepSize};
+use crate::volume::{PendingOperation, Priority, StepSize};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use std::fs::File;
 use std::io::IoSliceMut;
@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 const PROBE_INTERVAL_BYTES: usize = 128 * 1024;
 /// A prefetch starts no further step after this time, so that a request does not time out.
 const PREFETCH_TIME_MAX: Duration = Duration::from_millis(500);
+/// A read hangs after this long.
+const READ_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Whether a range of a file is in the page cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +53,33 @@ impl Residency {
 }
 
 impl PartitionLog {
+    /// Counts as a read from the disk until the result is dropped.
+    pub fn track_read(&self) -> PendingOperation<'static> {
+        self.volume.reads.begin()
+    }
+
+    /// Whether a read of any log on this volume has not returned for seconds.
+    pub fn has_hanging_read(&self) -> bool {
+        self.volume.reads.longest(Instant::now()) >= READ_DELAY_MAX
+    }
+
+    /// Whether reading up to `bytes` starting at `offset` has to open a file, which may wait for the
+    /// disk. `lists_aborted` includes the indexes of aborted transactions.
+    pub fn must_open_file(&self, offset: Offset, mut bytes: u64, lists_aborted: bool) -> bool {
+        self.segments_from(offset).iter().any(|segment| {
+            let is_read = bytes > 0 && segment.is_on_disk();
+            let from = segment.position_before(offset);
+            bytes = bytes.saturating_sub(segment.bytes().saturating_sub(from));
+            let has_index = || {
+                segment
+                    .txn_index
+                    .try_read()
+                    .is_some_and(|index| index.is_in_memory())
+            };
+            is_read && !segment.has_open_file() || lists_aborted && !has_index()
+        })
+    }
+
     /// Whether up to `bytes` starting at `offset` appear to be in the page cache.
     pub fn residency(&self, offset: Offset, mut bytes: u64) -> Residency {
         for segment in self.segments_from(offset) {
@@ -82,7 +111,10 @@ impl PartitionLog {
                     return bytes.min(loaded as usize);
                 }
                 let to = end.min(view.end()).min(from + self.volume.step_bytes());
-                let populate = || view.populate(from, to);
+                let populate = || {
+                    let _pending = self.track_read();
+                    view.populate(from, to);
+                };
                 match Residency::of_segment(&segment, from..to) {
                     Residency::Cached => populate(),
                     _ => {

@@ -313,13 +313,13 @@ impl SegmentIndex {
         index: &RwLock<SegmentIndex>,
         sync_batches: impl FnOnce() -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let mut locked = index.write();
+        let mut locked = index.upgradable_read();
         if !locked.is_due() {
             drop(locked);
             return sync_batches();
         }
         let (offsets, times) = (locked.persisted_offsets, locked.persisted_times);
-        let written = locked.write_new(true);
+        let written = SegmentIndex::write_new(&mut locked, true);
         drop(locked);
         let sync = |(path, file): (PathBuf, File)| {
             sync_data(&file).map_err(|e| StorageError::io(&path, e))
@@ -344,12 +344,26 @@ impl SegmentIndex {
     }
 
     /// Writes the entries that are not in the files yet. Does nothing if there are none.
-    pub fn persist(&mut self) -> Result<(), StorageError> {
-        self.write_new(false).map(drop)
+    pub fn persist(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
+        SegmentIndex::write_new(&mut index.upgradable_read(), false).map(drop)
     }
 
-    /// Writes the new entries and returns the files, for a caller that will `sync` them.
-    fn write_new(&mut self, sync: bool) -> Result<Vec<(PathBuf, File)>, StorageError> {
+    /// Writes the new entries and returns the files, for a caller that will `sync` them. The index
+    /// stays readable meanwhile.
+    fn write_new(
+        index: &mut RwLockUpgradableReadGuard<'_, SegmentIndex>,
+        sync: bool,
+    ) -> Result<Vec<(PathBuf, File)>, StorageError> {
+        let files = index.append_new(sync)?;
+        index.with_upgraded(|index| {
+            index.persisted_offsets = index.offsets.len();
+            index.persisted_times = index.times.len();
+            index.unsynced = !sync;
+        });
+        Ok(files)
+    }
+
+    fn append_new(&self, sync: bool) -> Result<Vec<(PathBuf, File)>, StorageError> {
         let mut files = Vec::new();
         let mut bytes = Vec::new();
         for entry in &self.offsets[self.persisted_offsets..] {
@@ -363,7 +377,6 @@ impl SegmentIndex {
                 append(&self.offset_path, &bytes, at)?,
             ));
         }
-        self.persisted_offsets = self.offsets.len();
         bytes.clear();
         for entry in &self.times[self.persisted_times..] {
             bytes.extend_from_slice(&entry.timestamp.to_be_bytes());
@@ -373,8 +386,6 @@ impl SegmentIndex {
         if self.must_write(&self.time_path, &bytes, at, sync) {
             files.push((self.time_path.clone(), append(&self.time_path, &bytes, at)?));
         }
-        self.persisted_times = self.times.len();
-        self.unsynced = !sync;
         Ok(files)
     }
 

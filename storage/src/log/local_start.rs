@@ -7,7 +7,7 @@
 use super::checkpoint::LogState;
 use super::files::{self, Mark};
 use super::segment::Segment;
-use super::{PartitionLog, Writer};
+use super::{PartitionLog, Writer, WriterGuard};
 use crate::error::StorageError;
 use crate::ids::Offset;
 use std::path::Path;
@@ -131,10 +131,10 @@ impl PartitionLog {
     /// end. The log start offset stays.
     pub(super) fn restart_local_at(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterGuard<'_>,
         offset: Offset,
     ) -> Result<(), StorageError> {
-        files::mark(&self.dir, Mark::LocalStart, offset)?;
+        writer.on_disk(|| files::mark(&self.dir, Mark::LocalStart, offset))?;
         if let Some(before) = &mut writer.before_catch_up {
             before.clear_local_segments();
         }

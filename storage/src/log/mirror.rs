@@ -192,7 +192,7 @@ impl PartitionLog {
     }
 
     pub fn mirror_status(&self) -> MirrorStatus {
-        self.writer.lock().mirror
+        self.writer.read().mirror
     }
 
     /// Applies a change that the leader proposed.
@@ -225,7 +225,7 @@ impl PartitionLog {
         if writer.mirror.mode() != LogMode::Mirror || offset <= end {
             return Ok(());
         }
-        self.mark_start(end)?;
+        writer.on_disk(|| self.mark_start(end))?;
         writer.speculative.truncate(None);
         self.discard_all(&mut writer, offset)?;
         writer.epochs.entries.clear();

@@ -6,7 +6,7 @@
 //! - Files: `segment` and `index` hold the data, `seek` finds batches and `window` maps them.
 //!   `segment_file` limits the open files, and `release` closes those of one log.
 //! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
-//!   `flush` makes one log durable and `batch_flush` many.
+//!   `flush` makes one log durable and `batch_flush` many. `writer_lock` orders the writes.
 //! - Reads: `read` reads up to one of the `watermarks`, and `recent` serves the end of the log from
 //!   the broker's `recent_cache`. `cold_read` loads what has left the page cache.
 //! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
@@ -62,6 +62,7 @@ mod watermarks;
 mod window;
 mod write;
 mod write_back;
+mod writer_lock;
 
 pub use ages::{CLOCK_SKEW_MAX_MS, doubt_ms};
 pub use append::{AppendBatch, AppendOutcome};
@@ -121,6 +122,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use transactions::{NONE_OPEN, OpenTransactions};
 use txn_index::TxnIndex;
+use writer_lock::{WriterGuard, WriterLock};
 
 /// Mutable state of the single writer.
 struct Writer {
@@ -146,7 +148,7 @@ pub struct PartitionLog {
     volume: &'static Volume,
     topic_id: [u8; 16],
     config: RwLock<LogConfig>,
-    writer: Mutex<Writer>,
+    writer: WriterLock,
     dir_sync: Arc<DirSync>,
     /// Sorted by base offset. The last segment is the active one.
     segments: RwLock<Vec<Arc<Segment>>>,
@@ -178,6 +180,8 @@ pub struct PartitionLog {
     ages: Mutex<Ages>,
     /// Compaction progress.
     compaction: Mutex<CompactionState>,
+    /// Held while `compaction` is changed and saved, so that its readers do not wait for the disk.
+    saving_compaction: Mutex<()>,
     /// Held for the duration of a compaction.
     compacting: Mutex<()>,
     /// Held while segments are replaced or all are removed. Lock it before `writer`.
@@ -219,7 +223,11 @@ impl PartitionLog {
         config: LogConfig,
         checkpoint: Option<&[u8]>,
     ) -> Result<PartitionLog, StorageError> {
-        let is_new = files::create_dir(dir)?;
+        let is_new = {
+            let volume = dir.parent().and_then(|parent| Volume::of(parent).ok());
+            let _pending = volume.map(|volume| volume.commits.begin());
+            files::create_dir(dir)?
+        };
         if !is_new {
             files::correct_partition_metadata(dir, topic_id)?;
         }
@@ -257,7 +265,7 @@ impl PartitionLog {
             topic_id,
             first_open: AtomicI64::new(open.first_offset().unwrap_or(NONE_OPEN)),
             markers_end: AtomicI64::new(transactions::markers_end(&producers)),
-            writer: Mutex::new(Writer {
+            writer: WriterLock::new(Writer {
                 producers,
                 open,
                 epochs,
@@ -285,6 +293,7 @@ impl PartitionLog {
             settled: AtomicU64::new(0),
             ages: Mutex::new(Ages::read(dir)),
             compaction: Mutex::new(compaction),
+            saving_compaction: Mutex::new(()),
             compacting: Mutex::new(()),
             swap_lock: Mutex::new(()),
         };
@@ -325,7 +334,7 @@ impl PartitionLog {
     }
 
     pub fn producers(&self) -> Vec<ProducerInfo> {
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         writer
             .producers
             .sorted()
@@ -343,12 +352,12 @@ impl PartitionLog {
 
     /// Number of producers whose state is retained.
     pub fn producer_count(&self) -> usize {
-        self.writer.lock().producers.len()
+        self.writer.read().producers.len()
     }
 
     /// Whether the leader should propose `expiry` now.
     pub fn needs_expiry(&self, expiry: &ProducerExpiry) -> bool {
-        self.writer.lock().producers.needs_expiry(expiry)
+        self.writer.read().producers.needs_expiry(expiry)
     }
 
     /// Requires a producer that has never written to this log to start at sequence 0; by default
@@ -378,31 +387,31 @@ impl PartitionLog {
     /// The version of a share group's progress, or `None` if the group has not started on this
     /// partition.
     pub fn share_version(&self, group: &str) -> Option<ShareVersion> {
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         writer.shares.get(group).map(|progress| progress.version)
     }
 
     /// The progress of a share group, or `None` if the group has not started on this partition.
     pub fn share_progress(&self, group: &str) -> Option<ShareProgress> {
-        self.writer.lock().shares.get(group).cloned()
+        self.writer.read().shares.get(group).cloned()
     }
 
     /// The offset below which all share groups have finished every record, or `None` if none has
     /// started on this partition.
     pub fn finished_offset(&self) -> Option<Offset> {
-        let shares = &self.writer.lock().shares;
+        let shares = &self.writer.read().shares;
         let all = shares.groups().filter_map(|group| shares.get(group));
         all.map(|progress| progress.start).min()
     }
 
     /// Calls `read` with the records that clients have deleted singly. Appends wait meanwhile.
     pub fn with_deleted<T>(&self, read: impl FnOnce(&DeletedRecords) -> T) -> T {
-        read(self.writer.lock().shares.deleted())
+        read(self.writer.read().shares.deleted())
     }
 
     /// The share groups that have started on this partition.
     pub fn share_groups(&self) -> Vec<String> {
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         writer.shares.groups().map(str::to_owned).collect()
     }
 
@@ -418,7 +427,10 @@ impl PartitionLog {
     pub fn delete(&self) -> Result<(), StorageError> {
         // A running compaction notices this and stops.
         self.dir_guard.mark_deleted();
-        let _writer = self.writer.lock();
+        self.writer.lock().on_disk(|| self.remove_dir())
+    }
+
+    fn remove_dir(&self) -> Result<(), StorageError> {
         let segments = std::mem::take(&mut *self.segments.write());
         let large = segments.iter().filter(|s| !s.is_small());
         for segment in large.take(deferred_delete::FILES_MAX) {
@@ -439,7 +451,7 @@ impl PartitionLog {
 
     /// Leader epoch of the record at `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.writer.lock().epochs.at(offset)
+        self.writer.read().epochs.at(offset)
     }
 
     /// Returns the largest epoch not above `requested`, and its end offset (KIP-320).
@@ -448,7 +460,7 @@ impl PartitionLog {
         requested: LeaderEpoch,
         current: LeaderEpoch,
     ) -> Option<(LeaderEpoch, Offset)> {
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         writer
             .epochs
             .end_offset(requested, current, self.log_end_offset())

@@ -18,12 +18,12 @@ impl PartitionLog {
         let Ok(_guard) = self.dir_guard.hold() else {
             return;
         };
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         let config = self.config.read().clone();
         let is_due = |s: &Arc<Segment>| s.is_on_disk() && is_old(&config, s, now_ms);
         let is_due = self.segments.read().last().is_some_and(is_due);
         if is_due {
-            self.roll(0);
+            writer.on_disk(|| self.roll(0));
         }
     }
 
@@ -32,11 +32,11 @@ impl PartitionLog {
         let Ok(_guard) = self.dir_guard.hold() else {
             return;
         };
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         let is_idle = |s: &Arc<Segment>| s.is_on_disk() && s.written_ms() < time_ms;
         let is_idle = self.segments.read().last().is_some_and(is_idle);
         if is_idle {
-            self.roll(0);
+            writer.on_disk(|| self.roll(0));
         }
     }
 
@@ -74,17 +74,17 @@ impl PartitionLog {
         oldest.is_some_and(|segment| segment.needs_sync()) || active.were_descriptors_scarce()
     }
 
-    /// Closes the active segment and starts a new one at the log end offset.
+    /// Closes the active segment and starts a new one at the log end offset. Blocks on the disk.
     pub(super) fn roll(&self, batch_bytes: u64) -> Arc<Segment> {
         let base = self.log_end_offset();
         let segment_bytes = self.config.read().segment_bytes;
         let capacity = segment_size_max(segment_bytes, &self.dir, base).max(batch_bytes);
-        let mut segments = self.segments.write();
-        if let Some(last) = segments.last() {
+        let last = self.segments.read().last().cloned();
+        if let Some(last) = last {
             last.seal();
         }
         let next = Arc::new(Segment::create(&self.dir, base, capacity));
-        segments.push(next.clone());
+        self.segments.write().push(next.clone());
         self.dir_sync.mark_dirty();
         next
     }

@@ -1,7 +1,7 @@
 //! Finds batches in a segment by its sparse index and a sequential scan from there. An incorrect
 //! index is rebuilt.
 
-use super::index::{OffsetEntry, TimeEntry};
+use super::index::{OffsetEntry, SegmentIndex, TimeEntry};
 use super::segment::Segment;
 use super::window::View;
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
@@ -200,6 +200,7 @@ impl Segment {
         }
         self.mark_written();
         *index = rebuilt;
-        index.persist()
+        drop(index);
+        SegmentIndex::persist(&self.index)
     }
 }

@@ -175,7 +175,7 @@ impl Segment {
             segment.seal();
         } else if !intact {
             // Overwrite the discarded index files, so that the next startup does not find them.
-            segment.index.write().persist()?;
+            SegmentIndex::persist(&segment.index)?;
         }
         Ok(segment)
     }
@@ -254,6 +254,9 @@ impl Segment {
         // The kernel would read megabytes ahead of a cold reader, past the pacing of `cold_read`.
         // This is only a hint.
         let _ = rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::Random);
+        // Updating the access time would make a read of cached pages wait for the file system's
+        // journal. Only the file's owner may turn that off.
+        let _ = rustix::fs::fcntl_setfl(&opened, rustix::fs::OFlags::NOATIME);
         Ok(opened)
     }
 
@@ -569,11 +572,10 @@ impl Segment {
             self.freeze_tail();
         }
         self.txn_index.write().close();
-        let mut index = self.index.write();
-        index.seal();
+        self.index.write().seal();
         self.mark_written();
         self.file.mark_closed();
-        if let Err(error) = index.persist() {
+        if let Err(error) = SegmentIndex::persist(&self.index) {
             tracing::debug!(
                 "cannot write the index of a closed segment; the next sync will retry: {error}"
             );

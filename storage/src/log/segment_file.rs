@@ -34,6 +34,8 @@ struct Descriptor {
 #[derive(Default)]
 pub struct SegmentFile {
     descriptor: Mutex<Descriptor>,
+    /// Held while the file is opened, which may wait for the disk. Lock it before `descriptor`.
+    opening: Mutex<()>,
     pub windows: Windows,
     /// Whether bytes or index entries were written since the last sync.
     pub dirty: AtomicBool,
@@ -73,17 +75,19 @@ impl SegmentFile {
         pin: bool,
         open: impl FnOnce() -> io::Result<File>,
     ) -> io::Result<Arc<SharedFile>> {
-        let mut descriptor = self.descriptor.lock();
-        let file = match descriptor.shared.upgrade() {
+        let opening = self.opening.lock();
+        let shared = self.descriptor.lock().shared.upgrade();
+        let file = match shared {
             Some(file) => file,
             None => Arc::new(SharedFile::from(open()?)),
         };
+        let mut descriptor = self.descriptor.lock();
         if descriptor.open.is_none() {
             descriptor.shared = Arc::downgrade(&file);
             descriptor.open = Some(file.clone());
         }
         descriptor.is_pinned |= pin;
-        drop(descriptor);
+        drop((descriptor, opening));
         if self.is_closed.load(Ordering::Acquire) {
             self.list();
         }

@@ -15,7 +15,7 @@ use super::files::DirSync;
 use super::segment::Segment;
 use super::split_sync;
 use super::write::Caching;
-use super::{PartitionLog, Writer};
+use super::{PartitionLog, WriterGuard};
 use crate::batch::BatchHeader;
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
@@ -365,7 +365,7 @@ impl PartitionLog {
     /// Whether a checkpoint covering the entries up to `applied` would allow retired segments to be
     /// removed.
     pub fn has_removable_segments(&self, applied: u64) -> bool {
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         let mut retired = writer.speculative.retired.iter();
         retired.any(|segment| segment.referenced_until() <= applied.saturating_add(1))
     }
@@ -404,11 +404,11 @@ impl PartitionLog {
     /// longer references it.
     pub(super) fn retire_segment(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterGuard<'_>,
         segment: Arc<Segment>,
     ) -> Result<(), StorageError> {
         if self.is_unreferenced(&segment) {
-            return remove(segment);
+            return writer.on_disk(|| remove(segment));
         }
         writer.speculative.retired.push(segment);
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::files::Mark;
 use super::segment::Segment;
-use super::{PartitionLog, Writer, files};
+use super::{PartitionLog, WriterGuard, files};
 use crate::error::StorageError;
 use crate::ids::Offset;
 use std::sync::Arc;
@@ -54,11 +54,11 @@ impl PartitionLog {
         }
         let active_bytes = self.segments.read().last().map_or(0, |s| s.bytes());
         if offset == self.log_end_offset() && active_bytes > 0 {
-            self.roll(0);
+            writer.on_disk(|| self.roll(0));
         }
         if !writer.swapping && self.count_below(offset) > 0 {
             // This may fail, so do it before changing any state.
-            self.mark_start(offset)?;
+            writer.on_disk(|| self.mark_start(offset))?;
         }
         self.start.store(offset, Ordering::Release);
         writer.epochs.trim_front(offset);
@@ -81,19 +81,22 @@ impl PartitionLog {
     }
 
     /// Removes the segments entirely below the log start offset. Requires the writer lock.
-    pub(super) fn remove_below_start(&self, writer: &mut Writer) -> Result<(), StorageError> {
+    pub(super) fn remove_below_start(
+        &self,
+        writer: &mut WriterGuard<'_>,
+    ) -> Result<(), StorageError> {
         let start = self.log_start_offset();
         if self.count_below(start) == 0 {
             return Ok(());
         }
-        self.mark_start(start)?;
+        writer.on_disk(|| self.mark_start(start))?;
         self.remove_below(writer, start)
     }
 
     /// Removes the segments entirely below `offset`, which is marked durably.
     pub(super) fn remove_below(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriterGuard<'_>,
         offset: Offset,
     ) -> Result<(), StorageError> {
         assert!(

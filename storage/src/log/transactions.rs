@@ -126,7 +126,7 @@ impl PartitionLog {
 
     /// Whether `producer_id` has an open transaction in this partition in `epoch`.
     pub fn transaction_status(&self, producer_id: ProducerId, epoch: i16) -> TxnStatus {
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         match writer.producers.get(producer_id) {
             Some(state) if state.txn_first_offset.is_some() && state.epoch == epoch => {
                 TxnStatus::Open

@@ -154,6 +154,10 @@ impl TxnIndex {
         Arc::make_mut(self.entries.get_or_insert_default()).push(entry);
     }
 
+    pub fn is_in_memory(&self) -> bool {
+        self.entries.is_some()
+    }
+
     /// All entries, loaded from the file if they are not in memory.
     pub fn entries(&self) -> Result<Arc<Vec<AbortedTransaction>>, StorageError> {
         if let Some(entries) = &self.entries {
@@ -193,10 +197,10 @@ impl TxnIndex {
         }
     }
 
-    /// Writes the new entries and syncs the file, without holding the lock during the sync. Must
+    /// Writes the new entries and syncs the file, without holding the lock meanwhile. Must
     /// not be called concurrently. A segment without entries has no file.
     pub fn sync(index: &RwLock<TxnIndex>) -> Result<(), StorageError> {
-        let (file, count) = {
+        let (path, bytes, at, count) = {
             let index = index.read();
             let fresh = index.entries.as_ref().map(|all| &all[index.persisted..]);
             let Some(fresh @ [_, ..]) = fresh else {
@@ -204,9 +208,9 @@ impl TxnIndex {
             };
             let bytes: Vec<u8> = fresh.iter().flat_map(AbortedTransaction::bytes).collect();
             let at = index.persisted * ENTRY_BYTES;
-            (append(&index.path, &bytes, at)?, index.count)
+            (index.path.clone(), bytes, at, index.count)
         };
-        let synced = sync_data(&file);
+        let synced = sync_data(&append(&path, &bytes, at)?);
         let mut index = index.write();
         synced.map_err(|e| StorageError::io(&index.path, e))?;
         index.persisted = count;

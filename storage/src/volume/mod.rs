@@ -10,13 +10,14 @@ mod pending;
 mod speed;
 
 pub(crate) use pacer::Priority;
+pub use pending::PendingOperation;
 pub(crate) use speed::Transfer;
 
 use crate::error::StorageError;
 use overload::Overload;
 use pacer::Pacer;
 use parking_lot::Mutex;
-use pending::PendingSyncs;
+use pending::PendingOperations;
 use speed::SpeedEstimate;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -70,10 +71,12 @@ pub(crate) struct Volume {
     write_back_since: Mutex<Option<Instant>>,
     appended_bytes: AtomicU64,
     written_bytes: AtomicU64,
-    /// The syncs that acknowledgements wait for.
-    pub commits: PendingSyncs,
+    /// The writes and syncs that acknowledgements wait for.
+    pub commits: PendingOperations,
+    /// The reads of data that is not in the page cache.
+    pub reads: PendingOperations,
     /// The syncs of checkpoints, which may write much more.
-    pub checkpoints: PendingSyncs,
+    pub checkpoints: PendingOperations,
 }
 
 impl Default for Volume {
@@ -85,8 +88,9 @@ impl Default for Volume {
             write_back_since: Mutex::default(),
             appended_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
-            commits: PendingSyncs::default(),
-            checkpoints: PendingSyncs::default(),
+            commits: PendingOperations::default(),
+            reads: PendingOperations::default(),
+            checkpoints: PendingOperations::default(),
         }
     }
 }

@@ -1,34 +1,34 @@
-//! Tracks the syncs that are in progress, so that another thread can notice those that hang.
+//! Tracks the disk operations in progress, so that another thread can notice those that hang.
 
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// The start times of the syncs of one kind that have not returned yet.
+/// The start times of the operations of one kind that have not returned yet.
 #[derive(Default)]
-pub struct PendingSyncs(Mutex<Vec<Instant>>);
+pub struct PendingOperations(Mutex<Vec<Instant>>);
 
-/// Counts as a sync in progress until it is dropped.
+/// Counts as a disk operation in progress until it is dropped.
 #[must_use]
-pub struct PendingSync<'a> {
-    all: &'a PendingSyncs,
+pub struct PendingOperation<'a> {
+    all: &'a PendingOperations,
     began: Instant,
 }
 
-impl PendingSyncs {
-    pub fn begin(&self) -> PendingSync<'_> {
+impl PendingOperations {
+    pub fn begin(&self) -> PendingOperation<'_> {
         let began = Instant::now();
         self.0.lock().push(began);
-        PendingSync { all: self, began }
+        PendingOperation { all: self, began }
     }
 
-    /// How long the oldest sync has been running at `now`.
+    /// How long the oldest operation has been running at `now`.
     pub fn longest(&self, now: Instant) -> Duration {
         let oldest = self.0.lock().iter().copied().min();
         oldest.map_or(Duration::ZERO, |began| now.saturating_duration_since(began))
     }
 }
 
-impl Drop for PendingSync<'_> {
+impl Drop for PendingOperation<'_> {
     fn drop(&mut self) {
         let mut all = self.all.0.lock();
         if let Some(index) = all.iter().position(|began| *began == self.began) {
@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn a_sync_that_hangs_is_not_hidden_by_later_ones() {
         const HOUR: Duration = Duration::from_secs(3_600);
-        let syncs = PendingSyncs::default();
+        let syncs = PendingOperations::default();
         let hanging = syncs.begin();
         let later = hanging.began + HOUR;
         drop(syncs.begin());

@@ -42,7 +42,7 @@ impl PartitionLog {
             let before = std::iter::once(0..progress.start.max(log_start));
             OffsetSet::new(before.chain(done.map(|(first, last, _)| first..last + 1)))
         };
-        let writer = self.writer.lock();
+        let writer = self.writer.read();
         let groups = writer.shares.groups();
         let all = groups.filter_map(|group| writer.shares.get(group));
         let common = all.map(of_group).reduce(|a, b| a.intersection(&b));
@@ -62,10 +62,10 @@ impl PartitionLog {
         if bytes < self.roll_bytes().max(active.bytes() / 2) {
             return;
         }
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         let last = self.segments.read().last().map(|s| s.base_offset);
         if last == Some(active.base_offset) {
-            self.roll(0);
+            writer.on_disk(|| self.roll(0));
         }
     }
 

@@ -236,12 +236,13 @@ impl PartitionLog {
         &self,
         change: impl FnOnce(&mut CompactionState),
     ) -> Result<(), StorageError> {
-        let mut state = self.compaction.lock();
-        let mut changed = *state;
+        let _saving = self.saving_compaction.lock();
+        let state = *self.compaction.lock();
+        let mut changed = state;
         change(&mut changed);
-        if changed != *state {
+        if changed != state {
             changed.write(&self.dir)?;
-            *state = changed;
+            *self.compaction.lock() = changed;
         }
         Ok(())
     }

@@ -50,10 +50,10 @@ impl PartitionLog {
         let Ok(_guard) = self.dir_guard.hold() else {
             return;
         };
-        let _writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         let active = self.segments.read().last().cloned();
         if active.is_some_and(|s| s.base_offset <= offset && s.is_on_disk()) {
-            self.roll(0);
+            writer.on_disk(|| self.roll(0));
         }
     }
 

@@ -70,7 +70,7 @@ impl PartitionLog {
             }
             self.check_open()?;
             for (segment, _) in old {
-                segment.pin()?;
+                writer.on_disk(|| segment.pin())?;
             }
             writer.swapping = true;
         }
