@@ -114,7 +114,12 @@ impl CatchUp for PeerCatchUp {
                 }
             }
             if needs_refresh {
-                log.close_segment_of(end - 1);
+                let closing = log.clone();
+                let close = move || {
+                    closing.close_segment_of(end - 1);
+                    Ok(())
+                };
+                on_disk(&transport, group, close).await?;
                 refresh(&transport, group, &log, &mut sources, last).await?;
             }
             on_disk(&transport, group, move || log.finish_catch_up(&manifest)).await

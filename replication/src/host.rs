@@ -12,7 +12,12 @@ use std::time::Duration;
 use tidelog_net::{Network, SimulatedNetwork};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Journal, JournalConfig, Recovered};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+
+/// Disk work may occupy half of tokio's 512 blocking threads. If it took all while a disk hangs, a
+/// worker that calls `block_in_place` would find no successor, and the runtime would stop.
+static BLOCKING_THREADS: Semaphore = Semaphore::const_new(256);
 
 /// The real or simulated machine that a broker runs on.
 #[derive(Clone)]
@@ -73,7 +78,7 @@ impl Host {
     /// Is compiled once per result type, instead of once per closure.
     fn spawn_boxed<T: Send + 'static>(&self, work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
         match self {
-            Host::System => tokio::task::spawn_blocking(work),
+            Host::System => spawn_bounded(work),
             Host::Simulated(host) => {
                 let operation = host.disk_operation();
                 tasks::spawn(async move {
@@ -93,4 +98,25 @@ impl Host {
             Host::Simulated(host) => host.open_journal(config),
         }
     }
+}
+
+fn spawn_bounded<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+    let start = move |permit| {
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        })
+    };
+    if let Ok(permit) = BLOCKING_THREADS.try_acquire() {
+        return start(permit);
+    }
+    tasks::spawn(async move {
+        let permit = BLOCKING_THREADS.acquire().await;
+        let ended = start(permit.expect("the semaphore is never closed")).await;
+        match tasks::propagate_panic(ended) {
+            Some(result) => result,
+            // The runtime is shutting down.
+            None => std::future::pending().await,
+        }
+    })
 }

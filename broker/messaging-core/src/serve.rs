@@ -218,7 +218,7 @@ async fn serve_stream(broker: Arc<Broker>, replica: LocalReplica, call: QueueCal
             Err(error) => return retry(error),
         },
         QueueCall::Read(StreamRead { is_last: true, .. }) if start < end => {
-            let last = partition.log().read(end - 1, end, 0, true).ok();
+            let last = blocking(|| partition.log().read(end - 1, end, 0, true)).ok();
             let header = last.and_then(|read| BatchHeader::parse(read.slices.first()?).ok());
             reply.next_offset = header.map_or(end - 1, |header| header.base_offset);
         }

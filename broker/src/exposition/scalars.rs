@@ -12,7 +12,7 @@ use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::telemetry;
 use tidelog_broker_services::traces::Traces;
 use tidelog_replication::NodeMetrics;
-use tidelog_replication::journal_volume::{JournalVolume, VolumeSpace};
+use tidelog_replication::journal_volume::VolumeSpace;
 use tidelog_storage::journal::JournalMetrics;
 
 /// The state that the metrics are read from.
@@ -319,7 +319,6 @@ pub const COUNTERS: [Metric; 26] = [
 ];
 
 pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
-    let journal_volume = broker.cluster.node.journal_volume();
     let sources = Sources {
         broker,
         node,
@@ -328,7 +327,11 @@ pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
         audit: broker.audit.counts(),
         adapters: broker.adapter_connections.totals(),
         disk: broker.cluster.disk_space(),
-        journal_volume: (journal_volume.and_then(JournalVolume::space)).unwrap_or_default(),
+        journal_volume: broker
+            .cluster
+            .node
+            .journal_volume_space()
+            .unwrap_or_default(),
     };
     for (metrics, kind, suffix) in [(&GAUGES[..], "gauge", ""), (&COUNTERS, "counter", "_total")] {
         for (name, help, read) in metrics {

@@ -1,4 +1,7 @@
 //! Applies the committed entries of a Raft group and returns the results to their proposers.
+//!
+//! One disk thread at a time works for a group. It also makes the speculative writes, so those never
+//! overlap with the applying of their entries.
 
 use super::events::Event;
 use super::snapshot::SnapshotInstaller;
@@ -8,6 +11,7 @@ use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::open_files;
 use crate::raft::types::{Command, Payload, RaftEntry};
+use parking_lot::MutexGuard;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -19,6 +23,8 @@ use tidelog_storage::log::PartitionLog;
 /// Maximum entries and bytes applied in one step.
 const ENTRIES_MAX: u64 = 512;
 const BYTES_MAX: usize = 8 << 20;
+/// After this many steps, a group leaves its thread to the others.
+const STEPS_MAX: usize = 4;
 /// Delay before retrying a write to a full disk.
 const DISK_RETRY: Duration = Duration::from_millis(200);
 
@@ -31,6 +37,10 @@ pub struct ApplyState {
     snapshot: Option<(BrokerId, Manifest)>,
     /// A task is applying entries, or is scheduled to.
     is_busy: bool,
+    /// A [`Work::DeferredApply`] is queued.
+    is_deferred: bool,
+    /// Entries were staged since the last step began.
+    has_staged: bool,
     /// Applying is blocked until the disk has free space.
     is_disk_full: bool,
 }
@@ -46,9 +56,32 @@ impl RaftGroup {
     pub(crate) fn apply_to(self: &Arc<Self>, end: u64) {
         let mut applying = self.applying.lock();
         applying.until = end;
-        if !std::mem::replace(&mut applying.is_busy, true) {
-            self.context.workers.push(Work::Apply(Arc::downgrade(self)));
+        if self.is_leader() || self.machine.log().is_none_or(PartitionLog::has_readers) {
+            self.schedule_apply(applying);
+        } else if !applying.is_busy && !std::mem::replace(&mut applying.is_deferred, true) {
+            drop(applying);
+            let work = Work::DeferredApply(Arc::downgrade(self));
+            self.context.workers.push(work);
         }
+    }
+
+    /// Schedules the speculative write of the entries that the log has staged.
+    pub(super) fn schedule_staged(self: &Arc<Self>) {
+        let mut applying = self.applying.lock();
+        applying.has_staged = true;
+        self.schedule_apply(applying);
+    }
+
+    fn schedule_apply(self: &Arc<Self>, mut applying: MutexGuard<'_, ApplyState>) {
+        if !std::mem::replace(&mut applying.is_busy, true) {
+            drop(applying);
+            self.resume_apply();
+        }
+    }
+
+    /// Passes the ownership of `is_busy` to a disk thread.
+    fn resume_apply(self: &Arc<Self>) {
+        self.context.workers.push(Work::Apply(Arc::downgrade(self)));
     }
 
     /// Schedules installation of the snapshot described by `manifest`, after the current apply
@@ -56,16 +89,23 @@ impl RaftGroup {
     pub(crate) fn schedule_snapshot(self: &Arc<Self>, from: BrokerId, manifest: Manifest) {
         let mut applying = self.applying.lock();
         applying.snapshot = Some((from, manifest));
-        if !std::mem::replace(&mut applying.is_busy, true) {
-            self.context.workers.push(Work::Apply(Arc::downgrade(self)));
-        }
+        self.schedule_apply(applying);
     }
 
     pub(crate) fn is_applying(&self) -> bool {
         self.applying.lock().is_busy
     }
 
-    /// Applies all pending work. Called by the task that owns `is_busy`.
+    pub(super) fn apply_deferred(self: &Arc<Self>) {
+        let mut applying = self.applying.lock();
+        applying.is_deferred = false;
+        if !std::mem::replace(&mut applying.is_busy, true) {
+            drop(applying);
+            self.apply();
+        }
+    }
+
+    /// Applies pending work, and blocks on the disk. Called by the thread that owns `is_busy`.
     pub(crate) fn apply(self: &Arc<Self>) {
         let applied = catch_unwind(AssertUnwindSafe(|| self.apply_all()));
         let reason = match applied {
@@ -83,7 +123,8 @@ impl RaftGroup {
         if let Some((from, manifest)) = applying.snapshot.take_if(|_| is_running) {
             return ApplyStep::Snapshot(from, manifest);
         }
-        if is_running && applying.until > self.machine.applied_end() {
+        let has_staged = std::mem::take(&mut applying.has_staged);
+        if is_running && (has_staged || applying.until > self.machine.applied_end()) {
             return ApplyStep::Until(applying.until);
         }
         applying.is_busy = false;
@@ -91,22 +132,28 @@ impl RaftGroup {
     }
 
     fn apply_all(self: &Arc<Self>) -> io::Result<()> {
-        loop {
+        for _ in 0..STEPS_MAX {
             match self.next_to_apply() {
                 ApplyStep::Idle => return Ok(()),
                 ApplyStep::Snapshot(from, manifest) => {
+                    self.log.write_staged();
                     let group = self.clone();
                     let install = async move { group.install_snapshot(from, manifest).await };
                     self.context.workers.spawn(install);
                     return Ok(());
                 }
                 ApplyStep::Until(end) => {
-                    if !self.apply_step(end)? {
+                    let _pending = self.machine.log().map(PartitionLog::track_write);
+                    // This follows the reading of `end`, so no entry is applied while it is staged.
+                    self.log.write_staged();
+                    if end > self.machine.applied_end() && !self.apply_step(end)? {
                         return Ok(());
                     }
                 }
             }
         }
+        self.resume_apply();
+        Ok(())
     }
 
     /// Returns false if applying must wait for the disk; a spawned task then resumes it.
@@ -170,7 +217,7 @@ impl RaftGroup {
                 Ok(())
             };
             let _ = group.machine.unless_stopped(pause).await;
-            group.apply();
+            group.resume_apply();
         });
     }
 
@@ -178,19 +225,23 @@ impl RaftGroup {
     /// applying.
     async fn prepare_start(self: Arc<Self>, log: Arc<PartitionLog>, offset: Offset) {
         let host = &self.context.transport.host;
-        match host.spawn_blocking(move || log.prepare_start(offset)).await {
+        let prepare = move || {
+            let _pending = log.track_write();
+            log.prepare_start(offset)
+        };
+        match host.spawn_blocking(prepare).await {
             Ok(Ok(())) => {}
             Ok(Err(StorageError::DiskFull { .. })) => return self.wait_for_disk_space(),
             Ok(Err(error)) => self.fail(&error.to_string()),
             Err(error) => self.fail(&error.to_string()),
         }
-        self.apply();
+        self.resume_apply();
     }
 
     async fn install_snapshot(self: Arc<Self>, from: BrokerId, manifest: Manifest) {
         if let Some(reason) = self.conflict_with(from, &manifest) {
             self.stop_for_conflict(&reason);
-            return self.apply();
+            return self.resume_apply();
         }
         let copying = SnapshotInstaller {
             group: self.id,
@@ -203,7 +254,7 @@ impl RaftGroup {
             Ok(()) => self.post(Event::SnapshotInstalled(Box::new(manifest))),
             Err(error) => self.fail(&error.to_string()),
         }
-        self.apply();
+        self.resume_apply();
     }
 }
 

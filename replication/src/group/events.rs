@@ -397,7 +397,9 @@ impl RaftIo<ReplyTo> for GroupIo<'_> {
 
     fn append(&mut self, entries: Vec<RaftEntry>, io: u64) {
         let done = self.once_written(io);
-        self.group.log.append(entries, done);
+        if self.group.log.append_or_stage(entries, done) {
+            self.group.schedule_staged();
+        }
     }
 
     fn truncate(&mut self, end: u64) {
@@ -474,11 +476,11 @@ impl RaftIo<ReplyTo> for GroupIo<'_> {
             .transport
             .peer(to)
             .ok_or(SendResult::Disconnected)?;
-        let manifest = self
-            .group
-            .machine
-            .manifest()
-            .ok_or(SendResult::Disconnected)?;
+        let Ok(manifest) = self.group.machine.try_manifest() else {
+            self.schedule(Delay::Medium, TimerEvent::Retry(to));
+            return Err(SendResult::QueueFull);
+        };
+        let manifest = manifest.ok_or(SendResult::Disconnected)?;
         let last = manifest.last;
         let snapshot = snapshot_to_wire(InstallSnapshot { vote, manifest });
         match peer.send_raft(self.group.id.0, request, snapshot, 0) {

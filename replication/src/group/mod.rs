@@ -2,9 +2,9 @@
 //!
 //! - Engines: [`engine`] is the interface to both Raft implementations. [`events`] drives the core
 //!   for a partition, and `metadata_raft` drives openraft for the metadata group.
-//! - Execution: [`workers`] runs longer work, and [`timers`] delayed actions. [`messages`] converts
-//!   Raft messages to and from the wire format. `relay` chooses the followers that get their batches
-//!   through remote storage.
+//! - Execution: [`workers`] runs longer work, `disk_threads` the writes to segments, and [`timers`]
+//!   delayed actions. [`messages`] converts Raft messages to and from the wire format. `relay` chooses
+//!   the followers that get their batches through remote storage.
 //! - Log: [`log_store`] holds the entries, [`log_bytes`] counts their memory, and [`checkpoint`]
 //!   lets the journal release them. [`speculative_writes`] decides which batches bypass the
 //!   journal. [`snapshot`] installs a snapshot from the leader.
@@ -19,6 +19,7 @@
 pub mod apply;
 pub mod checkpoint;
 mod conflict;
+mod disk_threads;
 pub mod engine;
 pub mod events;
 pub(crate) mod guard;
@@ -325,6 +326,11 @@ impl RaftGroup {
                 Err(_) => Err(ProposeError::Timeout),
             }
         }
+    }
+
+    /// Ends the waits of this replica's proposers, for whom the outcome is then unknown.
+    pub(crate) fn abandon_proposals(&self) {
+        self.proposers.abandon_all();
     }
 
     /// Transfers leadership to `to`.

@@ -46,7 +46,9 @@ impl SnapshotInstaller {
                 .copy(self.group, log.clone(), sources, last, bytes);
             self.machine.unless_stopped(copy).await?;
         }
-        self.machine.install(manifest)?;
+        let (machine, installed) = (self.machine.clone(), manifest.clone());
+        let install = move || machine.install(&installed);
+        self.host.spawn_blocking(install).await??;
         self.log.set_applied(manifest.last.index);
         // The leader will count this replica as matching up to the snapshot, so it must be durable.
         self.checkpoint().await?;

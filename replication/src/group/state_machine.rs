@@ -12,12 +12,19 @@ use prost::Message as _;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use tidelog_proto_peer::peer;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, RemoteChange, ShareChange};
 use tokio::sync::Notify;
 
 const GROUP_STATE_VERSION: u32 = 1;
+/// How long the Raft core waits for an apply step, which normally ends much sooner.
+const MANIFEST_WAIT: Duration = Duration::from_millis(10);
+
+/// The state machine is in the middle of a change.
+pub struct Busy;
+
 /// The content of a snapshot. For a partition it holds all state except the batches, which the
 /// receiver reads from other replicas. For the metadata group it holds the full state.
 #[derive(Debug, Clone)]
@@ -50,6 +57,9 @@ struct Applied {
 /// A group's applied state, shared by the state machine, the checkpointer and readers.
 pub struct GroupMachine {
     pub machine: Machine,
+    /// Held while `machine` and `applied` change or are captured together, which may wait for the disk.
+    changing: Mutex<()>,
+    /// Never held during a disk operation.
     applied: Mutex<Applied>,
     applied_index: AtomicU64,
     /// Term of the last applied entry: a leader of that term has applied all earlier terms.
@@ -77,6 +87,7 @@ impl GroupMachine {
                 last: applied,
                 membership,
             }),
+            changing: Mutex::new(()),
             waiters: Waiters::default(),
             checkpointing: Mutex::new(()),
             stopping: AtomicBool::new(false),
@@ -175,13 +186,14 @@ impl GroupMachine {
     /// Makes the applied state durable, and returns its last entry and its form in a checkpoint.
     fn flush(&self, log: &GroupLog) -> Result<(Option<LogId>, Bytes), StorageError> {
         let (applied, membership, ticket) = {
-            let applied = self.applied.lock();
+            let _changing = self.changing.lock();
             let ticket = match &self.machine {
                 Machine::Partition(partition) => Ok(partition.begin_flush()?),
                 Machine::Metadata(machine) => Err(machine.lock().snapshot()),
             };
-            log.pin(applied.last.map(|id| id.index));
-            (applied.last, applied.membership.clone(), ticket)
+            let applied = self.applied_log_id();
+            log.pin(applied.map(|id| id.index));
+            (applied, self.membership(), ticket)
         };
         let machine = match ticket {
             Ok(ticket) => Bytes::from(ticket.finish()?),
@@ -198,6 +210,17 @@ impl GroupMachine {
     /// A snapshot of the applied state, for a replica that needs purged entries; `None` if nothing
     /// is applied yet.
     pub fn manifest(&self) -> Option<Manifest> {
+        let _changing = self.changing.lock();
+        self.capture_manifest()
+    }
+
+    /// Like [`GroupMachine::manifest`], but does not wait for a disk that hangs.
+    pub fn try_manifest(&self) -> Result<Option<Manifest>, Busy> {
+        let _changing = self.changing.try_lock_for(MANIFEST_WAIT).ok_or(Busy)?;
+        Ok(self.capture_manifest())
+    }
+
+    fn capture_manifest(&self) -> Option<Manifest> {
         let applied = self.applied.lock();
         let bytes = match &self.machine {
             Machine::Partition(log) => Bytes::from(log.manifest()),
@@ -218,7 +241,7 @@ impl GroupMachine {
     /// Fails if the metadata cannot be decoded.
     pub(crate) fn install(&self, manifest: &Manifest) -> io::Result<()> {
         {
-            let mut applied = self.applied.lock();
+            let _changing = self.changing.lock();
             match &self.machine {
                 Machine::Partition(log) => log.end_catch_up(),
                 Machine::Metadata(machine) => {
@@ -226,6 +249,7 @@ impl GroupMachine {
                     restored.map_err(io::Error::other)?;
                 }
             }
+            let mut applied = self.applied.lock();
             applied.last = Some(manifest.last);
             applied.membership = manifest.membership.clone();
         }
@@ -238,7 +262,7 @@ impl GroupMachine {
     /// Applies a run of entries and returns the replies in order. `None` means that the disk is
     /// full and the call must be repeated.
     pub(crate) fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Option<Vec<Reply>>> {
-        let mut applied = self.applied.lock();
+        let _changing = self.changing.lock();
         let mut replies = Vec::with_capacity(run.len());
         let mut next = 0;
         while next < run.len() {
@@ -262,7 +286,7 @@ impl GroupMachine {
                     let applied_now = more.len();
                     replies.extend(more);
                     next += applied_now;
-                    self.advance(&mut applied, &run[next - 1]);
+                    self.advance(&run[next - 1]);
                     if applied_now < count {
                         break;
                     }
@@ -292,7 +316,7 @@ impl GroupMachine {
                 }
                 Payload::Blank => Reply::None,
                 Payload::Membership(members) => {
-                    applied.membership = GroupMembership {
+                    self.applied.lock().membership = GroupMembership {
                         log_id: Some(entry.log_id),
                         members: members.clone(),
                     };
@@ -302,7 +326,7 @@ impl GroupMachine {
             replies.push(reply);
             next += 1;
             if let Machine::Partition(_) = self.machine {
-                self.advance(&mut applied, entry);
+                self.advance(entry);
             }
         }
         // Publish before advancing: a task that waits for an index reads the metadata once it is
@@ -311,13 +335,13 @@ impl GroupMachine {
             if replies.iter().any(|r| matches!(r, Reply::Metadata { .. })) {
                 machine.lock().publish();
             }
-            self.advance(&mut applied, last);
+            self.advance(last);
         }
         Ok(Some(replies))
     }
 
-    fn advance(&self, applied: &mut Applied, entry: &RaftEntry) {
-        applied.last = Some(entry.log_id);
+    fn advance(&self, entry: &RaftEntry) {
+        self.applied.lock().last = Some(entry.log_id);
         self.applied_index
             .store(entry.log_id.index, Ordering::Release);
         self.applied_term

@@ -2,16 +2,19 @@
 //!
 //! A group has no task of its own: the thread that posts an event handles it directly
 //! ([`super::events`]). Longer work is queued here for a few tasks that run while the queue is
-//! non-empty, so that many groups share one wake-up.
+//! non-empty, so that many groups share one wake-up. Work that may block on the disk goes to
+//! [`DiskThreads`] instead.
 
+use super::disk_threads::DiskThreads;
 use crate::group::RaftGroup;
+use crate::host::Host;
 use crate::tasks;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 
-/// Maximum concurrent workers. Each may block on the disk.
+/// Maximum concurrent worker tasks, and maximum disk threads.
 const WORKERS_MAX: usize = 8;
 /// A worker yields after this many work items.
 const YIELD_AFTER: usize = 16;
@@ -20,8 +23,10 @@ const YIELD_AFTER: usize = 16;
 pub enum Work {
     /// Drain the group's inbox.
     Events(Weak<RaftGroup>),
-    /// Apply the group's committed entries.
+    /// Write the group's staged entries, and apply the committed ones.
     Apply(Weak<RaftGroup>),
+    /// Like `Apply`, for entries that no client waits for.
+    DeferredApply(Weak<RaftGroup>),
 }
 
 impl Work {
@@ -30,6 +35,11 @@ impl Work {
             Work::Events(group) => {
                 if let Some(group) = group.upgrade() {
                     group.drain_inbox();
+                }
+            }
+            Work::DeferredApply(group) => {
+                if let Some(group) = group.upgrade() {
+                    group.apply_deferred();
                 }
             }
             Work::Apply(group) => {
@@ -50,19 +60,42 @@ struct Queue {
 pub struct Workers {
     queue: Mutex<Queue>,
     runtime: Handle,
+    /// `None` in the simulation, which has only one thread.
+    disk_threads: Option<DiskThreads<Work>>,
 }
 
 impl Workers {
     /// Workers run on the current tokio runtime.
-    pub fn new() -> Arc<Workers> {
-        Arc::new(Workers {
+    ///
+    /// # Errors
+    /// Fails if the disk threads cannot be started.
+    pub fn start(host: &Host) -> std::io::Result<Arc<Workers>> {
+        let runtime = Handle::current();
+        let count = runtime.metrics().num_workers().clamp(2, WORKERS_MAX);
+        let run = move |work: Work| {
+            let _context = runtime.enter();
+            work.run();
+        };
+        Ok(Arc::new(Workers {
             queue: Mutex::default(),
             runtime: Handle::current(),
-        })
+            disk_threads: match host {
+                Host::System => Some(DiskThreads::start(count, run)?),
+                Host::Simulated(_) => None,
+            },
+        }))
     }
 
     /// Queues work, from any thread.
     pub fn push(self: &Arc<Self>, work: Work) {
+        match (&self.disk_threads, &work) {
+            (Some(threads), Work::Apply(_)) => threads.push(work),
+            (Some(threads), Work::DeferredApply(_)) => threads.defer(work),
+            _ => self.push_to_runtime(work),
+        }
+    }
+
+    fn push_to_runtime(self: &Arc<Self>, work: Work) {
         let needs_one_more = {
             let mut queue = self.queue.lock();
             queue.pending.push_back(work);

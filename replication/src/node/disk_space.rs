@@ -1,43 +1,109 @@
 //! Free space on the data disk and on the journal's volume.
 
+use super::Node;
 use crate::config::NodeConfig;
-use crate::journal_volume::JournalVolume;
+use crate::host::Host;
+use crate::journal_volume::{JournalVolume, VolumeSpace};
 use crate::registry::disks::DiskUse;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_storage::journal::Journal;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
-/// Caches the free space of the data disk, querying it at most a few times per second.
+/// The results of one query of both volumes.
+#[derive(Clone, Copy)]
+struct Sample {
+    data: Option<DiskUse>,
+    journal: Option<VolumeSpace>,
+    is_journal_full: bool,
+}
+
+#[derive(Clone)]
+struct Volumes {
+    data_dir: PathBuf,
+    journal: Option<Arc<JournalVolume>>,
+}
+
+impl Volumes {
+    /// Blocks on both disks.
+    fn sample(&self) -> Sample {
+        let journal = self.journal.as_deref();
+        Sample {
+            data: query(&self.data_dir),
+            journal: journal.and_then(JournalVolume::space),
+            is_journal_full: journal.is_some_and(JournalVolume::is_full),
+        }
+    }
+}
+
+struct Cache {
+    sample: Sample,
+    /// `None` while the next sample is being taken.
+    sampled_at: Option<Instant>,
+}
+
+impl Cache {
+    fn of(sample: Sample) -> Cache {
+        let sampled_at = Some(Instant::now());
+        Cache { sample, sampled_at }
+    }
+}
+
+/// Caches the free space, and refreshes it at most a few times per second. Callers never wait for the
+/// refresh, because a volume that hangs may block it.
 pub struct DiskSpace {
-    dir: PathBuf,
+    volumes: Volumes,
     reserve_bytes: u64,
     journal: Journal,
-    journal_volume: Option<Arc<JournalVolume>>,
-    state: Mutex<(Instant, Option<DiskUse>)>,
+    /// `None` in the simulation, whose schedule must not depend on the real clock.
+    runtime: Option<Handle>,
+    cache: Arc<Mutex<Cache>>,
 }
 
 impl DiskSpace {
     const REFRESH: Duration = Duration::from_millis(200);
 
-    pub fn new(config: &NodeConfig, journal: &Journal) -> DiskSpace {
+    pub fn new(config: &NodeConfig, journal: &Journal, host: &Host) -> DiskSpace {
+        let volumes = Volumes {
+            data_dir: config.data_dir.clone(),
+            journal: config.journal_volume.clone(),
+        };
         DiskSpace {
-            dir: config.data_dir.clone(),
+            cache: Arc::new(Mutex::new(Cache::of(volumes.sample()))),
+            volumes,
             reserve_bytes: config.disk_reserve_bytes,
             journal: journal.clone(),
-            journal_volume: config.journal_volume.clone(),
-            state: Mutex::new((Instant::now(), query(&config.data_dir))),
+            runtime: matches!(host, Host::System).then(Handle::current),
         }
+    }
+
+    /// Starts a refresh if one is due.
+    pub fn refresh(&self) -> Option<JoinHandle<()>> {
+        let is_old = |at: &mut Instant| at.elapsed() >= Self::REFRESH;
+        self.cache.lock().sampled_at.take_if(is_old)?;
+        let (volumes, cache) = (self.volumes.clone(), self.cache.clone());
+        let refresh = move || {
+            let sample = volumes.sample();
+            *cache.lock() = Cache::of(sample);
+        };
+        let Some(runtime) = &self.runtime else {
+            refresh();
+            return None;
+        };
+        Some(runtime.spawn_blocking(refresh))
+    }
+
+    fn sample(&self) -> Sample {
+        self.refresh();
+        self.cache.lock().sample
     }
 
     /// `None` if the file system does not tell.
     pub fn space(&self) -> Option<DiskUse> {
-        let mut state = self.state.lock();
-        if state.0.elapsed() >= Self::REFRESH {
-            *state = (Instant::now(), query(&self.dir));
-        }
-        state.1
+        self.sample().data
     }
 
     pub fn free_bytes(&self) -> u64 {
@@ -51,8 +117,19 @@ impl DiskSpace {
 
     /// Whether the journal is waiting for free space on a volume of its own.
     pub fn is_journal_volume_full(&self) -> bool {
-        let volume = self.journal_volume.as_deref();
-        self.journal.is_out_of_space() && volume.is_some_and(JournalVolume::is_full)
+        self.journal.is_out_of_space() && self.sample().is_journal_full
+    }
+}
+
+impl Node {
+    /// The recent space of the data volume; `None` if its file system does not report it.
+    pub fn data_volume_space(&self) -> Option<DiskUse> {
+        self.disk.space()
+    }
+
+    /// The recent space of the journal's volume, if the journal has its own.
+    pub fn journal_volume_space(&self) -> Option<VolumeSpace> {
+        self.disk.sample().journal
     }
 }
 

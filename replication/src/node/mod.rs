@@ -48,7 +48,6 @@ pub(crate) use replicas::{malformed, start_group, take_recovered};
 use crate::group::{GroupContext, RaftGroup};
 use crate::host::Host;
 use crate::ids::BrokerId;
-use crate::journal_volume::JournalVolume;
 use crate::partition::Partition;
 use crate::remote_reader::RemoteReader;
 use crate::transport::Handler;
@@ -220,11 +219,6 @@ impl Node {
     /// a retriable storage error.
     pub fn disk_has_free_space(&self) -> bool {
         self.disk.has_free_space()
-    }
-
-    /// The journal's volume, unless the journal is in the data directory.
-    pub fn journal_volume(&self) -> Option<&JournalVolume> {
-        self.config.journal_volume.as_deref()
     }
 
     /// Whether the journal is waiting for free space on a volume of its own.

@@ -40,7 +40,9 @@ pub(super) async fn cancel_needless_orders(shared: Arc<NodeShared>, data_dir: Pa
     let path = RecoveryOrder::path(&data_dir);
     loop {
         tokio::time::sleep(ORDER_CHECK_INTERVAL).await;
-        if path.exists() && has_controller(&shared).await {
+        let order = path.clone();
+        let exists = shared.transport.host.spawn_blocking(move || order.exists());
+        if exists.await.unwrap_or(false) && has_controller(&shared).await {
             let data_dir = data_dir.clone();
             let cancel =
                 move || RecoveryOrder::cancel(&data_dir, "the cluster has a controller again");

@@ -106,7 +106,9 @@ impl Node {
             leaders,
             catch_up: Arc::new(PeerCatchUp(Arc::downgrade(&transport))),
             propose_timeout: Duration::from_millis(config.propose_timeout_ms),
-            workers: Workers::new(),
+            workers: Workers::start(&transport.host).map_err(|error| {
+                ReplicationError::Rejected(format!("cannot start the disk threads: {error}"))
+            })?,
             timers: Arc::default(),
         };
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
@@ -132,7 +134,7 @@ impl Node {
         conflicts::start(&shared, &metadata);
         journal.start_checkpoints(shared.clone());
         let node = Arc::new(Node {
-            disk: Arc::new(DiskSpace::new(&config, &journal)),
+            disk: Arc::new(DiskSpace::new(&config, &journal, &transport.host)),
             config,
             shared,
             context,

@@ -1,4 +1,4 @@
-//! Notices that this broker cannot write, because its disk is full or its syncs hang. The broker then
+//! Notices that this broker cannot write, because its disk is full or hangs. The broker then
 //! tells its peers, and hands its leaderships to replicas that can write.
 
 use super::Node;
@@ -14,10 +14,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::SyncDelays;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A sync hangs after this long. A follower that is as far behind leaves the in-sync replicas.
+/// How long a check waits for the current free space.
+const REFRESH_WAIT: Duration = Duration::from_millis(100);
+/// A write, read or sync hangs after this long. A follower that is as far behind leaves the
+/// in-sync replicas.
 const COMMIT_DELAY_MAX: Duration = Duration::from_secs(5);
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Under heavy load, a sync hangs after this long if this many bytes have accumulated.
@@ -64,6 +67,9 @@ impl Monitor {
     pub async fn run(mut self) {
         loop {
             sleep_until(self.shared.transport.next_tick(CHECK_INTERVAL)).await;
+            if let Some(refresh) = self.disk.refresh() {
+                let _ = timeout(REFRESH_WAIT, refresh).await;
+            }
             self.check();
         }
     }
@@ -105,12 +111,17 @@ impl Monitor {
         shared.log_bytes.is_full.store(is_full, Ordering::Relaxed);
         if is_hanging {
             self.hung_at = Some(now);
+            // A former leader learns the outcome of its proposals by applying entries, which it cannot
+            // do now. Its clients must turn to the new leader.
+            for group in shared.filter_groups(|group| !group.is_leader()) {
+                group.abandon_proposals();
+            }
             if self.warned_at.is_none_or(|at| now - at >= WARN_INTERVAL) {
                 self.warned_at = Some(now);
                 tracing::warn!(
-                    "a sync has not returned for {} s, and {waiting_bytes} bytes are waiting for the \
-                     disk, so this broker hands its leaderships to in-sync replicas that can write; \
-                     check its volumes",
+                    "a read, a write or a sync has not returned for {} s, and {waiting_bytes} bytes \
+                     are waiting for the disk, so this broker hands its leaderships to in-sync \
+                     replicas that can write; check its volumes",
                     delays.commit.max(delays.checkpoint).as_secs()
                 );
             }

@@ -15,7 +15,9 @@ pub async fn repair(partition: &Arc<Partition>, offset: i64) {
     let (group, log) = (partition.spec.group, partition.log.clone());
     // The files of a replica that is closed or removed may be gone, which is no corruption.
     let is_closed = || partition.group.is_stopping();
-    let Some(range) = log.byte_range_of(offset).filter(|_| !is_closed()) else {
+    let (host, searched) = (&partition.transport.host, log.clone());
+    let found = host.spawn_blocking(move || searched.byte_range_of(offset));
+    let Some(range) = found.await.ok().flatten().filter(|_| !is_closed()) else {
         return;
     };
     let transport = Arc::downgrade(&partition.transport);

@@ -123,9 +123,8 @@ impl Cluster {
 
     /// Total and free bytes of the data disk.
     pub fn disk_space(&self) -> (u64, u64) {
-        rustix::fs::statvfs(self.data_dir()).map_or((0, 0), |s| {
-            (s.f_blocks * s.f_frsize, s.f_bavail * s.f_frsize)
-        })
+        let space = self.node.data_volume_space().unwrap_or_default();
+        (space.total_bytes, space.free_bytes)
     }
 
     /// Waits until this broker has registered since its start, and has therefore applied everything

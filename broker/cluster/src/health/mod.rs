@@ -383,7 +383,7 @@ fn hanging_syncs_note(cluster: &Cluster) -> Option<String> {
 
 /// The note for a `journal.dir` that is full, or may become so.
 fn journal_volume_note(cluster: &Cluster) -> Option<String> {
-    let space = cluster.node.journal_volume()?.space()?;
+    let space = cluster.node.journal_volume_space()?;
     let state = match cluster.node.is_journal_volume_full() {
         true => "is full, so produce requests are rejected",
         false if space.usable < space.needed => "is short of space",

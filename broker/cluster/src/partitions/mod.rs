@@ -5,3 +5,4 @@
 pub mod find;
 pub mod read;
 pub mod reader;
+mod segments;

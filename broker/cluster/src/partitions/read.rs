@@ -10,13 +10,14 @@
 
 use super::find::{LocalReplica, PartitionError, find_partition, find_topic};
 use super::reader::{LogReader, ReadFailure, ReadRange};
+use super::segments;
 use crate::cluster::Cluster;
 use crate::remote::{Activity, Miss, ReaderKind, RemoteError};
 use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
-use tidelog_replication::{BrokerId, Partition};
+use tidelog_replication::{BrokerId, Partition, WriteFault};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{PartitionLog, Slice};
 use tokio::sync::Notify;
@@ -160,7 +161,7 @@ pub async fn read(
         };
         if is_first || Instant::now() >= deadline || pass.may_complete(requested, &waiter) {
             is_first = false;
-            let mut read = pass.read_all(requested, &waiter);
+            let mut read = pass.read_all(requested, &waiter).await;
             let enough = pass.available >= pass.bytes_min(requested) || requested.is_empty();
             if pass.downloads > 0 && pass.bytes == 0 {
                 // Some clients would take an empty response for the end of the log.
@@ -258,7 +259,7 @@ impl Pass<'_> {
         bytes >= bytes_min
     }
 
-    fn read_all(
+    async fn read_all(
         &mut self,
         requested: &[PartitionRequest<'_>],
         waiter: &Arc<Notify>,
@@ -274,7 +275,7 @@ impl Pass<'_> {
                 _ => self.topic(item),
             };
             all.push(match &topic {
-                Ok(topic) => self.read(topic, (all.len(), item), waiter),
+                Ok(topic) => self.read(topic, (all.len(), item), waiter).await,
                 Err(error) => self.failed((*error).into()),
             });
             last = Some((item, topic));
@@ -290,7 +291,7 @@ impl Pass<'_> {
         }
     }
 
-    fn read(
+    async fn read(
         &mut self,
         topic: &Topic,
         (position, requested): (usize, &PartitionRequest<'_>),
@@ -312,8 +313,9 @@ impl Pass<'_> {
             };
         }
         // Also checked before reading, so that it holds for the data that is read.
-        let knows_end = found.is_leader || found.partition.is_caught_up_follower();
-        let read = self.read_log(requested, &found, waiter);
+        let knows_end = found.is_leader
+            || found.partition.is_caught_up_follower() && !self.disk_hangs(self.cluster.id);
+        let read = self.read_log(requested, &found, waiter).await;
         let is_empty = read.records.is_empty();
         let is_unreadable = is_empty && found.partition.log().is_remote(requested.offset);
         if !knows_end && (read.error.is_none() && is_empty || is_unreadable) {
@@ -381,7 +383,7 @@ impl Pass<'_> {
         }
     }
 
-    fn read_log(
+    async fn read_log(
         &mut self,
         requested: &PartitionRequest<'_>,
         found: &LocalReplica,
@@ -436,7 +438,17 @@ impl Pass<'_> {
         let tries_memory = !self.params.needs_whole_batches && self.slices < RECENT_SLICES_MAX;
         let recent = tries_memory.then(|| reader.read_recent(range)).flatten();
         read.recent_bytes = recent.as_ref().map_or(0, |records| records.batches.bytes);
-        match recent.map_or_else(|| reader.read(range), Ok) {
+        let records = match recent {
+            Some(records) => Ok(records),
+            None if log.is_remote(range.from) => reader.read(range),
+            None => match segments::fetch(self.cluster.node.host(), log, range).await {
+                // The segments were dropped a moment ago.
+                Some(Err(StorageError::Remote { .. })) => reader.read(range),
+                Some(result) => result.map_err(ReadFailure::from),
+                None => return self.failed(PartitionError::NotLeaderOrFollower.into()),
+            },
+        };
+        match records {
             Ok(records) => {
                 let aborted = records.aborted.iter();
                 let aborted = aborted.map(|a| (a.producer_id, a.first_offset));
@@ -520,7 +532,13 @@ impl Pass<'_> {
         if in_rack(&self.cluster.id) {
             return None;
         }
-        found.partition.in_sync_replicas().into_iter().find(in_rack)
+        let mut in_sync = found.partition.in_sync_replicas().into_iter();
+        in_sync.find(|id| in_rack(id) && !self.disk_hangs(*id))
+    }
+
+    /// A follower whose data volume hangs applies no records, even if its journal keeps it in sync.
+    fn disk_hangs(&self, broker: BrokerId) -> bool {
+        self.cluster.node.write_fault(broker) == Some(WriteFault::SyncsHang)
     }
 
     fn leader_of(&self, topic: &Topic, index: i32) -> Option<(BrokerId, i32)> {

@@ -1,21 +1,13 @@
 //! Reads the batches of one replica, from memory, its segments or the cache of remote storage.
 
+use super::segments;
 use crate::cluster::Cluster;
 use crate::remote::{ChunkCache, Miss, PartitionKey, ReaderKind, RemoteError};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_metadata::blocking::blocking;
 use tidelog_replication::Partition;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{
-    AbortedTransaction, INDEX_STEP_MAX, LogRead, PartitionLog, RemoteChunk, Residency,
-};
-use tokio::time::Instant;
-
-/// A consumer further behind than this reads pages that may not be in the page cache.
-const COLD_BYTES: u64 = 64 * 1024 * 1024;
-/// Nearer to the end than this, the page cache is not probed.
-const PROBE_FROM_BYTES: u64 = 128 * 1024;
+use tidelog_storage::log::{AbortedTransaction, LogRead, PartitionLog, RemoteChunk};
 
 /// Why a read returned no batches.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +93,7 @@ impl<'a> LogReader<'a> {
     pub fn read(&self, range: ReadRange) -> Result<Records, ReadFailure> {
         let offset = range.from;
         if !self.log.is_remote(offset) {
-            match read_local(self.log, range) {
+            match segments::read(self.log, range) {
                 // The segments were dropped a moment ago.
                 Err(StorageError::Remote { .. }) => {}
                 result => return Ok(result?),
@@ -171,13 +163,8 @@ impl<'a> LogReader<'a> {
     }
 }
 
-fn read_local(log: &PartitionLog, range: ReadRange) -> Result<Records, StorageError> {
-    let (batches, cold_time) = read_segments(log, range);
-    with_aborted(log, range, (batches?, cold_time))
-}
-
 /// Adds the aborted transactions of the batches, if `range` asks for them.
-fn with_aborted(
+pub(super) fn with_aborted(
     log: &PartitionLog,
     range: ReadRange,
     (batches, cold_time): (LogRead, Duration),
@@ -192,54 +179,4 @@ fn with_aborted(
         aborted,
         cold_time,
     })
-}
-
-/// The checksum touches every byte, and pages that come from the disk must not block an async
-/// worker. Also returns the read time if the consumer is far behind, except for the time on a slow
-/// volume, which has already yielded to producers.
-fn read_segments(
-    log: &PartitionLog,
-    range: ReadRange,
-) -> (Result<LogRead, StorageError>, Duration) {
-    let ReadRange { from, upper, .. } = range;
-    let batches = |bytes_max| log.read(from, upper, bytes_max, range.at_least_one);
-    let behind = if from < upper {
-        log.bytes_behind(from)
-    } else {
-        0
-    };
-    let is_far_behind = behind > COLD_BYTES || from < upper && log.may_have_left_cache(from);
-    if !is_far_behind && behind < PROBE_FROM_BYTES {
-        return (batches(range.bytes_max), Duration::ZERO);
-    }
-    let mut began = Instant::now();
-    let range_bytes = behind.saturating_sub(log.bytes_behind(upper));
-    let bytes = range.bytes_max.min((range_bytes + INDEX_STEP_MAX) as usize);
-    let is_cold = match log.residency(from, bytes as u64) {
-        Residency::Cached => false,
-        Residency::Evicted => true,
-        Residency::Unknown => is_far_behind,
-    };
-    let batches = match is_cold {
-        false => batches(range.bytes_max),
-        true => blocking(|| {
-            let loaded = log.prefetch(from, bytes);
-            if log.is_on_slow_volume() {
-                began = Instant::now();
-            }
-            batches(if loaded < bytes {
-                loaded
-            } else {
-                range.bytes_max
-            })
-        }),
-    };
-    (
-        batches,
-        if is_far_behind {
-            began.elapsed()
-        } else {
-            Duration::ZERO
-        },
-    )
 }

@@ -51,7 +51,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
     findings.extend(slow_syncs(&journal));
     findings.extend(limiting_disks(&journal));
     findings.extend(filling_disk(cluster.disk_space(), &stored));
-    let journal_space = cluster.node.journal_volume().and_then(|v| v.space());
+    let journal_space = cluster.node.journal_volume_space();
     findings.extend(journal_space.and_then(small_journal_volume));
     BrokerCheck {
         now_ms: now_ms(),

@@ -4,26 +4,24 @@
 //! follower that needs older entries catches up from the partition log instead.
 //!
 //! When a partition has many bytes waiting for the disk, its batches are written speculatively to
-//! the segment and the journal stores only references (`GroupLog::write_speculatively`), which
-//! halves the bytes written.
+//! the segment and the journal stores only references (`append`), which halves the bytes written.
+
+mod append;
 
 use super::log_bytes::LogBytes;
-use super::speculative_writes::{Backlog, BacklogHistory, SpeculativeWrites};
-use super::state_machine::leader_epoch;
+use super::speculative_writes::{BacklogHistory, SpeculativeWrites};
 use crate::raft::Terms;
 use crate::raft::configuration::{GroupMembership, Memberships};
 use crate::raft::types::*;
+use append::Staged;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use tidelog_storage::batch::{BatchHeader, UNCHECKED_BYTES};
 use tidelog_storage::ids::GroupId;
-use tidelog_storage::journal::{
-    Completion, EntryReference, Journal, Record, RecoveredGroup, ReferencedFile,
-};
-use tidelog_storage::log::{PartitionLog, PendingBatch, SpeculativeBatch};
+use tidelog_storage::journal::{Completion, EntryReference, Journal, Record, RecoveredGroup};
+use tidelog_storage::log::PartitionLog;
 
 /// Maximum entry bytes in one message to a follower.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -48,14 +46,7 @@ struct Entries {
     /// Locations of the batches that were written speculatively and are not yet applied, ordered by
     /// index.
     references: VecDeque<EntryReference>,
-}
-
-/// Entries whose batches were written to a segment.
-struct SegmentReferences {
-    /// Must be synced before the journal references it.
-    file: Arc<dyn ReferencedFile>,
-    /// The location of each entry's batch, if it was written.
-    references: Vec<Option<EntryReference>>,
+    staged: Staged,
 }
 
 /// Shared by the group, its state machine and the checkpointer.
@@ -170,7 +161,7 @@ impl GroupLog {
     /// capture the state again. The checkpoint is written with the next journal write, or by
     /// [`GroupLog::sync`].
     pub fn checkpoint(&self, applied: Option<LogId>, state: Bytes) -> bool {
-        let mut entries = self.entries.lock();
+        let mut entries = self.lock_journaled();
         entries.pinned_after = None;
         if entries.closed {
             return true;
@@ -217,6 +208,7 @@ impl GroupLog {
     /// first.
     #[must_use]
     pub fn sync(&self) -> bool {
+        drop(self.lock_journaled());
         self.journal.sync_barrier()
     }
 
@@ -227,7 +219,7 @@ impl GroupLog {
 
     /// Journals the removal of the group.
     pub fn remove(&self) {
-        let mut entries = self.entries.lock();
+        let mut entries = self.lock_journaled();
         entries.closed = true;
         self.total_bytes.sub(entries.bytes);
         entries.queue.clear();
@@ -239,7 +231,7 @@ impl GroupLog {
     /// Journals the group's full state for the last time, and returns it as a restart would find it.
     /// `state` is that of the last applied entry.
     pub fn close(&self, applied: Option<LogId>, state: Bytes) -> RecoveredGroup {
-        let mut entries = self.entries.lock();
+        let mut entries = self.lock_journaled();
         let unapplied = entries
             .queue
             .iter()
@@ -308,79 +300,6 @@ impl GroupLog {
         }
     }
 
-    /// Writes the batches of the `new` entries to the partition's segment, if enough bytes are
-    /// waiting for the disk.
-    fn write_speculatively(
-        &self,
-        new: &[RaftEntry],
-        new_bytes: usize,
-    ) -> Option<SegmentReferences> {
-        let partition = self.partition.as_ref().filter(|_| new_bytes > 0)?;
-        let backlog = Backlog {
-            new_bytes,
-            unsynced_bytes: self.unsynced_bytes.load(Ordering::Relaxed),
-        };
-        let is_worthwhile = self.write_speculatively.is_worthwhile(
-            backlog,
-            self.journal.reference_backlog_bytes(self.group),
-            &mut self.backlog_history.lock(),
-        );
-        if !is_worthwhile
-            || !self.write_speculatively.allowed.load(Ordering::Relaxed)
-            || self.journal.is_sync_queue_full()
-        {
-            return None;
-        }
-        let mut pending: Vec<PendingBatch> = {
-            let entries = self.entries.lock();
-            let newest = entries.queue.iter().rev();
-            let unapplied = newest.take_while(|e| e.log_id.index > entries.applied);
-            let batches = unapplied.filter_map(|e| PendingBatch::of(e.log_id.index, batch_of(e)?));
-            batches.collect()
-        };
-        pending.reverse();
-        let batches = new.iter().filter_map(|entry| {
-            let leader_epoch = match &entry.payload {
-                Payload::Normal(Command::Mirrored(batch)) => {
-                    BatchHeader::parse(batch).ok()?.leader_epoch
-                }
-                _ => leader_epoch(entry.log_id.term),
-            };
-            Some(SpeculativeBatch {
-                index: entry.log_id.index,
-                leader_epoch,
-                bytes: batch_of(entry)?.clone(),
-                // Other commands carry more than the batch, which a reference would lose.
-                write: matches!(
-                    entry.payload,
-                    Payload::Normal(Command::Produce(_) | Command::Mirrored(_))
-                ),
-            })
-        });
-        let batches: Vec<SpeculativeBatch> = batches.collect();
-        let written = partition.write_speculative(&pending, &batches)?;
-        let path = written.path().strip_prefix(self.journal.data_dir());
-        let segment: Arc<str> = path.ok()?.to_str()?.into();
-        let mut positions = batches.iter().zip(&written.positions).peekable();
-        let reference = |entry: &RaftEntry| {
-            let index = entry.log_id.index;
-            let (batch, position) = positions.next_if(|(batch, _)| batch.index == index)?;
-            let record = entry_to_record(entry);
-            Some(EntryReference {
-                index,
-                term: record.term,
-                kind: record.kind,
-                segment: segment.clone(),
-                position: (*position)?,
-                head: batch.bytes[..UNCHECKED_BYTES].try_into().ok()?,
-            })
-        };
-        Some(SegmentReferences {
-            references: new.iter().map(reference).collect(),
-            file: written.file,
-        })
-    }
-
     /// The entries in `start..end`, up to `bytes_max` but at least one. `None` if the first is
     /// purged or the group is removed.
     pub fn read(&self, start: u64, end: u64, bytes_max: usize) -> Option<Vec<RaftEntry>> {
@@ -413,7 +332,7 @@ impl GroupLog {
 
     /// Journals a vote; `done` runs once it is durable.
     pub fn save_vote(&self, vote: Vote, done: Completion) {
-        let mut entries = self.entries.lock();
+        let mut entries = self.lock_journaled();
         if entries.closed {
             return;
         }
@@ -426,7 +345,7 @@ impl GroupLog {
 
     /// Journals a vote with the next write, without a sync of its own.
     pub fn save_vote_deferred(&self, vote: Vote) {
-        let mut entries = self.entries.lock();
+        let mut entries = self.lock_journaled();
         if !entries.closed {
             entries.vote = Some(vote);
             let (group, vote) = (self.group, entries.vote_record(&vote));
@@ -435,57 +354,9 @@ impl GroupLog {
         }
     }
 
-    /// Appends entries that follow the last one; `done` runs once they are durable.
-    pub fn append(&self, new: Vec<RaftEntry>, done: Completion) {
-        let new_bytes: usize = new.iter().map(batch_bytes).sum();
-        let written = self.write_speculatively(&new, new_bytes);
-        let written = written.map(|r| (r.file, r.references));
-        let (referenced_file, references) = written.unzip();
-        let mut references = references.into_iter().flatten();
-        let mut entries = self.entries.lock();
-        if entries.closed {
-            return;
-        }
-        let mut records = Vec::with_capacity(new.len());
-        let mut added = 0;
-        for entry in new {
-            if let Some(last) = entries.queue.back() {
-                assert_eq!(
-                    last.log_id.index + 1,
-                    entry.log_id.index,
-                    "a Raft log has no gaps"
-                );
-            }
-            entries.references.extend(references.next().flatten());
-            records.push(entries.record_of(self.group, &entry));
-            added += entry_bytes(&entry);
-            entries.queue.push_back(entry);
-        }
-        entries.bytes += added;
-        self.total_bytes.add(added);
-        let done: Completion = match new_bytes {
-            0 => done,
-            _ => {
-                let unsynced_bytes = self.unsynced_bytes.clone();
-                unsynced_bytes.fetch_add(new_bytes, Ordering::Relaxed);
-                Box::new(move || {
-                    unsynced_bytes.fetch_sub(new_bytes, Ordering::Relaxed);
-                    done();
-                })
-            }
-        };
-        match referenced_file {
-            Some(referenced_file) => {
-                self.journal
-                    .submit_after(referenced_file, records, Some(done))
-            }
-            None => self.journal.submit(records, Some(done)),
-        }
-    }
-
     /// Removes the entries from `end` on.
     pub fn truncate(&self, end: u64) {
-        let mut entries = self.entries.lock();
+        let mut entries = self.lock_journaled();
         if entries.closed {
             return;
         }
@@ -496,9 +367,7 @@ impl GroupLog {
         entries.bytes -= freed;
         while entries.references.pop_back_if(|r| r.index >= end).is_some() {}
         let after = end.checked_sub(1);
-        if let Some(partition) = &self.partition {
-            partition.truncate_speculative(after);
-        }
+        entries.staged.record_truncation(end);
         self.total_bytes.sub(freed);
         // Journal order is enough for durability: any later append is written after this record.
         let group = self.group;
@@ -520,6 +389,7 @@ impl GroupLog {
         let mut entries = self.entries.lock();
         entries.queue.shrink_to_fit();
         entries.references.shrink_to_fit();
+        entries.staged.shrink();
     }
 
     /// The last vote that was saved, even if it is not yet synced.
@@ -547,17 +417,6 @@ impl GroupLog {
         entries.queue.iter().for_each(|e| memberships.on_append(e));
         (entries.vote, terms, memberships)
     }
-}
-
-fn batch_of(entry: &RaftEntry) -> Option<&Bytes> {
-    match &entry.payload {
-        Payload::Normal(command) => command.batch().map(|(batch, _)| batch),
-        _ => None,
-    }
-}
-
-fn batch_bytes(entry: &RaftEntry) -> usize {
-    batch_of(entry).map_or(0, Bytes::len)
 }
 
 #[cfg(test)]
@@ -612,6 +471,42 @@ mod tests {
         log.remove();
         assert_eq!(indices(&log, 3), None);
         opened.close();
+    }
+
+    /// No disk thread ever writes the staged entries here, as if the data volume hung.
+    #[test]
+    fn staged_entries_are_journaled_before_a_truncation() {
+        let [dir, data] = [(); 2].map(|()| tempfile::tempdir().expect("a temp dir"));
+        let (opened, _) = journal(dir.path());
+        let partition =
+            PartitionLog::open(&data.path().join("t-0"), [0; 16], Default::default(), None);
+        let partition = Some(Arc::new(partition.expect("a partition")));
+        let writes = Arc::new(SpeculativeWrites {
+            allowed: true.into(),
+            bytes_min: Some(1),
+        });
+        let log = GroupLog::new(
+            GroupId(9),
+            opened.clone(),
+            Arc::default(),
+            None,
+            partition,
+            writes,
+        )
+        .expect("a log");
+        let batch = RaftEntry {
+            log_id: log_id(1, 1),
+            payload: Payload::Normal(Command::Produce(Bytes::from_static(b"batch"))),
+        };
+        assert!(!log.append_or_stage(vec![entry(0)], Box::new(|| {})));
+        assert!(log.append_or_stage(vec![batch], Box::new(|| {})));
+        assert!(log.append_or_stage(vec![entry(2), entry(3)], Box::new(|| {})));
+        log.truncate(3);
+        assert!(log.sync());
+        opened.close();
+        let recovered = journal(dir.path()).1.expect("the group");
+        let kept: Vec<u64> = recovered.entries.iter().map(|e| e.index).collect();
+        assert_eq!(kept, [0, 1, 2]);
     }
 
     /// After a crash during snapshot installation, previously acknowledged entries must still be

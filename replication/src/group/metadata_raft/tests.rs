@@ -150,7 +150,14 @@ async fn restarted(voters: &[i32]) -> (Disk, Handle) {
         assert!(log.sync());
     });
     let raft = start_openraft(&replica).await.expect("openraft starts");
-    (disk, Handle::new(raft, replica, Workers::new()))
+    (
+        disk,
+        Handle::new(
+            raft,
+            replica,
+            Workers::start(&crate::host::Host::System).expect("the threads start"),
+        ),
+    )
 }
 
 /// Waits without the clock, which the tests advance themselves.
