@@ -1,5 +1,6 @@
 //! What happens to a cluster only after years. These tests are slow, so `.ci/full years` runs them.
 
+mod frozen_disks;
 mod hanging_syncs;
 mod many_segments;
 mod voters;
