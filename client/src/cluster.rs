@@ -5,18 +5,25 @@ use crate::config::ClientConfig;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
 use crate::frames::CLOSED;
-use crate::metadata::{Metadata, PartitionInfo, TopicInfo};
+use crate::metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 use crate::retry::Retry;
-use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tidelog_values::cold::ColdSort as _;
 use tokio::time::Instant;
+
+/// How long the client waits for the brokers that a broker without a controller does not list.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a search that has timed out, so that a survivor's clients are not slowed much.
+const SEARCH_PAUSE: Duration = Duration::from_secs(2);
 
 /// The purpose of a connection. A broker responds to a connection's requests in order, so long
 /// polls need their own connections.
@@ -44,6 +51,17 @@ struct Inner {
     connections: Mutex<HashMap<(String, Lane), Opening>>,
     /// The topics requested so far, which every refresh requests again.
     tracked_topics: Mutex<HashSet<String>>,
+    majority: Mutex<MajoritySearch>,
+}
+
+/// What the client needs to leave a broker that is cut off from its cluster.
+#[derive(Default)]
+struct MajoritySearch {
+    /// The last known address of each broker, including those that the metadata no longer lists.
+    addresses: HashMap<i32, String>,
+    /// The addresses of the brokers that were last found cut off, which are asked last.
+    avoided: Vec<String>,
+    timed_out_at: Option<Instant>,
 }
 
 impl std::fmt::Debug for Cluster {
@@ -77,6 +95,7 @@ impl Cluster {
                 metadata: RwLock::new(Arc::new(Metadata::empty())),
                 connections: Mutex::default(),
                 tracked_topics: Mutex::default(),
+                majority: Mutex::default(),
             }),
         };
         let fetched = cluster.fetch_metadata(TopicSelection::None, false).await;
@@ -241,6 +260,12 @@ impl Cluster {
     /// Returns a connection to any broker. Tries connected brokers first, then other known brokers,
     /// then the bootstrap servers.
     pub(crate) async fn any(&self) -> Result<Connection> {
+        // Some calls retry without a refresh, and would stay with a broker that may be cut off.
+        let is_due = |at: &mut Instant| at.elapsed() >= SEARCH_PAUSE;
+        let unfinished_search = self.inner.majority.lock().timed_out_at.take_if(is_due);
+        if unfinished_search.is_some() {
+            let _ = Box::pin(self.refresh()).await;
+        }
         let mut last = "no address is configured".to_owned();
         let addresses = self.addresses(Lane::Main);
         for address in &addresses {
@@ -290,13 +315,25 @@ impl Cluster {
                 addresses.push(address);
             }
         }
+        let avoided = self.inner.majority.lock().avoided.clone();
         let connections = self.inner.connections.lock();
         // The broker that has served the metadata is known to work.
         addresses.cold_sort_by_key(|address| {
-            [lane, Lane::Metadata].map(|lane| {
+            let [is_unconnected, lacks_metadata] = [lane, Lane::Metadata].map(|lane| {
                 let opened = connections.get(&(address.clone(), lane));
                 !opened.is_some_and(|o| matches!(o.peek(), Some(Ok(c)) if !c.is_closed()))
-            })
+            });
+            // A broker closes a connection to make the client try another one.
+            let has_failed = match connections.get(&(address.clone(), lane)) {
+                Some(opening) => is_unconnected && opening.peek().is_some(),
+                None => false,
+            };
+            (
+                avoided.contains(address),
+                is_unconnected,
+                has_failed,
+                lacks_metadata,
+            )
         });
         addresses
     }
@@ -353,7 +390,12 @@ impl Cluster {
                 .fetch_metadata_from(&connection, &selection, create, deadline)
                 .await
             {
-                Ok(response) => return Ok(self.update_metadata(response, &selection)),
+                Ok(response) => {
+                    let better = self
+                        .ask_majority(address, &response, &selection, create)
+                        .await;
+                    return Ok(self.update_metadata(better.unwrap_or(response), &selection));
+                }
                 Err(error @ Error::Connection { .. }) => request_error = Some(error),
                 Err(error) => return Err(error),
             }
@@ -362,6 +404,62 @@ impl Cluster {
             addresses: addresses.join(", "),
             last,
         }))
+    }
+
+    /// A broker that names no controller may be cut off from the brokers that it does not list.
+    /// Returns the metadata of the first of those that names one.
+    async fn ask_majority(
+        &self,
+        asked: &str,
+        response: &MetadataResponse,
+        selection: &TopicSelection<'_>,
+        create: bool,
+    ) -> Option<MetadataResponse> {
+        if response.controller_id.0 >= 0 {
+            self.inner.majority.lock().avoided.retain(|a| a != asked);
+            return None;
+        }
+        let listed = response.brokers.iter().filter_map(BrokerInfo::decode);
+        let minority: Vec<_> = listed
+            .map(|b| b.address())
+            .chain([asked.to_owned()])
+            .collect();
+        let others: BTreeSet<String> = {
+            let search = self.inner.majority.lock();
+            if search
+                .timed_out_at
+                .is_some_and(|at| at.elapsed() < SEARCH_PAUSE)
+            {
+                return None;
+            }
+            let known = search
+                .addresses
+                .values()
+                .chain(&self.inner.config.bootstrap);
+            known.filter(|a| !minority.contains(a)).cloned().collect()
+        };
+        let deadline = Instant::now() + self.inner.config.metadata_timeout;
+        let mut requests = FuturesUnordered::new();
+        for address in others {
+            let request = async move {
+                let connection = self.connection(address, Lane::Metadata).await?;
+                self.fetch_metadata_from(&connection, selection, create, deadline)
+                    .await
+            };
+            requests.push(request.boxed());
+        }
+        let until = Instant::now() + SEARCH_TIMEOUT;
+        while let Ok(next) = tokio::time::timeout_at(until, requests.next()).await {
+            if let Ok(other) = next?
+                && other.controller_id.0 >= 0
+                && other.cluster_id == response.cluster_id
+            {
+                self.inner.majority.lock().avoided = minority;
+                return Some(other);
+            }
+        }
+        self.inner.majority.lock().timed_out_at = Some(Instant::now());
+        None
     }
 
     async fn fetch_metadata_from(
@@ -404,6 +502,8 @@ impl Cluster {
             return HashMap::new();
         }
         let (merged, errors) = metadata.merge(response, matches!(selection, TopicSelection::All));
+        let addresses = merged.brokers.values().map(|b| (b.id, b.address()));
+        self.inner.majority.lock().addresses.extend(addresses);
         *metadata = Arc::new(merged);
         errors
     }
@@ -413,6 +513,7 @@ impl Cluster {
 mod tests {
     use super::*;
     use crate::mock;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test(start_paused = true)]
     async fn a_closed_connection_hints_at_missing_sasl() {
@@ -421,6 +522,42 @@ mod tests {
             error.to_string().contains("requires SASL authentication"),
             "{error}"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_without_a_controller_is_left_only_for_one_that_has_a_controller() {
+        for (others_respond, broker_count) in [(true, 2), (false, 1)] {
+            let requests = AtomicUsize::new(0);
+            let config = mock::client(move |incoming| {
+                let mut response = mock::cluster("t", &[]).with_controller_id(1.into());
+                match requests.fetch_add(1, Ordering::Relaxed) {
+                    0 => {}
+                    1 => {
+                        response.brokers.truncate(1);
+                        response.controller_id = (-1).into();
+                    }
+                    _ if others_respond => drop(response.brokers.remove(0)),
+                    _ => return Some(mock::never()),
+                }
+                incoming.with(|_: MetadataRequest| response)
+            });
+            let cluster = Cluster::connect(config).await.unwrap();
+            let first = cluster.any().await.unwrap();
+            cluster.refresh().await.unwrap();
+            assert_eq!(cluster.metadata().brokers.len(), broker_count);
+            let next = cluster.any().await.unwrap();
+            assert_eq!(next.address() != first.address(), others_respond);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_closed_connection_leads_to_another_broker() {
+        let metadata = |_: MetadataRequest| mock::cluster("t", &[]);
+        let config = mock::client(move |incoming| incoming.with(metadata));
+        let cluster = Cluster::connect(config).await.unwrap();
+        let first = cluster.any().await.unwrap();
+        first.close(CLOSED);
+        assert_ne!(cluster.any().await.unwrap().address(), first.address());
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn metadata(incoming: &MockRequest) -> Option<BytesMut> {
-    incoming.with(|_: MetadataRequest| mock::cluster("t", &[Some(1); 500]))
+    incoming
+        .with(|_: MetadataRequest| mock::cluster("t", &[Some(1); 500]).with_controller_id(1.into()))
 }
 
 /// Refuses the host `down`, never connects to the host `slow`, and passes the others on. The host

@@ -2,7 +2,7 @@
 
 use crate::error::ErrorCode;
 use kafka_protocol::messages::metadata_response::{
-    MetadataResponsePartition, MetadataResponseTopic,
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{BrokerId, MetadataResponse};
 use std::collections::{BTreeMap, HashMap};
@@ -23,6 +23,16 @@ pub struct BrokerInfo {
 }
 
 impl BrokerInfo {
+    /// `None` if the port is invalid.
+    pub(crate) fn decode(broker: &MetadataResponseBroker) -> Option<BrokerInfo> {
+        Some(BrokerInfo {
+            id: broker.node_id.0,
+            host: broker.host.to_string(),
+            port: u16::try_from(broker.port).ok()?,
+            rack: broker.rack.as_ref().map(|rack| rack.to_string()),
+        })
+    }
+
     /// `host:port`, with an IPv6 host in brackets.
     pub fn address(&self) -> String {
         if self.host.contains(':') {
@@ -150,15 +160,7 @@ impl Metadata {
         response: MetadataResponse,
         all_topics: bool,
     ) -> (Metadata, HashMap<String, ErrorCode>) {
-        let brokers = response.brokers.into_iter().filter_map(|broker| {
-            let info = BrokerInfo {
-                id: broker.node_id.0,
-                host: broker.host.to_string(),
-                port: u16::try_from(broker.port).ok()?,
-                rack: broker.rack.map(|rack| rack.to_string()),
-            };
-            Some((info.id, info))
-        });
+        let brokers = response.brokers.iter().filter_map(BrokerInfo::decode);
         let mut topics = if all_topics {
             HashMap::new()
         } else {
@@ -192,7 +194,7 @@ impl Metadata {
             }
         }
         let merged = Metadata {
-            brokers: brokers.collect(),
+            brokers: brokers.map(|broker| (broker.id, broker)).collect(),
             controller: (response.controller_id.0 >= 0).then_some(response.controller_id.0),
             topics,
         };
@@ -204,7 +206,6 @@ impl Metadata {
 mod tests {
     use super::*;
     use kafka_protocol::messages::TopicName;
-    use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
     use kafka_protocol::protocol::StrBytes;
 
     fn topic(name: &'static str, error: i16, partitions: &[(i32, i32)]) -> MetadataResponseTopic {

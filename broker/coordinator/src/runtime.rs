@@ -127,7 +127,31 @@ impl<S: Shard> Coordinator<S> {
         if self.is_sealed(partition) {
             return Err(Unavailable::Loading);
         }
-        self.call_partition(partition, request).await
+        tokio::select! {
+            biased;
+            () = self.wait_until_shed(partition) => Err(Unavailable::NotCoordinator),
+            response = self.call_partition(partition, request) => response,
+        }
+    }
+
+    /// Waits until this broker sheds clients, and the partition is unavailable here. Its shard may have
+    /// been replaced without noticing, and would accept heartbeats for ever. A closed connection is not
+    /// enough, because clients reconnect to the coordinator that they know.
+    async fn wait_until_shed(&self, partition: i32) {
+        let cluster = &self.cluster;
+        let is_available = || {
+            let (image, alive) = (cluster.metadata.load(), cluster.node.alive_brokers());
+            let topic = image.topic(self.topic);
+            let found = topic.and_then(|topic| topic.partitions.get(partition as usize));
+            found.is_some_and(|found| cluster.is_available(found, &alive))
+        };
+        loop {
+            cluster.wait_for_shedding().await;
+            if !is_available() {
+                return;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// Whether a forced recovery may have set the shard back, and has not repaired it yet. The shard

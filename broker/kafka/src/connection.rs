@@ -21,10 +21,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::budget::owner_of;
+use tidelog_broker_cluster::connections::demand::{Demand, KafkaDemand};
 use tidelog_broker_cluster::connections::kafka_client::KafkaClient;
 use tidelog_broker_cluster::connections::limits::Exceeded;
 use tidelog_broker_cluster::connections::pool::{Lease, Reserve};
-use tidelog_broker_cluster::connections::{Connection, HeldMemory};
+use tidelog_broker_cluster::connections::{CloseReason, Connection, HeldMemory};
 use tidelog_broker_cluster::listeners::session::Session;
 use tidelog_broker_cluster::listeners::tls::certificate_expires_at_ms;
 use tidelog_broker_metadata::background::in_background;
@@ -35,7 +36,7 @@ use tidelog_replication::BrokerAction;
 use tokio::io::BufReader;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::error::Elapsed;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum number of requests in flight on one connection.
 const IN_FLIGHT_MAX: usize = 64;
@@ -64,6 +65,7 @@ pub async fn serve(
 ) {
     let (account, expires_at_ms) = (session.account.clone(), certificate_expires_at_ms(&stream));
     let connection = Arc::new(Connection::new(account, expires_at_ms));
+    connection.set_demand(Demand::Kafka(KafkaDemand::new(Instant::now())));
     let is_encrypted = matches!(stream, Stream::Tls(_));
     let listed = |session: Session| {
         let session = Arc::new(session);
@@ -264,12 +266,16 @@ impl ConnectionTask<'_> {
     ) -> io::Result<()> {
         let (broker, session) = (&self.clients.broker, &self.session);
         let charge = |bytes| self.connection.charge_response(bytes);
+        let set_waiting = |since| self.connection.update_demand(|d| d.waiting_since = since);
         while let Some(in_flight) = responses.recv().await {
             let began = in_flight.started.started_at;
             let api = in_flight.started.api;
             let bytes_in = in_flight.started.bytes;
             let response = AssertUnwindSafe(in_flight.started.response).catch_unwind();
-            let Ok(response) = response.await else {
+            set_waiting(in_flight.started.is_wait_limited.then(Instant::now));
+            let response = response.await;
+            set_waiting(None);
+            let Ok(response) = response else {
                 tracing::error!(%session, api, "a request handler panicked; closing its connection");
                 return Ok(());
             };
@@ -280,7 +286,8 @@ impl ConnectionTask<'_> {
             let Ok(reply) = charged.inspect_err(|error| self.log_failure(api, error)) else {
                 return Ok(());
             };
-            if session.is_outdated() {
+            let reason = self.connection.close_reason();
+            if session.is_outdated() || matches!(reason, Some(CloseReason::MetadataWithheld(_))) {
                 return Ok(());
             }
             self.throttle.extend(in_flight.started.usage.as_deref());

@@ -2,6 +2,7 @@
 
 use super::api::cluster::api_versions;
 use super::api::context::RequestContext;
+use super::api::shedding;
 use super::api::supported::find;
 use super::api::table::Api;
 use super::audit;
@@ -33,6 +34,8 @@ pub struct StartedRequest {
     /// Name of the API.
     pub api: &'static str,
     pub started_at: Instant,
+    /// Whether a broker that sheds clients closes the connection if the response takes long.
+    pub is_wait_limited: bool,
     pub bytes: usize,
     pub response: ResponseFuture,
     /// `None` if no quotas are configured.
@@ -216,6 +219,7 @@ fn start_inline(
     Ok(StartedRequest {
         api: api.name(),
         started_at: began,
+        is_wait_limited: shedding::is_wait_limited(api),
         bytes,
         response: response_future,
         usage,

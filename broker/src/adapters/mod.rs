@@ -12,6 +12,7 @@ use session::AdapterSession;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::budget;
+use tidelog_broker_cluster::connections::demand::Demand;
 use tidelog_broker_cluster::listeners::accept::{self, Admitter};
 use tidelog_broker_cluster::listeners::listener::Bound;
 use tidelog_broker_metadata::config::Service;
@@ -145,9 +146,13 @@ impl Adapters {
                         return session
                             .log_close("the broker has not caught up with the metadata yet");
                     }
+                    if let Some(fault) = broker.cluster.disabling_fault() {
+                        return session.log_close(&fault.to_string());
+                    }
                     let session =
                         Arc::new(AdapterSession::new(broker.clone(), &stream, session, stop));
                     let connection = &session.connection;
+                    connection.set_demand(Demand::WholeCluster);
                     let _registration = broker.connections.register(connection);
                     connection
                         .account

@@ -76,6 +76,11 @@ impl FrontEnd {
         }
     }
 
+    /// Waits until the broker sheds its clients, and returns the reason.
+    pub async fn wait_for_shedding(&self) -> String {
+        self.broker().cluster.wait_for_shedding().await.to_string()
+    }
+
     /// The settings of this broker.
     pub fn config(&self) -> &BrokerConfig {
         &self.broker().cluster.config

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::catch_up;
+use tidelog_broker_cluster::connections::shedding;
 use tidelog_broker_cluster::controller::admission::older_copy;
 use tidelog_broker_cluster::controller::catalog::broker_sessions;
 use tidelog_broker_cluster::controller::{
@@ -34,6 +35,9 @@ pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) 
     tasks.periodic("connections", broker, move |broker| {
         let memory = (broker.frames.clone(), broker.budget.clone());
         broker.connections.clone().run(memory, unread_timeout)
+    });
+    tasks.periodic("shedding", broker, |broker| {
+        shedding::run(broker.cluster.clone(), broker.connections.clone())
     });
     tasks.periodic("certificates", &broker.tls, watch_files);
     tasks.periodic("client-metrics", &broker.telemetry, Telemetry::run);

@@ -161,6 +161,7 @@ impl Parts {
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             admission_refusal: Default::default(),
+            shedding: Default::default(),
             recovery: Default::default(),
             schema_registry: OnceLock::new(),
             rest_api: OnceLock::new(),

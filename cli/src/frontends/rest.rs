@@ -2,6 +2,7 @@
 
 use super::push;
 use axum::Router;
+use futures_util::FutureExt as _;
 use std::sync::Arc;
 use tidelog_broker::frontend::FrontEnd;
 use tidelog_rest::Server;
@@ -19,5 +20,10 @@ pub fn routes(broker: &FrontEnd) -> Router {
     broker.set_rest_api(server.clone());
     let expiring = server.clone();
     broker.spawn("rest-expiry", move || expiring.clone().expire());
-    server.routes()
+    let broker = broker.clone();
+    let shedding = move || {
+        let broker = broker.clone();
+        async move { broker.wait_for_shedding().await }.boxed()
+    };
+    tidelog_rest::reject_while_shedding(server.routes(), Arc::new(shedding))
 }

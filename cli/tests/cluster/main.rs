@@ -116,6 +116,7 @@ mod securing;
 mod share_client;
 mod share_fetch;
 mod share_groups;
+mod shedding;
 mod sizes;
 mod sqs;
 mod stale_replicas;

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::retry::Retry;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
@@ -136,9 +136,11 @@ impl Coordinator {
     /// Handles `error` and backs off before the next attempt.
     pub(crate) async fn pause(&self, error: Error, retry: &mut Retry) -> Result<()> {
         self.on_error(&error);
-        let lost = matches!(error, Error::Connection { .. });
+        // A broker that knows no coordinator may be cut off, which its metadata shows.
+        let needs_refresh = matches!(error, Error::Connection { .. })
+            || error.code() == Some(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         retry.pause(error).await?;
-        if lost {
+        if needs_refresh {
             // If this fails, the next attempt reports the error.
             let _ = self.cluster.refresh().await;
         }

@@ -30,11 +30,13 @@ mod pool;
 #[path = "../../../tests/fuzz/checks/rest_streams.rs"]
 mod rest_streams;
 mod server;
+mod shedding;
 mod v2;
 mod v3;
 mod webhooks;
 
 pub use server::Server;
+pub use shedding::reject_while_shedding;
 
 #[cfg(test)]
 use {events::positions, v3::objects};

@@ -4,6 +4,7 @@ use super::Node;
 use crate::group::state_machine::leader_epoch;
 use crate::ids::METADATA_GROUP;
 use crate::status::{BrokerStatus, Facts};
+use tokio::time::Instant;
 
 impl Node {
     /// The status of this broker, whose metadata has `applied_recoveries` of the forced recoveries of
@@ -30,6 +31,11 @@ impl Node {
     /// Waits until this broker may not use its data any more.
     pub async fn halted(&self) {
         self.shared.transport.status.halted().await;
+    }
+
+    /// When this process resumed after its last pause or suspension; `None` if it has had none.
+    pub fn resumed_at(&self) -> Option<Instant> {
+        self.shared.transport.interruptions.resumed()
     }
 
     /// Records that this broker has registered in `cluster`. Returns true the first time in this run.

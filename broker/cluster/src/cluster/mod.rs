@@ -4,6 +4,7 @@ pub mod catch_up;
 mod hold;
 mod rebuild;
 pub(crate) mod recovery;
+pub mod shedding;
 
 pub use crate::remote::hold::Hold;
 pub use recovery::RecoveryProgress;
@@ -59,6 +60,8 @@ pub struct Cluster {
     pub broker_session: tokio::sync::Mutex<Option<BrokerSessionId>>,
     /// Why the cluster has not admitted this broker's new data directory. It may name topics.
     pub admission_refusal: parking_lot::Mutex<Option<String>>,
+    /// The result of the latest check. Read it with [`Cluster::shedding`].
+    pub shedding: watch::Sender<Option<shedding::Shedding>>,
     pub recovery: RecoveryProgress,
     /// Weak, because the registry holds a handle to the broker.
     pub schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,

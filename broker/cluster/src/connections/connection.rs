@@ -1,8 +1,10 @@
 //! The credentials that one connection depends on, and the memory that it holds.
 
+use super::demand::{Demand, KafkaDemand};
 use super::kafka_client::KafkaClient;
 use super::limits::Exceeded;
 use super::pool::{Lease, UNCHARGED_BYTES};
+use crate::cluster::shedding::{LocalFault, Shedding};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -54,6 +56,11 @@ pub enum CloseReason {
     NotReading,
     #[error(transparent)]
     Budget(BudgetError),
+    #[error(transparent)]
+    Shed(LocalFault),
+    /// The client gets no more responses, so that it repeats its request at another broker.
+    #[error("the metadata may be outdated, because {0}")]
+    MetadataWithheld(LocalFault),
 }
 
 /// The state of one connection that its requests and the broker share.
@@ -79,6 +86,7 @@ struct State {
     response: Option<(Instant, Charge)>,
     /// Whether writing the current response has taken several seconds.
     is_stalled: bool,
+    demand: Demand,
 }
 
 /// The memory of a request in flight. Requests release it in arrival order.
@@ -171,6 +179,27 @@ impl Connection {
         self.state.lock().is_stalled = is_stalled;
     }
 
+    pub fn demand(&self) -> Demand {
+        self.state.lock().demand
+    }
+
+    pub fn set_demand(&self, demand: Demand) {
+        self.state.lock().demand = demand;
+    }
+
+    /// Has no effect unless the client has connected to a Kafka listener.
+    pub fn update_demand(&self, update: impl FnOnce(&mut KafkaDemand)) {
+        if let Demand::Kafka(demand) = &mut self.state.lock().demand {
+            update(demand);
+        }
+    }
+
+    pub(super) fn check_demand(&self, shedding: Shedding, now: Instant) {
+        if self.demand().is_unmet(shedding, now) {
+            self.close(CloseReason::Shed(shedding.fault));
+        }
+    }
+
     /// Waits until the broker wants the connection closed.
     pub async fn closed(&self) {
         let closing = self.closing.notified();
@@ -187,7 +216,7 @@ impl Connection {
         self.close_reason.get().copied().or_else(of_budget)
     }
 
-    fn close(&self, reason: CloseReason) {
+    pub fn close(&self, reason: CloseReason) {
         if self.close_reason.set(reason).is_ok() {
             self.closing.notify_waiters();
         }

@@ -2,14 +2,17 @@
 //! no longer valid, and those that hold on to memory that other clients need.
 //!
 //! [`limits`] bounds one request and its response, and the broker's budget all of them together.
+//! [`shedding`] closes the connections whose [`demand`] a faulty broker cannot meet.
 
 pub mod adapters;
 mod connection;
+pub mod demand;
 pub mod kafka_client;
 pub mod limits;
 pub mod pool;
+pub mod shedding;
 
-pub use connection::{Connection, Credential, HeldMemory};
+pub use connection::{CloseReason, Connection, Credential, HeldMemory};
 
 use kafka_client::KafkaClient;
 use parking_lot::Mutex;
@@ -108,6 +111,10 @@ impl OpenConnections {
             () = checks => {}
             () = budget.reclaim(unread_timeout) => {}
         }
+    }
+
+    fn for_each(&self, visit: impl Fn(&Arc<Connection>)) {
+        self.0.lock().by_number.values().for_each(visit);
     }
 
     /// `is_short` tells whether others are waiting for the memory of a connection.

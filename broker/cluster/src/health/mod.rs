@@ -100,6 +100,14 @@ impl Health {
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         notes.extend(journal_volume_note(cluster));
         notes.extend(hanging_syncs_note(cluster));
+        if let Some(shedding) = cluster.shedding() {
+            let line = format!("shedding clients: {}", shedding.fault);
+            // A load balancer must stop sending clients that the broker refuses.
+            match shedding.fault.is_disabling() && reasons.is_empty() {
+                true => reasons.push(line),
+                false => notes.push(line),
+            }
+        }
         notes.extend(panic_notes(cluster));
         notes.extend(
             cluster

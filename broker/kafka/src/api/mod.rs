@@ -15,6 +15,7 @@ pub mod groups;
 pub mod records;
 mod repeated;
 pub mod security;
+pub(crate) mod shedding;
 pub mod supported;
 pub mod table;
 pub mod topics;

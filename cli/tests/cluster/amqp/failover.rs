@@ -93,6 +93,8 @@ async fn a_stopping_broker_closes_connections_and_returns_their_messages() -> Re
 #[ignore = "run by .ci/full slow"]
 async fn without_a_quorum_publishes_are_refused_together() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
+        // Half of the brokers have no quorum, but keep their clients, because the others have none either.
+        brokers: 4,
         listeners: super::LISTENERS,
         settings: vec![("request.timeout.ms".to_owned(), "1000".to_owned())],
         ..ClusterOptions::default()

@@ -2,7 +2,8 @@
 //! first request creates the internal topic.
 
 use crate::api::context::RequestContext;
-use crate::api::topics::view::ClusterView;
+use crate::api::shedding;
+use crate::api::topics::view::{ClusterView, wait_after_pause};
 use crate::wire::layout::{INT8, Layout, STRING, STRINGS, Shape, shape};
 use crate::wire::text::text;
 use kafka_protocol::error::ResponseError;
@@ -30,6 +31,7 @@ pub async fn handle(
     request: FindCoordinatorRequest,
     version: i16,
 ) -> FindCoordinatorResponse {
+    wait_after_pause(&context.broker.cluster).await;
     let deadline = Instant::now() + ACTIVATION_WAIT;
     // Log at most one line per request, however many keys it has.
     let mut has_logged = false;
@@ -108,7 +110,9 @@ async fn find(
             Err(rejection) => rejection,
         };
         let is_retriable = rejection.error == ResponseError::CoordinatorNotAvailable;
-        if !is_retriable || Instant::now() >= deadline {
+        let is_shedding = context.broker.cluster.shedding().is_some();
+        if !is_retriable || is_shedding || Instant::now() >= deadline {
+            shedding::close_after_response(context);
             if !std::mem::replace(has_logged, true) {
                 tracing::info!(topic = name, "no coordinator: {}", rejection.message);
             }
@@ -126,7 +130,12 @@ async fn lookup(
     let cluster = &context.broker.cluster;
     let topic = topic::ensure(cluster, name).await?;
     let partition = &topic.partitions[partition_for(key, topic.partitions.len())];
-    let leader = cluster.node.leader_of(partition.group);
+    let mut leader = cluster.node.leader_of(partition.group);
+    if cluster.local_fault().is_some()
+        && !cluster.is_available(partition, &cluster.node.alive_brokers())
+    {
+        leader = None;
+    }
     let image = cluster.metadata.load();
     let found = leader.and_then(|l| ClusterView::of(context, &image).broker(l.leader));
     let (broker, host, port) = found.ok_or_else(|| {

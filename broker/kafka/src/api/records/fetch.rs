@@ -5,6 +5,7 @@ use super::fetch_authorization;
 use super::fetch_encode::{FetchResult, PartitionResult, encode};
 use super::fetch_session::{FIRST_WITH_IDS, RequestedPartition};
 use crate::api::context::RequestContext;
+use crate::api::shedding::limit_poll;
 use crate::api::topics::view::ClusterView;
 use crate::wire::layout::{
     INT8, INT32, INT32S, INT64, Layout, STRING, Shape, UUID, nested, shape, structs,
@@ -86,11 +87,12 @@ async fn serve(
         }
     };
     let wait = request.max_wait_ms.clamp(0, WAIT_MAX_MS);
+    let wait = Duration::from_millis(u64::from(wait.unsigned_abs()));
     let usage = context.usage.as_ref();
     let quota_bytes = usage.map_or(usize::MAX, |usage| usage.fetch_bytes_max());
     let response_bytes_max = context.broker.cluster.config.fixed.fetch_max_bytes;
     let params = FetchParams {
-        wait: Duration::from_millis(u64::from(wait.unsigned_abs())),
+        wait: limit_poll(&context.broker.cluster, wait),
         bytes_min: quota_bytes.min(request.min_bytes.clamp(0, response_bytes_max) as usize),
         bytes_max: quota_bytes.min(request.max_bytes.clamp(0, response_bytes_max) as usize),
         committed: request.isolation_level == READ_COMMITTED,
@@ -120,6 +122,7 @@ async fn serve(
     let elapsed = began.elapsed().saturating_sub(waited);
     let found = read.iter().filter(|read| !read.records.is_empty());
     let found: u64 = found.map(|read| read.offsets).sum();
+    (context.connection).update_demand(|demand| demand.is_reading = found > 0);
     let recent_bytes: usize = read.iter().map(|read| read.recent_bytes).sum();
     let image = cluster.metadata.load_full();
     let leaders = read

@@ -1,6 +1,6 @@
 //! DescribeTopicPartitions (KIP-966): describes topics with pagination.
 
-use super::view::ClusterView;
+use super::view::{ClusterView, wait_after_pause};
 use crate::api::context::RequestContext;
 use crate::wire::layout::{INT32, Layout, STRING, Shape, optional, shape, structs};
 use crate::wire::text::text;
@@ -22,6 +22,7 @@ pub async fn handle(
     request: DescribeTopicPartitionsRequest,
     _version: i16,
 ) -> DescribeTopicPartitionsResponse {
+    wait_after_pause(&context.broker.cluster).await;
     let mut denied = Vec::new();
     let mut response = page(context, request, &mut denied);
     // Denied topics are not paginated.

@@ -2,9 +2,10 @@
 
 use super::create_topics::authorize_create;
 use super::mutation_quota::charge_topic;
-use super::view::ClusterView;
+use super::view::{ClusterView, wait_after_pause};
 use crate::api::cluster::operations;
 use crate::api::context::RequestContext;
+use crate::api::shedding;
 use crate::wire::layout::{BOOL, Layout, STRING, Shape, UUID, shape, structs};
 use crate::wire::text::text;
 use kafka_protocol::error::ResponseError;
@@ -15,6 +16,7 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, TopicName};
 use std::collections::HashSet;
 use std::time::Duration;
+use tidelog_broker_cluster::cluster::shedding::LocalFault;
 use tidelog_broker_cluster::controller::changes::{NewTopic, create_topic};
 use tidelog_broker_coordinator::topic;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
@@ -75,6 +77,7 @@ pub async fn handle(
     {
         create_missing(context, requested, &mut denied).await;
     }
+    wait_after_pause(cluster).await;
     let image = cluster.metadata.load_full();
     let view = ClusterView::of(context, &image);
     let mut topics: Vec<_> = match &requested {
@@ -118,11 +121,31 @@ pub async fn handle(
         ResourceType::Cluster,
         CLUSTER,
     );
-    let alive = cluster.node.alive_brokers();
+    describe_cluster(context, view, topics).with_cluster_authorized_operations(cluster_operations)
+}
+
+/// The response with these topics, the brokers and the controller.
+fn describe_cluster(
+    context: &RequestContext,
+    view: ClusterView<'_>,
+    topics: Vec<MetadataResponseTopic>,
+) -> MetadataResponse {
+    let (alive, fault) = (view.alive(), context.broker.cluster.local_fault());
+    if fault.is_some() {
+        shedding::check_metadata(context, &topics);
+    }
+    let is_cut_off = fault == Some(LocalFault::CutOff);
+    // Clients forget the brokers that a response omits, and could then ask only this one.
+    let lists_all = is_cut_off && !shedding::is_own_client(context);
+    let controller = if is_cut_off {
+        BrokerId(-1)
+    } else {
+        view.controller()
+    };
     MetadataResponse::default()
         .with_brokers(
             view.brokers()
-                .filter(|(b, ..)| alive.contains(&b.id))
+                .filter(|(b, ..)| lists_all || alive.contains(&b.id))
                 .map(|(b, host, port)| {
                     MetadataResponseBroker::default()
                         .with_node_id(BrokerId(b.id.0))
@@ -132,10 +155,9 @@ pub async fn handle(
                 })
                 .collect(),
         )
-        .with_cluster_id(Some(text(image.cluster_id.clone())))
-        .with_controller_id(view.controller())
+        .with_cluster_id(Some(text(view.image.cluster_id.clone())))
+        .with_controller_id(controller)
         .with_topics(topics)
-        .with_cluster_authorized_operations(cluster_operations)
 }
 
 /// The response to a request that is invalid as a whole.

@@ -4,8 +4,23 @@
 use crate::api::context::RequestContext;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::BrokerId;
+use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_metadata::metadata::{BrokerMeta, MetadataImage, PartitionMeta};
+
+/// The time in which a broker that was paused learns of the leaders that were elected meanwhile.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+
+/// Delays a response that names leaders, if this process has just resumed after a pause. A client that
+/// ignores leader epochs would return to an outdated leader.
+pub async fn wait_after_pause(cluster: &Cluster) {
+    if let Some(resumed_at) = cluster.node.resumed_at()
+        && resumed_at.elapsed() < CATCH_UP_TIME
+        && cluster.metadata.load().brokers.len() > 1
+    {
+        tokio::time::sleep_until(resumed_at + CATCH_UP_TIME).await;
+    }
+}
 
 /// One client's view of the cluster.
 #[derive(Clone, Copy)]

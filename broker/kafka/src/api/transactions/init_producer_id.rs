@@ -4,6 +4,7 @@
 
 use super::transactional;
 use crate::api::context::RequestContext;
+use crate::api::shedding;
 use crate::wire::layout::{INT16, INT32, INT64, Layout, STRING, Shape, shape};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
@@ -29,6 +30,9 @@ pub async fn handle(
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch),
         Err(error) => {
+            if error == ResponseError::CoordinatorNotAvailable {
+                shedding::close_after_response(context);
+            }
             let error = transactional::fenced(error, version >= FIRST_WITH_PRODUCER_FENCED);
             InitProducerIdResponse::default()
                 .with_error_code(error.code())
