@@ -31,6 +31,14 @@ groups:
           summary: "A broker runs on a copy of a data directory, or has another history"
           description: "Keep all data directories, and see docs/guides/copies.md. /readyz names the broker."
 
+      - alert: TidelogNetworkFault
+        expr: tidelog_peer_lossy + tidelog_peer_tunnelled > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The network from {{ $labels.instance }} to broker {{ $labels.peer }} is faulty"
+          description: "tidelog cluster status names the broker or the pair. See docs/guides/network-faults.md."
+
       - alert: TidelogTaskPanicked
         expr: tidelog_tasks_failing > 0
         labels: {severity: ticket}

@@ -22,6 +22,24 @@ tests:
               summary: A broker runs on a copy of a data directory, or has another history
               description: Keep all data directories, and see docs/guides/copies.md. /readyz names the broker.
 
+  - name: a pair of brokers needs a tunnel
+    interval: 1m
+    input_series:
+      - series: 'tidelog_peer_lossy{job="tidelog", instance="a", peer="2"}'
+        values: '0x10'
+      - series: 'tidelog_peer_tunnelled{job="tidelog", instance="a", peer="2"}'
+        values: '0 1x9'
+    alert_rule_test:
+      - alertname: TidelogNetworkFault
+        eval_time: 3m
+      - alertname: TidelogNetworkFault
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: tidelog, instance: a, peer: "2"}
+            exp_annotations:
+              summary: The network from a to broker 2 is faulty
+              description: tidelog cluster status names the broker or the pair. See docs/guides/network-faults.md.
+
   - name: a background task panics once
     interval: 1m
     input_series:
