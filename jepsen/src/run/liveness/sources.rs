@@ -37,6 +37,9 @@ struct Finding {
 struct Status {
     brokers: Vec<BrokerStatus>,
     disks: Vec<Finding>,
+    /// Older builds lack this field.
+    #[serde(default)]
+    network: Vec<Finding>,
     partitions_moving: Vec<String>,
     partitions_under_replicated: Vec<String>,
     problems: Vec<String>,
@@ -98,6 +101,7 @@ async fn read_status(observer: &Observer, reading: &mut Reading) -> Result<()> {
     }
     reading.details = status.partitions_under_replicated;
     add_findings(status.disks, reading);
+    add_findings(status.network, reading);
     ensure!(status.problems.is_empty(), "{}", status.problems.join("; "));
     Ok(())
 }
