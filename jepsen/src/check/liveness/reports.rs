@@ -16,6 +16,8 @@ pub enum Culprit {
     Lossy(i32),
     Disk(i32),
     Pair(i32, i32),
+    /// Any pair may be named, but no single broker.
+    AllPairs,
 }
 
 impl Culprit {
@@ -24,13 +26,14 @@ impl Culprit {
     pub fn broker(self) -> Option<i32> {
         match self {
             Self::Unreachable(id) | Self::Lossy(id) | Self::Disk(id) => Some(id),
-            Self::None | Self::Pair(..) => None,
+            Self::None | Self::Pair(..) | Self::AllPairs => None,
         }
     }
 
     fn explains(self, symptom: Symptom, brokers: &BTreeSet<i32>) -> bool {
         match self {
             Self::Pair(a, b) => symptom == Symptom::NetworkPair && *brokers == [a, b].into(),
+            Self::AllPairs => symptom == Symptom::NetworkPair,
             _ => self.broker().is_some_and(|id| *brokers == [id].into()),
         }
     }

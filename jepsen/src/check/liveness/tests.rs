@@ -140,6 +140,14 @@ fn a_broken_pair_is_named_only_as_a_pair() {
 }
 
 #[test]
+fn a_fault_of_all_paths_singles_out_no_broker() {
+    let pair = reporting(&[(Source::Check, Symptom::NetworkPair, &[1, 2])]);
+    assert_eq!(failed(&pair, Culprit::AllPairs), PASSES);
+    let broker = reporting(&[(Source::Check, Symptom::Network, &[1])]);
+    assert_eq!(failed(&broker, Culprit::AllPairs), ["wrong-report"]);
+}
+
+#[test]
 fn early_readings_and_one_later_reading_may_be_wrong() {
     let failing_until = |until_ms| {
         let mut seen = quiet();

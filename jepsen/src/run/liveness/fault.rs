@@ -96,6 +96,7 @@ impl Fault {
                 | Self::Isolated
                 | Self::Mtu => Culprit::Unreachable(victim),
                 Self::OneWayPair | Self::Partial => Culprit::Pair(victim, peer),
+                Self::AllLossy => Culprit::AllPairs,
                 Self::Loss => Culprit::Lossy(victim),
                 _ if !self.disks().is_empty() => Culprit::Disk(victim),
                 _ => Culprit::None,
