@@ -183,6 +183,11 @@ async fn clients_are_served(contents: Contents, bytes: usize) -> Result<()> {
         },
     )
     .await?;
+    cluster.command(&["queue", "create", "jobs"])?;
+    for broker in &cluster.brokers {
+        let has_waited = broker.log()?.contains("a live broker has not applied");
+        ensure!(!has_waited, "a declaration waits for the frozen broker");
+    }
 
     drop(frozen);
     led_partition(&cluster).await?;
