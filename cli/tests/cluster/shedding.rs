@@ -2,6 +2,7 @@
 //! others. `tests/availability` cuts a real network, and checks that the clients find the majority.
 
 use crate::RECOVERY_TIMEOUT;
+use crate::share_fetch::member::topic_id;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -9,7 +10,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
     CreateTopicsRequest, FetchRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest,
-    MetadataRequest,
+    MetadataRequest, ShareFetchRequest, share_fetch_request,
 };
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -77,6 +78,28 @@ async fn start() -> Result<Cluster> {
     Ok(cluster)
 }
 
+/// The first request of a worker, which finds no job.
+async fn share_fetch(wire: &mut Wire) -> Result<ShareFetchRequest> {
+    let topic = share_fetch_request::FetchTopic::default()
+        .with_topic_id(topic_id(wire, REPLICATED).await?)
+        .with_partitions(vec![share_fetch_request::FetchPartition::default()]);
+    Ok(ShareFetchRequest::default()
+        .with_group_id(Some(GroupId("workers".into())))
+        .with_member_id(Some("AAAAAAAAAAAAAAAAAAAAAg".into()))
+        .with_max_wait_ms(100)
+        .with_max_records(1)
+        .with_topics(vec![topic]))
+}
+
+async fn share_errors(wire: &mut Wire, request: &ShareFetchRequest) -> Result<Vec<i16>> {
+    let topics = wire.call(request, 1).await?.responses;
+    Ok(topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|p| p.error_code)
+        .collect())
+}
+
 /// The standard output of a command, whether or not it succeeds.
 fn output(cluster: &Cluster, command: &str) -> Result<Vec<u8>> {
     let line = format!("{command} --bootstrap {}", cluster.broker(1).kafka);
@@ -89,6 +112,11 @@ async fn kafka_clients_stay_only_while_they_are_served() -> Result<()> {
     let cluster = start().await?;
     let connect = || Wire::connect(cluster.broker(1).kafka);
     let (mut served, mut earlier) = (connect().await?, connect().await?);
+    let (mut worker, mut share_fetch) = (connect().await?, share_fetch(&mut served).await?);
+    wait::until("the queue is served", RECOVERY_TIMEOUT, async || {
+        Ok((share_errors(&mut worker, &share_fetch).await? == [0]).then_some(()))
+    })
+    .await?;
     let mut number = 0;
     let find = wait::until("a group of broker 1", RECOVERY_TIMEOUT, async || {
         number += 1;
@@ -103,6 +131,12 @@ async fn kafka_clients_stay_only_while_they_are_served() -> Result<()> {
     })
     .await?;
     ensure!(earlier.call(&all_topics(), METADATA_VERSION).await.is_err());
+    share_fetch.share_session_epoch = 1;
+    let errors = share_errors(&mut worker, &share_fetch).await?;
+    ensure!(
+        errors == [ResponseError::NotLeaderOrFollower.code()],
+        "{errors:?}"
+    );
 
     let mut reader = connect().await?;
     reader.call(&all_topics(), METADATA_VERSION).await?;

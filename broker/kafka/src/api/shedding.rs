@@ -12,6 +12,8 @@ use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::cluster::shedding::LocalFault;
 use tidelog_broker_cluster::connections::CloseReason;
 use tidelog_broker_cluster::connections::demand::Demand;
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::Topic;
 use tokio::time::Instant;
 
 /// The longest poll at a broker that sheds clients. A longer one would count as stuck.
@@ -38,6 +40,27 @@ pub fn limit_poll(cluster: &Cluster, wait: Duration) -> Duration {
     match wait > POLL_MAX && cluster.shedding().is_some() {
         true => POLL_MAX,
         false => wait,
+    }
+}
+
+/// Fails for a partition that this broker may lead only in its own view. A ShareFetch needs no lease, and
+/// would otherwise stay empty for as long as the fault lasts.
+pub fn check_leadership(
+    cluster: &Cluster,
+    topic: Option<&Topic>,
+    index: i32,
+) -> Result<(), ApiError> {
+    let partition = topic.and_then(|topic| topic.partitions.get(usize::try_from(index).ok()?));
+    match cluster.shedding().zip(partition) {
+        Some((shedding, partition))
+            if !cluster.is_available(partition, &cluster.node.alive_brokers()) =>
+        {
+            Err(ApiError::new(
+                ResponseError::NotLeaderOrFollower,
+                shedding.fault.to_string(),
+            ))
+        }
+        _ => Ok(()),
     }
 }
 

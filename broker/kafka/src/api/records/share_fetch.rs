@@ -9,6 +9,7 @@ use super::share_acks::{Pending, acknowledge};
 use super::share_fetch_encode::{ShareFetchResult, SharePartitionResult, encode};
 use super::share_member::{LeaderRedirects, ReadableTopics, admit, lock_ms, to_api_error};
 use crate::api::context::RequestContext;
+use crate::api::shedding;
 use crate::wire::layout::{Layout, Shape};
 use crate::wire::response::{EncodedResponse, Head, ResponseFuture};
 use kafka_protocol::error::ResponseError;
@@ -202,7 +203,15 @@ async fn fetch(
     if partition_keys.is_empty() || request.max_records <= 0 || request.max_bytes <= 0 {
         return;
     }
-    partition_keys.retain(|partition_key| match readable.check(partition_key.0) {
+    let mut check = |(topic, index): TopicIdPartition| {
+        readable.check(topic)?;
+        shedding::check_leadership(
+            &context.broker.cluster,
+            image.topic_by_id(topic).map(|topic| &**topic),
+            index,
+        )
+    };
+    partition_keys.retain(|partition_key| match check(*partition_key) {
         Ok(()) => true,
         Err(rejection) => {
             result_for(results, *partition_key).rejection = Some(rejection);
