@@ -13,7 +13,7 @@ use tidelog_tests::broker::http_get;
 use tidelog_tests::load::Load;
 use tidelog_tests::produce::{PRODUCE_VERSION, batch, produce, request};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Cluster, ClusterOptions, read, topics, wait};
+use tidelog_tests::{Cluster, ClusterOptions, dev, read, topics, wait};
 use tokio::time::timeout;
 
 const TOPIC: &str = "orders";
@@ -103,6 +103,9 @@ async fn start(disk: &Path, contents: Contents) -> Result<Cluster> {
     };
     cluster.broker_mut(1).stop().await?;
     journal_dir::configure(&cluster, 1, Some(&journal))?;
+    let config = cluster.broker(1).config_path.to_str().context("a path")?;
+    let moved = dev::run(&["journal", "move", "--config", config])?;
+    ensure!(moved.status.success(), "{moved:?}");
     cluster.restart(1).await?;
     Ok(cluster)
 }
