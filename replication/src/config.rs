@@ -48,6 +48,9 @@ pub struct NodeConfig {
     /// to the segment and the journal references them. 0 disables this. With `None`, the state of
     /// the volume decides.
     pub journal_reference_bytes: Option<usize>,
+    /// The memory for the entries that lagging followers need, in all groups together. Half as much may be
+    /// unacknowledged by one peer, and half as much may be in flight to the replicas that copy here.
+    pub follower_memory_bytes: usize,
     /// Interval of the heartbeat between two brokers.
     pub heartbeat_interval_ms: u64,
     /// A peer that has been unresponsive for this long is suspected dead.

@@ -14,7 +14,7 @@
 //! | `connectivity` | derives from the brokers' reports which are up, fit to lead, or to blame for a fault of the network |
 //! | `transport` | the connections to each peer, shared by all groups |
 //! | [`journal_volume`] | checks, moves and gives up a journal outside the data directory |
-//! | `catch_up` | copies records from another replica after a snapshot |
+//! | `catch_up` | copies records from other replicas after a snapshot, and schedules those copies |
 //! | `group` | one replica of one Raft group: its engine (the core or openraft), log store, state machine and proposals |
 //! | [`partition`] | a replica of a partition, as the broker uses it |
 //! | `registry` | all replicas of this broker, with their checkpoints, log purging and idle handling |
@@ -54,6 +54,7 @@ mod waiters;
 /// this crate instead of with every crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
+pub use catch_up::{CopyNeed, CopyOutlook, CopyProgress, SpaceCheck};
 pub use config::{MetadataMachine, NodeConfig, PeerAddress};
 pub use connectivity::{NetworkFault, PathState};
 pub use copies::has_intact_timelines;

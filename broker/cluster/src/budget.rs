@@ -105,6 +105,15 @@ pub fn queued_bytes(config: &BrokerConfig, budget: &Budget) -> usize {
     (config.fixed.queued_max_request_bytes).min(budget.limit_bytes() / QUEUED_FRACTION)
 }
 
+/// The memory for the entries that lagging followers need.
+pub fn follower_bytes() -> usize {
+    let memory = process_limit_bytes()
+        .into_iter()
+        .chain(machine_bytes())
+        .min();
+    (memory.unwrap_or(0) / 256).clamp(32 << 20, 1 << 30)
+}
+
 /// Half of the process's limit, or a quarter of the machine, whose page cache needs the rest.
 fn derived_bytes((limit, machine): (Option<usize>, Option<usize>), queued_bytes: usize) -> usize {
     let candidates = [limit.map(|bytes| bytes / 2), machine.map(|bytes| bytes / 4)];

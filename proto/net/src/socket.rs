@@ -71,6 +71,28 @@ fn reopen(descriptor: RawFd, inode: u64) -> Option<SocketHandle> {
 }
 
 impl SocketHandle {
+    /// Makes writes wait while the kernel holds `bytes` that it has not sent yet. Does nothing on a system
+    /// without `TCP_NOTSENT_LOWAT`.
+    pub fn limit_unsent(&self, bytes: u32) {
+        #[cfg(target_os = "linux")]
+        if let Socket::Tcp(socket) = &self.0 {
+            let (value, length) = (
+                (&raw const bytes).cast(),
+                size_of::<u32>() as libc::socklen_t,
+            );
+            // SAFETY: The socket is open, and the kernel reads `length` bytes from `value`.
+            unsafe {
+                libc::setsockopt(
+                    socket.as_raw_fd(),
+                    libc::IPPROTO_TCP,
+                    libc::TCP_NOTSENT_LOWAT,
+                    value,
+                    length,
+                )
+            };
+        }
+    }
+
     /// All zero on a system that does not report the counters.
     pub fn counters(&self) -> TcpCounters {
         match &self.0 {

@@ -18,7 +18,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -94,6 +94,8 @@ pub mod message {
         Receipt(super::Receipt),
         #[prost(message, tag = "36")]
         Paths(super::Paths),
+        #[prost(message, tag = "37")]
+        Fragment(super::Fragment),
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
@@ -355,6 +357,15 @@ pub struct Probe {
 pub struct Receipt {
     #[prost(bytes = "bytes", tag = "1")]
     pub padding: ::prost::bytes::Bytes,
+}
+/// A part of an encoded Message, so that other groups need not wait for all of it on a slow line. The parts of a group
+/// arrive in order.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fragment {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub part: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "2")]
+    pub is_last: bool,
 }
 /// The peers that the sender can replicate to. It is sent on each new connection, and after each change.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -684,6 +695,29 @@ pub struct ReadLog {
     /// A term in or before which that entry was committed; 0 from older builds.
     #[prost(uint64, tag = "5")]
     pub term: u64,
+    /// The read begins where the sender's previous read of this group has ended, instead of at `from_offset`.
+    #[prost(bool, tag = "6")]
+    pub continues: bool,
+    /// The sender is a learner, so the source's throttle applies.
+    #[prost(bool, tag = "7")]
+    pub is_throttled: bool,
+    /// The reply needs only its extent.
+    #[prost(bool, tag = "8")]
+    pub omits_batches: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadExtent {
+    /// Where the read has begun.
+    #[prost(int64, tag = "1")]
+    pub from_offset: i64,
+    /// The approximate bytes that follow the reply, up to the request's `end_offset` and up to the end of the log.
+    #[prost(uint64, tag = "2")]
+    pub range_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub log_bytes: u64,
+    /// If not 0, the source's throttle has postponed the read, and the reply has no batches.
+    #[prost(uint32, tag = "4")]
+    pub pause_ms: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadLogReply {
@@ -707,6 +741,9 @@ pub struct ReadLogReply {
     /// With an error: `from_offset` is only in remote storage, and the sender's segments start here. Otherwise 0.
     #[prost(int64, tag = "8")]
     pub local_start_offset: i64,
+    /// Older builds send none, and ignore the fields of ReadLog from `continues` on.
+    #[prost(message, optional, tag = "9")]
+    pub extent: ::core::option::Option<ReadExtent>,
 }
 /// A request from one broker to another that the replication layer only transports. The payload
 /// is opaque to that layer.

@@ -4,7 +4,6 @@
 //! overlap with the applying of their entries.
 
 use super::events::Event;
-use super::snapshot::SnapshotInstaller;
 use super::state_machine::{Machine, Manifest, wakes_readers};
 use super::workers::Work;
 use crate::group::RaftGroup;
@@ -243,14 +242,7 @@ impl RaftGroup {
             self.stop_for_conflict(&reason);
             return self.resume_apply();
         }
-        let copying = SnapshotInstaller {
-            group: self.id,
-            machine: self.machine.clone(),
-            log: self.log.clone(),
-            catch_up: self.context.catch_up.clone(),
-            host: self.context.transport.host.clone(),
-        };
-        match copying.run(from, &manifest).await {
+        match self.copy_and_install(from, &manifest).await {
             Ok(()) => self.post(Event::SnapshotInstalled(Box::new(manifest))),
             Err(error) => self.fail(&error.to_string()),
         }

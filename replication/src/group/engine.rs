@@ -143,16 +143,24 @@ impl RaftGroup {
         inspect(&state.lock().raft)
     }
 
-    /// Purges applied entries. With `keep_unsent`, keeps those not yet sent to a live follower.
-    /// openraft always keeps them, until its request to that follower has failed.
-    pub(crate) fn purge(&self, keep_unsent: bool) {
-        let Some(applied) = self.machine.applied_log_id() else {
-            return;
-        };
-        match &self.engine {
-            Engine::Core(state) => state.lock().purge(&self.log, applied, keep_unsent),
-            Engine::Openraft(raft) => raft.purge(applied),
+    /// Purges applied entries, except those for the followers that lack at most `lag_bytes_max`, and returns
+    /// the size of those. openraft keeps a follower's entries until its request has failed.
+    pub(crate) fn purge(&self, lag_bytes_max: usize) -> usize {
+        match (&self.engine, self.machine.applied_log_id()) {
+            (Engine::Core(state), Some(applied)) => {
+                return state.lock().purge(&self.log, applied, lag_bytes_max);
+            }
+            (Engine::Openraft(raft), Some(applied)) => raft.purge(applied),
+            (_, None) => {}
         }
+        0
+    }
+
+    /// Whether this replica of a partition is copying its log, or waits for its turn to.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.engine
+            .core()
+            .is_some_and(|state| state.lock().raft.is_installing_snapshot())
     }
 
     /// Ends the engine's tasks. Afterwards the engine writes nothing more to the log.

@@ -19,7 +19,7 @@ use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::raft::conflict::Conflict;
 use crate::raft::types::*;
-use crate::raft::{Append, LEASE, Raft, RaftIo, Request, Response, SendResult};
+use crate::raft::{Append, LEASE, Progress, Raft, RaftIo, Request, Response, SendResult};
 use crate::transport::ReplyTo;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -44,6 +44,9 @@ pub(super) struct CoreState {
     committed: u64,
     /// A commit notification is scheduled for followers that serve no consumers.
     is_commit_notify_scheduled: bool,
+    /// A snapshot that has arrived during the installation of another. Its rejection is held back, so that
+    /// the leader does not keep repeating it.
+    next_snapshot: Option<ReplyTo>,
     pub used: Activity,
 }
 
@@ -56,21 +59,29 @@ impl CoreState {
             raft: Raft::new(me, vote, terms, applied, memberships),
             committed: applied,
             is_commit_notify_scheduled: false,
+            next_snapshot: None,
             used: Activity::ActiveAt(Instant::now()),
         }
     }
 
-    /// Purges the entries up to `applied`. With `keep_unsent`, keeps those not yet sent to a live
-    /// follower.
-    pub fn purge(&mut self, log: &GroupLog, applied: LogId, keep_unsent: bool) {
-        let sent = match keep_unsent {
-            true => self.raft.sent_to_all(),
-            false => u64::MAX,
-        };
-        if let Some(upto) = self.raft.entry_before(sent.min(applied.index + 1)) {
+    /// Purges the entries up to `applied`, except those for the followers that lack at most `lag_bytes_max`.
+    /// Returns the bytes that are kept for followers.
+    pub fn purge(&mut self, log: &GroupLog, applied: LogId, lag_bytes_max: usize) -> usize {
+        let needed = self
+            .raft
+            .followers()
+            .iter()
+            .filter_map(Progress::needed_from);
+        let lags = needed.filter_map(|from| Some((from, log.bytes_in(from..applied.index + 1)?)));
+        let kept = lags
+            .filter(|(_, bytes)| (1..=lag_bytes_max).contains(bytes))
+            .min();
+        let (end, bytes) = kept.unwrap_or((applied.index + 1, 0));
+        if let Some(upto) = self.raft.entry_before(end) {
             log.purge(upto);
             self.raft.purge_before(upto.index);
         }
+        bytes
     }
 }
 
@@ -205,11 +216,13 @@ impl RaftGroup {
     }
 
     fn handle(self: &Arc<Self>, event: Event) {
-        // Dropping the event rejects any request that waits for a response.
-        let is_running = !self.has_failed() && !self.is_stopping();
-        let Some(state) = self.engine.core().filter(|_| is_running) else {
+        let Some(state) = self.engine.core() else {
             return;
         };
+        // Dropping a request rejects it, which frees its part of the leader's window.
+        if self.has_failed() || self.is_stopping() {
+            return state.lock().raft.abandon_responses();
+        }
         let handled = catch_unwind(AssertUnwindSafe(|| {
             let mut state = state.lock();
             let mut group_io = GroupIo {
@@ -254,6 +267,7 @@ impl GroupIo<'_> {
             Event::SnapshotInstalled(manifest) => {
                 self.group.log.purge(manifest.last);
                 raft.snapshot_installed(manifest.meta(), self);
+                state.next_snapshot = None;
             }
             Event::Timer(TimerEvent::Retry(broker)) => raft.resume(now, broker, self),
             Event::Timer(TimerEvent::NotifyCommit) => {
@@ -269,7 +283,10 @@ impl GroupIo<'_> {
         match input {
             Input::Append(append, to) => raft.append(now, append, to, self),
             Input::Vote(vote_request, to) => raft.handle_vote_request(now, &vote_request, to, self),
-            Input::InstallSnapshot(snapshot, to) => {
+            Input::InstallSnapshot(snapshot, mut to) => {
+                if raft.is_installing_snapshot() && snapshot.1.vote.term >= raft.term() {
+                    state.next_snapshot = Some(std::mem::replace(&mut to, ReplyTo::discard()));
+                }
                 let (from, InstallSnapshot { vote, manifest }) = *snapshot;
                 if raft.handle_snapshot(now, vote, &manifest.meta(), to, self) {
                     group.schedule_snapshot(from, manifest);
@@ -416,30 +433,12 @@ impl RaftIo<ReplyTo> for GroupIo<'_> {
         let Some(peer) = context.transport.peer(to) else {
             return SendResult::Disconnected;
         };
-        let is_learner = matches!(
-            raft_request,
-            Request::Append {
-                is_learner: true,
-                ..
-            }
-        );
         let (body, bytes) = request_to_wire(raft_request);
-        let sent = peer.send_raft(self.group.id.0, request, body, bytes);
-        if !is_learner || sent != SendResult::Sent {
-            return sent;
-        }
-        let throttled = context.transport.throttle.reserve(bytes, self.now);
-        let Some(until) = throttled else {
-            return sent;
-        };
-        let group = Arc::downgrade(self.group);
-        context.workers.spawn(async move {
-            tokio::time::sleep_until(until).await;
-            if let Some(group) = group.upgrade() {
-                group.on_timer(TimerEvent::Retry(to));
-            }
-        });
-        SendResult::Throttled
+        peer.send_raft(self.group.id.0, request, body, bytes)
+    }
+
+    fn applied_bytes(&self, from: u64) -> usize {
+        self.group.log.applied_batch_bytes(from)
     }
 
     fn has_relay(&self, to: BrokerId) -> bool {

@@ -22,7 +22,7 @@ pub struct LeaderTransfer {
 /// Returns the message and the number of batch bytes in it.
 pub fn request_to_wire(request: Request) -> (Body, usize) {
     match request {
-        Request::Append { append, .. } => {
+        Request::Append(append) => {
             let (append, bytes) = append_to_wire(append);
             (Body::Append(append), bytes)
         }

@@ -41,7 +41,7 @@ pub mod timers;
 pub mod usage;
 pub mod workers;
 
-use crate::catch_up::CatchUp;
+use crate::catch_up::Scheduler;
 use crate::error::ProposeError;
 use crate::ids::BrokerId;
 use crate::lineage::conflicts::Halt;
@@ -74,7 +74,7 @@ pub struct GroupContext {
     pub broker: BrokerId,
     pub transport: Arc<Transport>,
     pub leaders: Arc<LeaderTable>,
-    pub catch_up: Arc<dyn CatchUp>,
+    pub copy_scheduler: Arc<Scheduler>,
     pub propose_timeout: Duration,
     pub workers: Arc<Workers>,
     pub timers: Arc<Timers>,

@@ -1,54 +1,82 @@
 //! Installs a snapshot from the leader by copying all data that the replica is missing.
 
-use super::log_store::GroupLog;
-use super::state_machine::{GroupMachine, Machine, Manifest, stopped};
-use crate::catch_up::{CatchUp, Committed, retry_while_disk_full};
-use crate::host::Host;
+use super::RaftGroup;
+use super::state_machine::{Machine, Manifest, stopped};
+use crate::catch_up::{Recipient, Transfer, Urgency, retry_while_disk_full};
 use crate::ids::BrokerId;
 use std::io;
 use std::sync::Arc;
-use tidelog_storage::ids::GroupId;
 use tidelog_storage::log::PartitionLog;
 
-/// A snapshot installation on one replica. No entries are applied while it runs.
-pub struct SnapshotInstaller {
-    pub group: GroupId,
-    pub machine: Arc<GroupMachine>,
-    pub log: Arc<GroupLog>,
-    pub catch_up: Arc<dyn CatchUp>,
-    pub host: Host,
-}
-
-impl SnapshotInstaller {
-    /// Copies the data that `manifest` describes from the leader or the other voters. On return,
-    /// the snapshot is applied and durable.
+impl RaftGroup {
+    /// Copies the data that `manifest` describes from the leader or the other voters, and installs it. No
+    /// entries are applied meanwhile.
     ///
     /// # Errors
     /// Fails if the replica is stopped or its log cannot be written.
-    pub async fn run(self, leader: BrokerId, manifest: &Manifest) -> io::Result<()> {
+    pub(super) async fn copy_and_install(
+        &self,
+        leader: BrokerId,
+        manifest: &Manifest,
+    ) -> io::Result<()> {
+        let host = self.context.transport.host.clone();
+        let recipient = self.recipient(manifest);
         if let Machine::Partition(log) = &self.machine.machine {
-            let voters = manifest.membership.members.configs.iter().flatten();
-            let others = voters.copied().filter(|voter| *voter != leader);
-            let mut sources = vec![leader];
-            for voter in others {
-                if !sources.contains(&voter) {
-                    sources.push(voter);
-                }
-            }
-            self.close_for_refresh(log, &manifest.bytes).await?;
-            let last = Committed {
-                entry: manifest.last,
-                term: self.log.vote().map_or(0, |vote| vote.term),
+            let members = &manifest.membership.members;
+            let is_other = |id: &BrokerId| {
+                members.is_voter(*id) && ![leader, self.context.broker].contains(id)
             };
-            let bytes = manifest.bytes.clone();
-            let copy = self
-                .catch_up
-                .copy(self.group, log.clone(), sources, last, bytes);
-            self.machine.unless_stopped(copy).await?;
+            let others = members.nodes.iter().copied().filter(is_other);
+            let sources = std::iter::once(leader).chain(others).collect();
+            self.close_for_refresh(log, &manifest.bytes).await?;
+            let transfer = Transfer::new(&recipient, host, log.clone(), sources);
+            self.machine
+                .unless_stopped(Box::pin(transfer.run(manifest.bytes.clone())))
+                .await?;
         }
+        self.install(manifest).await
+    }
+
+    fn recipient(&self, manifest: &Manifest) -> Recipient {
+        let (group, context, members) = (
+            self.id,
+            self.context.clone(),
+            manifest.membership.members.clone(),
+        );
+        let is_voter = members.is_voter(context.broker);
+        let urgency = move || {
+            let in_sync = context.leaders.in_sync(group);
+            let can_commit = |id| {
+                id != context.broker
+                    && context.transport.is_alive(id)
+                    && in_sync.as_ref().is_none_or(|all| all.contains(&id))
+            };
+            match (is_voter, members.majority(can_commit)) {
+                (true, false) => Urgency::Majority,
+                (true, true) => Urgency::Voter,
+                (false, _) => Urgency::Learner,
+            }
+        };
+        Recipient {
+            scheduler: self.context.copy_scheduler.clone(),
+            transport: Arc::downgrade(&self.context.transport),
+            group,
+            last: manifest.last,
+            term: self.log.vote().map_or(0, |vote| vote.term),
+            is_rebuild: is_voter && self.guard.is_lost(),
+            urgency: Box::new(urgency),
+        }
+    }
+
+    /// Applies the snapshot, and makes it durable. A partition must have copied its batches.
+    async fn install(&self, manifest: &Manifest) -> io::Result<()> {
         let (machine, installed) = (self.machine.clone(), manifest.clone());
         let install = move || machine.install(&installed);
-        self.host.spawn_blocking(install).await??;
+        self.context
+            .transport
+            .host
+            .spawn_blocking(install)
+            .await??;
         self.log.set_applied(manifest.last.index);
         // The leader will count this replica as matching up to the snapshot, so it must be durable.
         self.checkpoint().await?;
@@ -69,6 +97,8 @@ impl SnapshotInstaller {
         }
         let partition = partition.clone();
         let closed = self
+            .context
+            .transport
             .host
             .spawn_blocking(move || partition.close_segment_of(partition.log_end_offset() - 1));
         closed.await.map_err(io::Error::other)?;
@@ -79,14 +109,18 @@ impl SnapshotInstaller {
     async fn checkpoint(&self) -> io::Result<()> {
         let (machine, log) = (self.machine.clone(), self.log.clone());
         let checkpointed = retry_while_disk_full(
-            &self.host,
-            self.group,
+            &self.context.transport.host,
+            self.id,
             || !self.log.is_closed() && !self.machine.is_stopping(),
             move || machine.checkpoint(&log),
         );
         checkpointed.await?.map_err(io::Error::other)?;
         let log = self.log.clone();
-        let synced = self.host.spawn_blocking(move || log.sync());
+        let synced = self
+            .context
+            .transport
+            .host
+            .spawn_blocking(move || log.sync());
         match synced.await {
             Ok(true) => Ok(()),
             Ok(false) => Err(stopped()),

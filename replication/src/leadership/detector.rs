@@ -59,6 +59,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>) {
 /// `counted` is the time since the last check during which this process was running.
 fn check_peers(shared: &NodeShared, counted: Duration) {
     let (peers, suspicion) = (shared.transport.peers(), shared.transport.timing.suspicion);
+    let mut has_overdue_probe = false;
     for peer in &peers {
         if peer.check_liveness(counted, suspicion) {
             let symptom = match peer.is_heard() {
@@ -73,9 +74,12 @@ fn check_peers(shared: &NodeShared, counted: Duration) {
                 "the {kind} connection to broker {} has stalled, and is replaced",
                 peer.id
             );
-            // The fault may be at this broker.
-            peers.iter().for_each(|other| other.verify_path());
         }
+        has_overdue_probe |= peer.take_overdue_probe();
+    }
+    // The fault may be at this broker.
+    if has_overdue_probe {
+        peers.iter().for_each(|peer| peer.verify_path());
     }
 }
 

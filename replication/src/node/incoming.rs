@@ -17,7 +17,6 @@ use crate::tasks;
 use crate::transport::{Application, Handler, ReplyTo};
 use std::sync::{Arc, Weak};
 use tidelog_proto_peer::peer::{self as wire, message::Body};
-use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;
 
@@ -58,7 +57,14 @@ impl Handler for Incoming {
                 to.send(Body::RenewLeaseReply(wire::RenewLeaseReply { generation }));
             }
             Body::Propose(propose) => metadata_proposal(&shared, from, propose, to),
-            Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
+            Body::ReadLog(read) => match shared.partition(GroupId(group)).filter(|p| p.may_serve())
+            {
+                Some(partition) => partition.serve_copy(from, read, to),
+                None => to.send(Body::ReadLogReply(wire::ReadLogReply {
+                    error: format!("Raft group {group} is not open on this broker"),
+                    ..Default::default()
+                })),
+            },
             Body::Call(call) => match shared.rpc_handler.get() {
                 Some(handler) => {
                     let reply = handler.handle(from, call.request);
@@ -83,14 +89,10 @@ impl Handler for Incoming {
         }
     }
 
-    fn on_queue_space(&self, peer: BrokerId, groups: Vec<u64>) {
-        let Some(shared) = self.shared.upgrade() else {
-            return;
-        };
-        for group in groups {
-            if let Some(group) = shared.group(GroupId(group)) {
-                group.with_core(move |raft, group_io| raft.resume(group_io.now, peer, group_io));
-            }
+    fn on_queue_space(&self, peer: BrokerId, group: u64) {
+        let shared = self.shared.upgrade();
+        if let Some(group) = shared.and_then(|shared| shared.group(GroupId(group))) {
+            group.with_core(move |raft, group_io| raft.resume(group_io.now, peer, group_io));
         }
     }
 
@@ -285,75 +287,5 @@ fn metadata_proposal(
             }
         };
         Body::ProposeReply(reply)
-    });
-}
-
-/// Serves committed batches to a replica that is missing them.
-fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: ReplyTo) {
-    /// Maximum size of one response, regardless of the requested size.
-    const READ_BYTES_MAX: u32 = 4 * 1024 * 1024;
-    let Some(partition) = shared.partition(group).filter(|p| p.may_serve()) else {
-        return to.send(Body::ReadLogReply(wire::ReadLogReply {
-            error: format!("Raft group {} is not open on this broker", group.0),
-            ..Default::default()
-        }));
-    };
-    if read.end_offset > partition.log().log_end_offset()
-        && let Some(committed) = read.committed.as_ref().map(log_id_from_proto)
-    {
-        // The sender retries until the entries are applied.
-        let group = &partition.group;
-        group.with_core(move |raft, _| raft.learn_commit(committed, read.term));
-    }
-    let host = shared.transport.host.clone();
-    to.send_later(async move {
-        let to_repair = partition.clone();
-        let result = host
-            .spawn_blocking(move || -> Result<_, StorageError> {
-                let log = partition.log();
-                let max_bytes = read.max_bytes.min(READ_BYTES_MAX) as usize;
-                let end = read.end_offset.min(log.log_end_offset());
-                if read.from_offset >= end {
-                    return Ok(wire::ReadLogReply::default());
-                }
-                let max_bytes = log.prefetch_evicted(read.from_offset, max_bytes);
-                let batches = log.read(read.from_offset, end, max_bytes, true)?;
-                // Sampled after the read, so `gone_below` may be too high but never too low.
-                Ok(wire::ReadLogReply {
-                    batches: batches.slices.concat().into(),
-                    sparse: batches.sparse,
-                    next_offset: batches.next_offset,
-                    gone_below: log.gone_below(),
-                    ..Default::default()
-                })
-            })
-            .await;
-        let failed = |error: String| wire::ReadLogReply {
-            error,
-            ..Default::default()
-        };
-        let reply = match result {
-            Ok(Ok(reply)) => reply,
-            Ok(Err(error)) => {
-                if matches!(error, StorageError::Corrupt { .. }) {
-                    to_repair.repair(read.from_offset);
-                }
-                let log_start_offset = match error {
-                    StorageError::OffsetOutOfRange { offset, start, .. } if offset < start => start,
-                    _ => 0,
-                };
-                let local_start_offset = match error {
-                    StorageError::Remote { .. } => to_repair.log().local_start_offset(),
-                    _ => 0,
-                };
-                wire::ReadLogReply {
-                    log_start_offset,
-                    local_start_offset,
-                    ..failed(error.to_string())
-                }
-            }
-            Err(error) => failed(error.to_string()),
-        };
-        Body::ReadLogReply(reply)
     });
 }

@@ -200,7 +200,7 @@ impl Node {
     pub fn compact_metadata_log(&self) {
         let group = self.metadata_group();
         if group.machine.checkpoint(&group.log).is_ok() {
-            group.purge(false);
+            group.purge(0);
         }
     }
 

@@ -38,6 +38,7 @@ mod start;
 mod status;
 mod write_faults;
 
+use crate::catch_up::{CopyProgress, SpaceCheck};
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
 use crate::registry::NodeShared;
@@ -161,7 +162,24 @@ impl Node {
     /// Limits the bytes per second that this broker sends and copies for reassignments; `None`
     /// means unlimited.
     pub fn set_reassignment_rate(&self, bytes_per_second: Option<u64>) {
-        self.shared.transport.throttle.set_rate(bytes_per_second);
+        let scheduler = &self.context.copy_scheduler;
+        scheduler.send_throttle.set_rate(bytes_per_second);
+        scheduler.receive_throttle.set_rate(bytes_per_second);
+    }
+
+    /// The state of the copies to this broker.
+    pub fn copy_progress(&self) -> CopyProgress {
+        self.context
+            .copy_scheduler
+            .backlogs
+            .lock()
+            .progress(tokio::time::Instant::now())
+    }
+
+    /// Sets the check that precedes each read of a copy, unless a majority needs that replica. Only the first
+    /// call has an effect.
+    pub fn set_space_check(&self, fits: SpaceCheck) {
+        let _ = self.context.copy_scheduler.space_check.set(fits);
     }
 
     /// Sets the source of repairs for records that the other replicas have dropped. Only the first

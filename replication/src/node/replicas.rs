@@ -161,6 +161,7 @@ impl Node {
             transport: self.shared.transport.clone(),
             offset_prediction: OffsetPrediction::default(),
             append_clock: Default::default(),
+            copy_cursors: Default::default(),
             is_repairing: AtomicBool::new(false),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),

@@ -14,7 +14,7 @@ use super::recovery;
 use super::relocation;
 use super::write_faults::Monitor;
 use crate::boxed;
-use crate::catch_up::PeerCatchUp;
+use crate::catch_up::Scheduler;
 use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
 use crate::error::ReplicationError;
 use crate::forced::start::Survivor;
@@ -84,6 +84,7 @@ impl Node {
             },
             config.tls.clone(),
         );
+        transport.set_follower_memory_bytes(config.follower_memory_bytes);
         restore_standing(&transport, &config, roster, is_new);
         conflicts::begin_run(&transport, &config, &journal, is_journal_lost).await?;
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
@@ -104,7 +105,7 @@ impl Node {
             broker: config.broker,
             transport: transport.clone(),
             leaders,
-            catch_up: Arc::new(PeerCatchUp(Arc::downgrade(&transport))),
+            copy_scheduler: Scheduler::new(config.follower_memory_bytes / 2),
             propose_timeout: Duration::from_millis(config.propose_timeout_ms),
             workers: Workers::start(&transport.host).map_err(|error| {
                 ReplicationError::Rejected(format!("cannot start the disk threads: {error}"))
@@ -166,6 +167,11 @@ impl Node {
         tasks.periodic("elections", shared, elections::elections);
         tasks.periodic("leader-takeover", shared, takeover::run);
         tasks.periodic("in-sync-replicas", shared, in_sync::report_changes);
+        tasks.periodic(
+            "copy-scheduler",
+            &self.context.copy_scheduler,
+            Scheduler::run,
+        );
         tasks.periodic("log-purge", shared, log_purge::run_purger);
         let rebalance_after = config.rebalance_after_ms.map(Duration::from_millis);
         let balance = move |shared| balance::balance(shared, rebalance_after);

@@ -104,7 +104,8 @@ impl Monitor {
             delays.commit = host.sync_stall();
         }
         // A checkpoint keeps the entries that are applied meanwhile.
-        let kept_bytes = shared.log_bytes.get().saturating_sub(TARGET_BYTES_MAX);
+        let usual_bytes = TARGET_BYTES_MAX + shared.transport.follower_memory_bytes() as u64;
+        let kept_bytes = shared.log_bytes.get().saturating_sub(usual_bytes);
         let waiting_bytes = shared.journal.waiting_bytes().max(kept_bytes);
         let is_hanging = hangs(delays, waiting_bytes);
         let is_full = is_hanging && waiting_bytes >= WAITING_BYTES_MAX;

@@ -6,6 +6,7 @@
 //! `append_time` orders the times that the leader gives to batches.
 
 mod append_time;
+mod copy_source;
 pub(crate) mod in_sync;
 pub mod log_end;
 mod mirror;
@@ -99,6 +100,7 @@ pub struct Partition {
     pub(crate) offset_prediction: OffsetPrediction,
     /// Locked before `offset_prediction`.
     pub(crate) append_clock: Mutex<append_time::AppendClock>,
+    pub(crate) copy_cursors: copy_source::Cursors,
     /// A repair of corrupt records is in progress.
     pub(crate) is_repairing: AtomicBool,
     /// The followers' progress while this replica leads. Locked before the group's state.

@@ -200,12 +200,13 @@ impl<A> Raft<A> {
             if !follower.can_send(end) {
                 return;
             }
-            let from = follower.next;
+            let (from, is_learner) = (follower.next, !members.is_voter(follower.id));
             let prev = self.terms.before(from);
             let entries = match prev.is_none() && from > 0 {
                 true => None,
                 false if from == end => Some(Vec::new()),
-                false => out.read(from),
+                false if follower.prefers_snapshot(is_learner, || out.applied_bytes(from)) => None,
+                false => out.read(from).map(|entries| follower.limit_probe(entries)),
             };
             let Some(entries) = entries else {
                 follower.flush_relay(out);
@@ -228,13 +229,12 @@ impl<A> Raft<A> {
                 entries,
             };
             debug_assert!(!append.has_gaps(), "the log returns the requested entries");
-            let is_learner = !members.is_voter(follower.id);
             let is_steady = follower.state == ProgressState::Replicate && !leader.is_transferring;
             let sent = if is_steady && !is_learner && out.has_relay(follower.id) {
                 out.relay(follower.id, request, append)
             } else {
                 follower.flush_relay(out);
-                out.send(follower.id, request, Request::Append { append, is_learner })
+                out.send(follower.id, request, Request::Append(append))
             };
             match sent {
                 SendResult::Disconnected => {
@@ -245,7 +245,6 @@ impl<A> Raft<A> {
                     follower.is_paused = true;
                     return;
                 }
-                SendResult::Throttled => follower.is_paused = true,
                 SendResult::Relayed => follower.relayed_end = until,
                 SendResult::Sent => {}
             }
@@ -330,11 +329,14 @@ impl<A> Raft<A> {
         }
         let at = self.position(from)?;
         let (oldest, end) = (self.terms.first_index() + 1, self.end());
+        let is_learner = !self.members().is_voter(from);
         let follower = &mut self.followers_mut()[at];
         let acked = follower.take_in_flight(request)?;
         match response {
             Response::Appended => follower.on_ack(&acked),
-            Response::SnapshotInstalled(_) => follower.on_snapshot_installed(&acked),
+            Response::SnapshotInstalled(_) => {
+                follower.on_snapshot_installed(&acked, now, is_learner)
+            }
             Response::Conflict(last) => follower.on_conflict(&acked, last, oldest),
             Response::HigherTerm(_) | Response::Rejected(_) | Response::Voted { .. } => {
                 return Some(follower.on_rejection(end));
@@ -410,8 +412,7 @@ impl<A> Raft<A> {
                 commit,
                 entries: Vec::new(),
             };
-            let is_learner = false;
-            out.send(follower.id, 0, Request::Append { append, is_learner });
+            out.send(follower.id, 0, Request::Append(append));
             follower.on_commit_notified(committed);
         }
     }
@@ -441,12 +442,11 @@ impl<A> Raft<A> {
                 entries: Vec::new(),
             };
             let request = self.next_request();
-            let is_learner = false;
             let id = self.followers()[at].id;
-            let sent = out.send(id, request, Request::Append { append, is_learner });
+            let sent = out.send(id, request, Request::Append(append));
             let committed = self.committed;
             let follower = &mut self.followers_mut()[at];
-            if matches!(sent, SendResult::Sent | SendResult::Throttled) {
+            if sent == SendResult::Sent {
                 follower.on_commit_sent(committed, end_of(prev));
                 follower.on_sent(request, (end_of(prev), end_of(prev)), now);
             }
@@ -490,19 +490,6 @@ impl<A> Raft<A> {
     /// End of the leader's own durable log; `None` on other replicas.
     pub fn durable_end(&self) -> Option<u64> {
         self.leader_state().map(|leader| leader.durable_end)
-    }
-
-    /// The end up to which all connected followers have been sent the log. Earlier entries need not
-    /// be kept for them.
-    pub fn sent_to_all(&self) -> u64 {
-        let live =
-            |f: &&Progress| matches!(f.state, ProgressState::Probe | ProgressState::Replicate);
-        let sent = self
-            .followers()
-            .iter()
-            .filter(live)
-            .map(Progress::delivered_end);
-        sent.min().unwrap_or(u64::MAX)
     }
 
     /// Records whether consumers fetch from a follower.

@@ -50,11 +50,7 @@ pub const LEASE: Duration = Duration::from_millis(500);
 /// A request from one replica to another.
 #[derive(Debug, Clone)]
 pub enum Request {
-    /// `is_learner`: the recipient is a learner, so no commit waits for its response.
-    Append {
-        append: Append,
-        is_learner: bool,
-    },
+    Append(Append),
     Vote(VoteRequest),
     /// Asks `to` to take over once it has the entry `last`.
     TransferLeader {
@@ -70,8 +66,6 @@ pub enum SendResult {
     Sent,
     /// Waits in the relay; see [`RaftIo::relay`].
     Relayed,
-    /// Sent, but no more may be sent until [`Raft::resume`].
-    Throttled,
     /// Not sent, and none may be sent until [`Raft::resume`].
     QueueFull,
     /// There is no connection; [`Raft::connected`] is called once there is one.
@@ -109,6 +103,10 @@ pub trait RaftIo<A> {
     fn truncate(&mut self, end: u64);
     /// Entries from index `from`, as many as fit in one message; `None` if they are purged.
     fn read(&mut self, from: u64) -> Option<Vec<RaftEntry>>;
+    /// The bytes of the batches in the applied entries from index `from` on, which a snapshot would cover.
+    fn applied_bytes(&self, _from: u64) -> usize {
+        0
+    }
     /// Sends a message. The response carries the id `request`; with id 0 there is no response.
     fn send(&mut self, to: BrokerId, request: u64, message: Request) -> SendResult;
     /// Whether the appends for this follower should go to [`RaftIo::relay`].
@@ -263,6 +261,15 @@ impl<A> Raft<A> {
     /// Records that the entries before `index` are purged.
     pub fn purge_before(&mut self, index: u64) {
         self.terms.purge_before(index);
+    }
+
+    pub fn is_installing_snapshot(&self) -> bool {
+        self.pending_snapshot.is_some()
+    }
+
+    /// Drops the responses that wait for the disk, because the replica has stopped.
+    pub fn abandon_responses(&mut self) {
+        self.after_write.clear();
     }
 
     /// Releases unused capacity.

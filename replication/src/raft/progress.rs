@@ -1,15 +1,25 @@
 //! The leader's view of another replica's progress.
 
 use super::RaftIo;
-use super::types::LogId;
+use super::types::{LogId, RaftEntry, entry_bytes};
 use crate::ids::BrokerId;
 use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum in-flight append requests to one follower.
 const IN_FLIGHT_MAX: usize = 32;
 /// The same through the relay, which takes hundreds of times as long, and has a limit in bytes.
 const RELAYED_IN_FLIGHT_MAX: usize = 4096;
+/// The follower may reject a probe, whose entries are then sent twice.
+const PROBE_BYTES_MAX: usize = 16 << 10;
+/// A follower that has installed a snapshot within this time joins the live stream.
+const LAST_ROUND: Duration = Duration::from_secs(1);
+/// So does one whose rounds have ceased to become shorter. For a learner, which would escape its throttle,
+/// that applies only up to this duration.
+const LEARNER_ROUND_MAX: Duration = Duration::from_secs(5);
+/// A voter's backlog of this size is not worth another snapshot.
+const VOTER_BACKLOG_BYTES: usize = 1 << 20;
 
 /// The replication progress of a follower or learner.
 #[derive(Debug, Clone)]
@@ -34,6 +44,7 @@ pub struct Progress {
     pub(super) is_commit_partial: bool,
     /// Number of consecutive rejections.
     rejections: u32,
+    feed: Feed,
     pub(super) in_flight: VecDeque<InFlightRequest>,
 }
 
@@ -46,6 +57,17 @@ pub(super) enum ProgressState {
     Replicate,
     /// The follower is installing a snapshot.
     Snapshot,
+}
+
+/// How a follower gets applied entries that the leader still has in memory. Appends go before all copying,
+/// and pass neither a throttle nor a check of space.
+#[derive(Debug, Clone, Copy)]
+enum Feed {
+    /// A voter gets appends, and a learner a snapshot.
+    Unknown,
+    /// The follower copies in rounds, of which the last took this long.
+    Snapshots(Duration),
+    Appends,
 }
 
 /// A request that awaits its response.
@@ -71,6 +93,7 @@ impl Progress {
             commit_unsent_since: None,
             is_commit_partial: false,
             rejections: 0,
+            feed: Feed::Unknown,
             in_flight: VecDeque::new(),
         }
     }
@@ -87,6 +110,47 @@ impl Progress {
                 ProgressState::Probe => self.in_flight.is_empty(),
                 ProgressState::Replicate => self.next < end && self.in_flight.len() < in_flight_max,
             }
+    }
+
+    /// Whether the follower should copy the `applied_bytes` that it lacks.
+    pub(super) fn prefers_snapshot(
+        &mut self,
+        is_learner: bool,
+        applied_bytes: impl Fn() -> usize,
+    ) -> bool {
+        let prefers = match (self.feed, is_learner) {
+            (Feed::Appends, _) | (Feed::Unknown, false) => false,
+            (_, true) => applied_bytes() > 0,
+            (Feed::Snapshots(_), false) => applied_bytes() > VOTER_BACKLOG_BYTES,
+        };
+        if !prefers && self.state == ProgressState::Replicate {
+            self.feed = Feed::Appends;
+        }
+        prefers
+    }
+
+    /// Shortens the entries of a probe. After a rejection, it tests whether entries are accepted again.
+    pub(super) fn limit_probe(&self, mut entries: Vec<RaftEntry>) -> Vec<RaftEntry> {
+        if self.state == ProgressState::Probe {
+            let mut bytes = 0;
+            let fitting = entries.iter().take_while(|entry| {
+                bytes += entry_bytes(entry);
+                bytes <= PROBE_BYTES_MAX
+            });
+            entries.truncate(fitting.count().max(usize::from(self.rejections > 0)));
+        }
+        entries
+    }
+
+    /// The first entry that the follower may still need from the leader's memory; `None` while it is
+    /// disconnected.
+    pub fn needed_from(&self) -> Option<u64> {
+        let oldest = self.in_flight.front().map(|request| request.entries);
+        match self.state {
+            ProgressState::Disconnected => None,
+            ProgressState::Snapshot => oldest.map(|(_, end)| end),
+            ProgressState::Probe | ProgressState::Replicate => Some(self.delivered_end()),
+        }
     }
 
     /// Whether appends may be waiting in the relay.
@@ -172,7 +236,20 @@ impl Progress {
         }
     }
 
-    pub(super) fn on_snapshot_installed(&mut self, acked: &InFlightRequest) {
+    pub(super) fn on_snapshot_installed(
+        &mut self,
+        acked: &InFlightRequest,
+        now: Instant,
+        is_learner: bool,
+    ) {
+        let took = now - acked.sent;
+        let is_steady = matches!(self.feed, Feed::Snapshots(previous) if 2 * took > previous);
+        let joins = took <= LAST_ROUND || is_steady && (!is_learner || took <= LEARNER_ROUND_MAX);
+        self.feed = if joins {
+            Feed::Appends
+        } else {
+            Feed::Snapshots(took)
+        };
         self.on_ack(acked);
         self.next = self.next.max(self.matched);
         self.state = ProgressState::Replicate;
@@ -198,6 +275,7 @@ impl Progress {
         let previous = from.saturating_sub(1);
         let halfway = || self.matched.max(oldest).min(previous).midpoint(previous);
         let next = known.unwrap_or_else(halfway);
+        self.feed = Feed::Unknown;
         self.become_probe(next);
     }
 
@@ -212,5 +290,61 @@ impl Progress {
         self.is_paused = true;
         self.rejections += 1;
         self.rejections
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::types::{Command, Payload, log_id};
+
+    /// The number of snapshots of these durations after which a follower gets its backlog as appends.
+    fn rounds_until_live(is_learner: bool, seconds: &[u64]) -> Option<usize> {
+        let (mut progress, sent) = (Progress::new(BrokerId(2), 0), Instant::now());
+        assert_eq!(progress.prefers_snapshot(is_learner, || 1), is_learner);
+        let last = seconds.iter().position(|seconds| {
+            progress.state = ProgressState::Snapshot;
+            progress.on_sent(3, (0, 10), sent);
+            assert_eq!(progress.needed_from(), Some(10));
+            let request = progress.take_in_flight(3).unwrap();
+            progress.on_snapshot_installed(
+                &request,
+                sent + Duration::from_secs(*seconds),
+                is_learner,
+            );
+            !progress.prefers_snapshot(is_learner, || 10 << 20)
+        });
+        last.map(|last| last + 1)
+    }
+
+    #[test]
+    fn a_follower_copies_while_that_shortens_its_backlog() {
+        assert_eq!(rounds_until_live(false, &[60, 10, 1, 1]), Some(3));
+        assert_eq!(rounds_until_live(false, &[60, 10, 9, 9]), Some(3));
+        assert_eq!(rounds_until_live(true, &[60, 10, 3, 3, 3]), Some(4));
+        assert_eq!(rounds_until_live(true, &[60, 70, 80]), None);
+    }
+
+    #[test]
+    fn a_probe_carries_few_bytes() {
+        let entries = |bytes| {
+            let payload = Payload::Normal(Command::Produce(vec![0; bytes].into()));
+            vec![
+                RaftEntry {
+                    log_id: log_id(1, 1),
+                    payload
+                };
+                3
+            ]
+        };
+        let mut progress = Progress::new(BrokerId(2), 0);
+        let sent = |progress: &Progress| {
+            [100, 100_000].map(|bytes| progress.limit_probe(entries(bytes)).len())
+        };
+        assert_eq!(sent(&progress), [3, 0]);
+        progress.on_rejection(9);
+        assert_eq!(sent(&progress), [3, 1]);
+        progress.state = ProgressState::Replicate;
+        assert_eq!(sent(&progress), [3, 3]);
     }
 }

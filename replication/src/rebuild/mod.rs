@@ -188,6 +188,11 @@ impl<'a> Rebuilding<'a> {
                 bounds = bounds.lowest(fresh);
                 group.guard.enter(Phase::CatchingUp(bounds));
             }
+            // Thousands of replicas may wait for their turn, and the copy ends with a reply to the leader.
+            if group.is_copying() {
+                sleep(CHECK_INTERVAL).await;
+                continue;
+            }
             if refresh || !barrier.is_known() {
                 match find_leader(shared, group, &self.possible_leaders()).await {
                     Ok((_, index)) => barrier.record(index),

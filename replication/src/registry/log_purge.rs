@@ -6,7 +6,7 @@ use crate::group::checkpoint::checkpoint_durably;
 use crate::group::log_bytes::TARGET_BYTES;
 use crate::group::state_machine::Machine;
 use crate::tasks;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
@@ -18,9 +18,6 @@ const TARGET_GROUP_BYTES: u64 = 64 * 1024;
 /// Maximum broker-wide budget. A purge costs as much as a few batches, however little it frees, so
 /// thousands of groups sharing too small a budget would do nothing but purge.
 pub const TARGET_BYTES_MAX: u64 = 96 * 1024 * 1024;
-/// A group keeps up to this many bytes for a live but lagging follower. Beyond that, the follower
-/// catches up from the partition log.
-const LAGGING_FOLLOWER_BYTES: usize = 16 * 1024 * 1024;
 /// Interval between scans while groups hold more than [`TARGET_BYTES`].
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between scans otherwise, so that an idle broker rarely wakes up.
@@ -79,7 +76,9 @@ pub async fn run_purger(shared: Arc<NodeShared>) {
         target = target_bytes(groups.len());
         let over = total > target;
         let share = target as usize / 2 / groups.len().max(1);
-        for group in &groups {
+        let budget = shared.transport.follower_memory_bytes();
+        let mut lags = BinaryHeap::new();
+        for (at, group) in groups.iter().enumerate() {
             let applied = group.machine.applied_index();
             let idle = match seen.get(&group.id) {
                 Some((index, since)) if *index == applied => since.elapsed() >= IDLE,
@@ -89,11 +88,14 @@ pub async fn run_purger(shared: Arc<NodeShared>) {
                 }
             };
             let keep = if idle { 0 } else { share };
-            if idle || over {
-                purge(group, applied, keep);
+            if (idle || over) && group.log.holds_applied(keep, applied) {
+                lags.push((group.purge(budget), at));
             }
             consume_budget().await;
         }
+        fit_budget(lags, budget, |at, lag_bytes_max| {
+            groups[at].purge(lag_bytes_max)
+        });
         let kept: HashSet<GroupId> = groups.iter().map(|group| group.id).collect();
         seen.retain(|id, _| kept.contains(id));
     }
@@ -132,11 +134,35 @@ fn target_bytes(groups: usize) -> u64 {
     shared.clamp(TARGET_BYTES, TARGET_BYTES_MAX)
 }
 
-/// Purges the group's applied entries if it holds more than `keep_bytes`.
-fn purge(group: &RaftGroup, applied: u64, keep_bytes: usize) {
-    if group.log.holds_applied(keep_bytes, applied) {
-        // Serve a lagging follower from memory, up to a limit.
-        let keep_unsent = !group.log.holds_applied(LAGGING_FOLLOWER_BYTES, applied);
-        group.purge(keep_unsent);
+/// Drops the entries for the followers that lag most, which then copy from the segments. `lags` has the
+/// bytes that each group keeps, and its position. `purge` applies a limit to one, and returns the rest.
+fn fit_budget(
+    mut lags: BinaryHeap<(usize, usize)>,
+    budget: usize,
+    mut purge: impl FnMut(usize, usize) -> usize,
+) {
+    let mut total: usize = lags.iter().map(|(bytes, _)| bytes).sum();
+    while total > budget
+        && let Some((bytes, at)) = lags.pop()
+    {
+        let kept = purge(at, bytes / 2);
+        total -= bytes - kept;
+        lags.push((kept, at));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_followers_that_lag_most_lose_their_entries_until_the_rest_fits() {
+        let mut groups = [vec![5], vec![90, 10], vec![30], vec![20]];
+        let lags = groups.iter().map(|lags| lags[0]).zip(0..).collect();
+        fit_budget(lags, 40, |at, limit| {
+            groups[at].retain(|lag| *lag <= limit);
+            groups[at].first().copied().unwrap_or(0)
+        });
+        assert_eq!(groups.concat(), [5, 10, 20]);
     }
 }

@@ -20,6 +20,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use tidelog_proto_peer::peer::{Envelope, Message, message::Body};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::time::Instant;
 
 /// The first bytes of a bulk connection; gRPC begins with `PRI`.
 pub const MAGIC: &[u8; 8] = b"TIDEBLK1";
@@ -195,20 +196,16 @@ pub async fn read_frame(
     Ok(Some((envelope, FRAME_HEAD_BYTES + bytes)))
 }
 
-/// Sends the outbox's messages until it is closed. Calls `on_queue_space` with the groups that
-/// found it full earlier.
+/// Sends the outbox's messages until it is closed.
 pub async fn send_all(
     to: &mut (impl AsyncWrite + Unpin),
     outbox: &Outbox,
     transport: &Arc<Transport>,
-    on_queue_space: impl Fn(Vec<u64>),
 ) -> io::Result<()> {
     while let Some(envelope) = outbox.next().await {
-        let groups = outbox.take_unblocked();
-        if !groups.is_empty() {
-            on_queue_space(groups);
-        }
+        let began = Instant::now();
         let bytes = write_frame(to, envelope).await?;
+        outbox.record_frame(bytes, began.elapsed());
         transport.count_out(bytes);
     }
     to.shutdown().await

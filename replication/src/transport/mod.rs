@@ -6,6 +6,7 @@
 //! connection. The rest of the crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the
 //! wire protocol is replaceable. `outbox` coalesces the messages of a connection, and `direct` writes
 //! a lone reply without waking its task. The [`relay`] carries batches through an object store.
+//! In an outbox, the groups share a `fair_queue` and an `append_window`, and a slow line gets `fragments`.
 //!
 //! Every connection begins with a [`hello`]. `handshake` gathers the evidence for a
 //! [verdict](crate::lineage::verdict) and acts on it, and [`rejections`] detects that the cluster
@@ -16,14 +17,17 @@
 //! bypasses a broken one.
 //!
 //! `broker_lease` is one lease for all idle partitions of two brokers, `interruptions` detects that
-//! this process was paused, and `throttle` limits the replication rate of learners. `rpc` is the
+//! this process was paused, and `throttle` limits the rate of transfers. `rpc` is the
 //! interface through which the broker serves RPCs.
 
+mod append_window;
 pub mod broker_lease;
 mod bulk;
 mod direct;
 mod discovery;
+mod fair_queue;
 mod formation;
+mod fragments;
 mod handshake;
 mod hello;
 pub mod interruptions;
@@ -66,9 +70,8 @@ use interruptions::Interruptions;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
-use throttle::Throttle;
 use tidelog_proto_peer::peer::message::Body;
 use tidelog_resolver::Resolver;
 use tokio::time::Instant;
@@ -87,8 +90,8 @@ pub trait Handler: Send + Sync + 'static {
     fn handle(&self, from: BrokerId, group: u64, body: Body, to: ReplyTo);
     /// Receives the response to a request sent with [`Peer::send_raft`]. Must not block.
     fn on_response(&self, from: BrokerId, group: u64, request: u64, body: &Body);
-    /// The send queue to the peer has space again for these groups, which found it full.
-    fn on_queue_space(&self, peer: BrokerId, groups: Vec<u64>);
+    /// The send queue to the peer has space again for this group, which found it full.
+    fn on_queue_space(&self, peer: BrokerId, group: u64);
     /// A stream to the peer is open for writing.
     fn connected(&self, peer: BrokerId);
     /// The peer is suspected dead: it has been unresponsive for too long, or refuses connections.
@@ -143,8 +146,7 @@ pub struct Transport {
     required_version: AtomicU32,
     rejections: Rejections,
     security: PeerSecurity,
-    /// Limits the replication rate of learners.
-    pub throttle: Throttle,
+    follower_memory_bytes: AtomicUsize,
     /// The last resort of repairs, if the broker has remote storage.
     pub remote_reader: std::sync::OnceLock<Arc<dyn crate::remote_reader::RemoteReader>>,
     /// Set if the broker has remote storage.
@@ -191,7 +193,7 @@ impl Transport {
             paths: paths::Paths::default(),
             // The handshake shows who is at an address, however old that is.
             resolver: Resolver::new(Duration::MAX),
-            throttle: Throttle::default(),
+            follower_memory_bytes: AtomicUsize::new(0),
             remote_reader: std::sync::OnceLock::new(),
             relay: std::sync::OnceLock::new(),
             in_other_racks: ArcSwap::default(),
@@ -201,6 +203,15 @@ impl Transport {
             cross_rack_bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
         })
+    }
+
+    /// See `NodeConfig::follower_memory_bytes`.
+    pub fn follower_memory_bytes(&self) -> usize {
+        self.follower_memory_bytes.load(Ordering::Relaxed)
+    }
+
+    pub fn set_follower_memory_bytes(&self, bytes: usize) {
+        self.follower_memory_bytes.store(bytes, Ordering::Relaxed);
     }
 
     pub fn peer(&self, id: BrokerId) -> Option<Arc<Peer>> {

@@ -1,19 +1,19 @@
 //! Messages waiting to be sent on one stream, coalesced into envelopes.
 
-use super::ENVELOPE_BYTES;
+use super::append_window::{AppendId, AppendWindow};
+use super::fair_queue::FairQueue;
+use super::{ENVELOPE_BYTES, fragments};
 use crate::copies::Timelines;
 use crate::raft::SendResult;
 use futures_util::Stream;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tidelog_proto_peer::peer::{Envelope, Message};
-use tokio::sync::{Notify, Semaphore, TryAcquireError};
+use tokio::sync::Notify;
 
-/// Maximum queued payload for one stream, in KiB.
-const BUDGET_KIB: usize = 16 * 1024;
 /// A larger reply is left to the stream's task.
 const DIRECT_BYTES_MAX: usize = 512;
 
@@ -33,6 +33,10 @@ impl Drop for ExpectedReply {
 }
 
 impl ExpectedReply {
+    pub fn outbox(&self) -> &Outbox {
+        &self.0
+    }
+
     /// Sends the reply. If no other one could share its write, the stream's task is not woken.
     pub fn send(self, message: Message) {
         let outbox = &self.0;
@@ -59,10 +63,12 @@ impl ExpectedReply {
 }
 
 struct Queue {
-    messages: VecDeque<(Message, u32)>,
+    messages: FairQueue,
     closed: bool,
-    /// Groups that found the queue full and must be notified when it has space.
-    blocked_groups: Vec<u64>,
+    appends: AppendWindow,
+    envelope_bytes: usize,
+    /// The peer reassembles fragments.
+    may_split: bool,
     /// The stream's task has taken an envelope, and has not asked for the next one yet.
     is_writing: bool,
     /// A direct write needs the stream's task.
@@ -71,12 +77,31 @@ struct Queue {
     direct_writer: Option<Weak<dyn DirectWriter>>,
 }
 
+impl Queue {
+    fn take_messages(&mut self) -> Vec<Message> {
+        let Some((turn, first)) = self.messages.pop(usize::MAX) else {
+            return Vec::new();
+        };
+        let limit = self.envelope_bytes;
+        // Splitting copies the message, which only a slow line is worth.
+        if self.may_split && limit < ENVELOPE_BYTES / 2 && first.bytes > limit + limit / 2 {
+            let (fragment, rest) = fragments::split(first.message, limit);
+            self.messages.insert(turn, rest.into());
+            return vec![fragment];
+        }
+        let (mut messages, mut left) = (vec![first.message], limit.saturating_sub(first.bytes));
+        while let Some((_, next)) = self.messages.pop(left) {
+            left -= next.bytes;
+            messages.push(next.message);
+        }
+        messages
+    }
+}
+
 /// A queue between many writers and the one stream that drains it.
 pub struct Outbox {
     queue: Mutex<Queue>,
     filled: Notify,
-    /// Remaining payload capacity in KiB. Control messages are exempt.
-    budget: Semaphore,
     expected_replies: AtomicUsize,
     timelines: Arc<Timelines>,
 }
@@ -93,15 +118,16 @@ impl Outbox {
         Arc::new(Outbox {
             timelines: timelines.clone(),
             queue: Mutex::new(Queue {
-                messages: VecDeque::new(),
+                messages: FairQueue::default(),
                 closed: false,
-                blocked_groups: Vec::new(),
+                appends: AppendWindow::default(),
+                envelope_bytes: ENVELOPE_BYTES,
+                may_split: false,
                 is_writing: false,
                 is_write_incomplete: false,
                 direct_writer: None,
             }),
             filled: Notify::new(),
-            budget: Semaphore::new(BUDGET_KIB),
             expected_replies: AtomicUsize::new(0),
         })
     }
@@ -115,54 +141,51 @@ impl Outbox {
         ExpectedReply(self.clone())
     }
 
-    /// Queues a message regardless of the budget. Returns false if the stream is closed.
+    /// Prepares the outbox for appends, of which `window_bytes` may be unacknowledged.
+    pub fn carry_appends(&self, window_bytes: usize, may_split: bool) {
+        let mut queue = self.queue.lock();
+        (queue.appends, queue.may_split) = (AppendWindow::new(window_bytes), may_split);
+    }
+
+    /// Queues a message regardless of the window. Returns false if the stream is closed.
     pub fn push(&self, message: Message) -> bool {
-        self.push_charged(message, 0)
+        self.try_push(message, 0) == SendResult::Sent
     }
 
-    /// Queues a group's message with `bytes` of payload. After [`Sent::QueueFull`],
-    /// [`Outbox::take_unblocked`] returns the group once the queue has space.
+    /// Queues a group's request with `bytes` of payload. After [`SendResult::QueueFull`],
+    /// [`Outbox::on_response`] reports the group once the window has space.
     pub fn try_push(&self, message: Message, bytes: usize) -> SendResult {
-        let kib = match bytes {
-            0 => 0,
-            _ => (bytes / 1024).clamp(1, BUDGET_KIB / 2) as u32,
-        };
-        let mut taken = self.budget.try_acquire_many(kib);
-        if let Err(TryAcquireError::NoPermits) = taken {
-            self.queue.lock().blocked_groups.push(message.group);
-            // Try again: the queue may have drained just now, and then nothing would notify the
-            // group.
-            taken = self.budget.try_acquire_many(kib);
+        let mut queue = self.queue.lock();
+        let Message { group, request, .. } = message;
+        if queue.closed {
+            return SendResult::Disconnected;
         }
-        match taken {
-            Ok(permit) => permit.forget(),
-            Err(TryAcquireError::NoPermits) => return SendResult::QueueFull,
-            Err(TryAcquireError::Closed) => return SendResult::Disconnected,
+        if !queue.appends.admit(AppendId { group, request }, bytes) {
+            return SendResult::QueueFull;
         }
-        match self.push_charged(message, kib) {
-            true => SendResult::Sent,
-            false => SendResult::Disconnected,
-        }
-    }
-
-    /// Takes the groups that found the queue full, once it has space again.
-    pub fn take_unblocked(&self) -> Vec<u64> {
-        if self.budget.available_permits() < BUDGET_KIB / 2 {
-            return Vec::new();
-        }
-        std::mem::take(&mut self.queue.lock().blocked_groups)
-    }
-
-    fn push_charged(&self, message: Message, kib: u32) -> bool {
-        {
-            let mut queue = self.queue.lock();
-            if queue.closed {
-                return false;
-            }
-            queue.messages.push_back((message, kib));
-        }
+        queue.messages.push(message);
+        drop(queue);
         self.filled.notify_one();
-        true
+        SendResult::Sent
+    }
+
+    /// Frees a request's part of the window, and calls `resume` for the groups that may use it.
+    pub fn on_response(&self, id: AppendId, resume: impl Fn(u64)) {
+        let mut queue = self.queue.lock();
+        queue.appends.complete(id);
+        while let Some(group) = queue.appends.unblock() {
+            MutexGuard::unlocked(&mut queue, || resume(group));
+        }
+    }
+
+    /// Adapts the size of the next envelopes to the time that a frame took to write.
+    pub fn record_frame(&self, bytes: usize, took: Duration) {
+        let mut queue = self.queue.lock();
+        queue.envelope_bytes = fragments::next_frame_bytes(queue.envelope_bytes, bytes, took);
+    }
+
+    pub fn queued_bytes(&self) -> usize {
+        self.queue.lock().messages.bytes()
     }
 
     pub fn is_closed(&self) -> bool {
@@ -173,9 +196,8 @@ impl Outbox {
     pub fn close(&self) {
         let mut queue = self.queue.lock();
         queue.closed = true;
-        queue.messages.clear();
+        queue.messages = FairQueue::default();
         drop(queue);
-        self.budget.close();
         self.filled.notify_one();
     }
 
@@ -187,25 +209,15 @@ impl Outbox {
 
     fn take(&self) -> Option<Envelope> {
         let mut queue = self.queue.lock();
-        let mut envelope = Envelope::default();
-        let mut bytes = 0;
-        let mut kib = 0;
-        while let Some((message, _)) = queue.messages.front() {
-            bytes += message.encoded_len();
-            if bytes > ENVELOPE_BYTES && !envelope.messages.is_empty() {
-                break;
-            }
-            if let Some((message, charged)) = queue.messages.pop_front() {
-                kib += charged;
-                envelope.messages.push(message);
-            }
-        }
+        let mut envelope = Envelope {
+            messages: queue.take_messages(),
+            journal_end: 0,
+        };
         // An envelope without messages completes a direct write too.
         let is_due =
             std::mem::take(&mut queue.is_write_incomplete) || !envelope.messages.is_empty();
         queue.is_writing = is_due;
         drop(queue);
-        self.budget.add_permits(kib as usize);
         envelope.journal_end = self.timelines.journal_end();
         is_due.then_some(envelope)
     }
@@ -236,25 +248,30 @@ impl Outbox {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_blocked_group_is_reported_once_the_queue_has_space() {
-        let outbox = Outbox::new();
-        let send = |group| {
-            let message = Message {
-                group,
-                ..Default::default()
-            };
-            outbox.try_push(message, BUDGET_KIB / 2 * 1024)
+    #[test]
+    fn on_a_slow_line_a_small_message_passes_a_large_one_that_has_begun() {
+        use tidelog_proto_peer::peer::{Probe, message::Body};
+        let message = |group, bytes| Message {
+            group,
+            request: 3,
+            body: Some(Body::Probe(Probe {
+                padding: vec![7; bytes].into(),
+            })),
         };
-        assert_eq!(
-            [send(1), send(2), send(3)],
-            [SendResult::Sent, SendResult::Sent, SendResult::QueueFull]
-        );
-        assert_eq!(outbox.take_unblocked(), [0; 0]);
-        assert_eq!(outbox.next().await.map(|sent| sent.messages.len()), Some(2));
-        assert_eq!(outbox.take_unblocked(), [3]);
-        assert_eq!(outbox.take_unblocked(), [0; 0]);
-        outbox.close();
-        assert_eq!(send(4), SendResult::Disconnected);
+        for (may_split, expected) in [(true, [2, 1]), (false, [1, 2])] {
+            let (outbox, mut reassembly) = (Outbox::new(), fragments::Reassembly::default());
+            outbox.carry_appends(0, may_split);
+            outbox.record_frame(ENVELOPE_BYTES, Duration::from_secs(1));
+            outbox.push(message(1, ENVELOPE_BYTES));
+            let first = outbox.take();
+            outbox.push(message(2, 100));
+            let sent =
+                std::iter::successors(first, |_| outbox.take()).flat_map(|sent| sent.messages);
+            let received = sent.filter_map(|message| reassembly.receive(message).unwrap());
+            assert_eq!(
+                received.map(|message| message.group).collect::<Vec<_>>(),
+                expected
+            );
+        }
     }
 }

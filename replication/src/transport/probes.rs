@@ -14,6 +14,7 @@ use tokio::time::Instant;
 /// A connection is probed after it has received nothing for this long.
 const PROBE_AFTER: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+const PROBE_OVERDUE: Duration = Duration::from_millis(750);
 const RECEIPT_INTERVAL: Duration = Duration::from_secs(1);
 /// More than a jumbo frame, and less than TCP's initial window.
 static PADDING: [u8; 10_000] = [0; _];
@@ -44,6 +45,7 @@ pub enum Verdict {
 #[derive(Debug, Default)]
 pub struct Watchdog {
     is_probing: bool,
+    was_overdue: bool,
     /// The time since the last received byte, or since the probe.
     waited: Duration,
 }
@@ -61,6 +63,25 @@ impl Watchdog {
             return Verdict::Stalled;
         }
         Verdict::Wait
+    }
+
+    /// True once for each probe whose receipt is late.
+    pub fn take_overdue(&mut self) -> bool {
+        self.is_probing
+            && self.waited >= PROBE_OVERDUE
+            && !std::mem::replace(&mut self.was_overdue, true)
+    }
+
+    /// Counts a probe that was sent out of turn. It is not reported as overdue, so that the probes of
+    /// slow paths do not cause each other.
+    pub fn hurry(&mut self) {
+        if !self.is_probing {
+            *self = Watchdog {
+                is_probing: true,
+                was_overdue: true,
+                waited: Duration::ZERO,
+            };
+        }
     }
 }
 
@@ -112,6 +133,27 @@ mod tests {
         assert_eq!(
             [(); 5].map(|()| check(false, 1)),
             [Wait, Probe, Wait, Wait, Stalled]
+        );
+    }
+
+    #[test]
+    fn a_late_receipt_is_reported_once_unless_the_probe_was_out_of_turn() {
+        let second = Duration::from_secs(1);
+        let step = |watchdog: &mut Watchdog| {
+            (
+                watchdog.check(false, second, second),
+                watchdog.take_overdue(),
+            )
+        };
+        let (mut busy, mut quiet) = (Watchdog::default(), Watchdog::default());
+        assert_eq!(
+            [(); 4].map(|()| step(&mut busy).1),
+            [false, false, true, false]
+        );
+        quiet.hurry();
+        assert_eq!(
+            [(); 3].map(|()| step(&mut quiet)),
+            [(Wait, false), (Wait, false), (Stalled, false)]
         );
     }
 

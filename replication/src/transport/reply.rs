@@ -23,7 +23,6 @@ impl ReplyTo {
     }
 
     /// A handle that discards its reply.
-    #[cfg(debug_assertions)]
     pub fn discard() -> ReplyTo {
         ReplyTo {
             expected: None,
@@ -43,6 +42,12 @@ impl ReplyTo {
             reply.expect("a reply has a body")
         };
         (to, reply)
+    }
+
+    /// The bytes that wait on the request's connection. `None` if the reply cannot be delivered.
+    pub fn queued_bytes(&self) -> Option<usize> {
+        let outbox = self.expected.as_ref()?.outbox();
+        (!outbox.is_closed()).then(|| outbox.queued_bytes())
     }
 
     pub fn send(mut self, body: Body) {
@@ -102,10 +107,10 @@ mod tests {
         ReplyTo::new(&outbox, 7, 0).reject("no reply expected");
         drop(ReplyTo::new(&outbox, 7, 0));
         drop(ReplyTo::new(&outbox, 7, 3));
-        ReplyTo::new(&outbox, 8, 4).send(Body::BarrierReply(BarrierReply { index: 9 }));
+        ReplyTo::new(&outbox, 7, 4).send(Body::BarrierReply(BarrierReply { index: 9 }));
         let sent = outbox.next().await.expect("open").messages;
         let replied_to: Vec<_> = sent.iter().map(|m| (m.group, m.request)).collect();
-        assert_eq!(replied_to, [(7, 3), (8, 4)]);
+        assert_eq!(replied_to, [(7, 3), (7, 4)]);
         assert!(matches!(sent[0].body, Some(Body::Refused(_))));
         assert!(matches!(sent[1].body, Some(Body::BarrierReply(_))));
     }

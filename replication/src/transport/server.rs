@@ -2,6 +2,7 @@
 //! The messages of each are handled in order, and replies are coalesced.
 
 use super::direct::SharedWriter;
+use super::fragments::Reassembly;
 use super::hello::HelloRejection;
 use super::outbox::Outbox;
 use super::probes::{Receipts, notice};
@@ -179,6 +180,7 @@ impl Service {
             busy: None,
             has_sent_single_request: false,
             preloads: Preloads::default(),
+            reassembly: Reassembly::default(),
         }
     }
 
@@ -204,7 +206,7 @@ impl Service {
             outbox.set_direct_writer(Arc::downgrade(&writer) as _);
             replies.spawn(async move {
                 let mut to = &*writer;
-                if let Err(error) = bulk::send_all(&mut to, &outbox, &transport, |_| {}).await {
+                if let Err(error) = bulk::send_all(&mut to, &outbox, &transport).await {
                     tracing::debug!("cannot send replies to a peer: {error}");
                     outbox.close();
                 }
@@ -274,6 +276,7 @@ struct Session {
     busy: Option<Busy>,
     has_sent_single_request: bool,
     preloads: Preloads,
+    reassembly: Reassembly,
     receipts: Arc<Receipts>,
 }
 
@@ -334,6 +337,13 @@ impl Session {
         // The replies that this envelope gets at once share one write.
         let _more = self.outbox.expect_reply();
         for message in messages {
+            let message = match self.reassembly.receive(message) {
+                Ok(whole) => whole.unwrap_or_default(),
+                Err(error) => {
+                    tracing::warn!("closed a connection from broker {from}: {error}");
+                    return false;
+                }
+            };
             let Some(body) = message.body else { continue };
             let to = ReplyTo::new(&self.outbox, message.group, message.request);
             match body {

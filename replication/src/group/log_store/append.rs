@@ -261,6 +261,6 @@ fn batch_of(entry: &RaftEntry) -> Option<&Bytes> {
     }
 }
 
-fn batch_bytes(entry: &RaftEntry) -> usize {
+pub(super) fn batch_bytes(entry: &RaftEntry) -> usize {
     batch_of(entry).map_or(0, Bytes::len)
 }

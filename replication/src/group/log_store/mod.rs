@@ -13,10 +13,11 @@ use super::speculative_writes::{BacklogHistory, SpeculativeWrites};
 use crate::raft::Terms;
 use crate::raft::configuration::{GroupMembership, Memberships};
 use crate::raft::types::*;
-use append::Staged;
+use append::{Staged, batch_bytes};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_storage::ids::GroupId;
@@ -65,6 +66,15 @@ pub struct GroupLog {
 }
 
 impl Entries {
+    fn range(&self, indices: Range<u64>) -> impl Iterator<Item = &RaftEntry> {
+        let first = self
+            .queue
+            .partition_point(|e| e.log_id.index < indices.start);
+        self.queue
+            .range(first..)
+            .take_while(move |e| e.log_id.index < indices.end)
+    }
+
     /// Id of the last entry, even if it is purged.
     fn last_log_id(&self) -> Option<LogId> {
         self.queue.back().map(|e| e.log_id).or(self.purged)
@@ -269,6 +279,22 @@ impl GroupLog {
         let entries = self.entries.lock();
         let first = entries.queue.front();
         entries.bytes > bytes && first.is_some_and(|entry| entry.log_id.index <= applied)
+    }
+
+    /// The memory of the entries with these indices; `None` if the first is purged.
+    pub fn bytes_in(&self, indices: Range<u64>) -> Option<usize> {
+        let entries = self.entries.lock();
+        let is_kept = indices.start >= end_of(entries.purged);
+        is_kept.then(|| entries.range(indices).map(entry_bytes).sum())
+    }
+
+    /// The bytes of the batches in the applied entries from index `from` on.
+    pub fn applied_batch_bytes(&self, from: u64) -> usize {
+        let entries = self.entries.lock();
+        entries
+            .range(from..entries.applied + 1)
+            .map(batch_bytes)
+            .sum()
     }
 
     fn drop_through(&self, entries: &mut Entries, upto: LogId) {

@@ -117,8 +117,7 @@ impl Client {
         let (vote, prev) = (append.vote, append.prev);
         let last = append.entries.last().map(|e: &RaftEntry| e.log_id).or(prev);
         let sent = self.on_send(vote);
-        let is_learner = false;
-        let (body, _) = request_to_wire(Request::Append { append, is_learner });
+        let (body, _) = request_to_wire(Request::Append(append));
         let response = self.request(body, REQUEST_TIMEOUT);
         let result = async move {
             match (response_from_wire(&response.await?).0, prev) {

@@ -98,7 +98,7 @@ impl World {
         | Packet::Response(request, _)) = packet;
         (*request > 0, self.request_slot(link, *request)).hash(hasher);
         match packet {
-            Packet::Request(_, Request::Append { append, .. }) => {
+            Packet::Request(_, Request::Append(append)) => {
                 (0, append.vote, append.prev, append.commit).hash(hasher);
                 hash_entries(&append.entries, hasher);
             }

@@ -387,7 +387,7 @@ impl World {
         self.hear(from, to);
         let leader = |term| GuardedRequest::Leader { term };
         let (request, guarded) = match &packet {
-            Packet::Request(request, Request::Append { append, .. }) => {
+            Packet::Request(request, Request::Append(append)) => {
                 (request, leader(append.vote.term))
             }
             Packet::Request(request, Request::TransferLeader { from, .. }) => {
@@ -405,7 +405,7 @@ impl World {
         };
         let sender = (from, request | epoch);
         let is_refused = self.refusals.get(&to) == Some(&from)
-            && matches!(packet, Packet::Request(_, Request::Append { .. }));
+            && matches!(packet, Packet::Request(_, Request::Append(_)));
         if is_refused || !self.replica(to).recovery.phase.admits(guarded) {
             return self.respond(to, sender, Response::Rejected("guarded"));
         }
@@ -413,7 +413,7 @@ impl World {
             Packet::Request(_, message) => self.with(to, |node, now| {
                 let (raft, io) = (&mut node.raft, &mut node.io);
                 match message {
-                    Request::Append { append, .. } => raft.append(now, append, sender, io),
+                    Request::Append(append) => raft.append(now, append, sender, io),
                     Request::Vote(vote_request) => {
                         raft.handle_vote_request(now, &vote_request, sender, io)
                     }

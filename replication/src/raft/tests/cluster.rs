@@ -234,7 +234,7 @@ impl Cluster {
             Packet::Request(request, message) => self.with(to, |node, now| {
                 let (raft, io) = (&mut node.raft, &mut node.io);
                 match message {
-                    Request::Append { append, .. } => raft.append(now, append, (from, request), io),
+                    Request::Append(append) => raft.append(now, append, (from, request), io),
                     Request::Vote(vote_request) if may_vote || vote_request.is_transfer => {
                         raft.handle_vote_request(now, &vote_request, (from, request), io);
                     }

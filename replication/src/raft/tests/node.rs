@@ -272,8 +272,7 @@ impl RaftIo<ReplyAddress> for TestIo {
     }
 
     fn relay(&mut self, to: BrokerId, request: u64, append: Append) -> SendResult {
-        let is_learner = false;
-        let message = Request::Append { append, is_learner };
+        let message = Request::Append(append);
         self.relayed.push((to, request, message));
         SendResult::Relayed
     }

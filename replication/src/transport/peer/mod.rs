@@ -377,7 +377,6 @@ impl Peer {
         limit: Duration,
     ) -> Result<Body, RequestError> {
         let is_large = match &body {
-            Body::ReadLog(_) => true,
             Body::Call(call) => call.request.len() > SMALL_CALL_BYTES_MAX,
             _ => false,
         };
@@ -419,6 +418,28 @@ impl Peer {
             Err(_) => {
                 self.cancel_request(request);
                 Err(RequestError::Timeout(self.id))
+            }
+        }
+    }
+
+    /// Waits for the reply to a request on the bulk connection, for as long as any bytes arrive on that
+    /// connection within each `silence_max`. The wait may be cancelled and repeated.
+    pub async fn await_bulk_reply(
+        &self,
+        receiver: &mut oneshot::Receiver<Body>,
+        silence_max: Duration,
+    ) -> Result<Body, RequestError> {
+        let reads = || self.connection.lock().as_ref().map(|c| c.bulk.reads());
+        loop {
+            let before = reads();
+            match timeout(silence_max, &mut *receiver).await {
+                Ok(reply) => return reply.map_err(|_| RequestError::ConnectionLost(self.id)),
+                Err(_) if reads() != before => {}
+                Err(_) => {
+                    // This also makes the peer drop the replies that it has queued.
+                    self.disconnect();
+                    return Err(RequestError::Timeout(self.id));
+                }
             }
         }
     }

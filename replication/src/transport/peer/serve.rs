@@ -4,6 +4,7 @@ use super::Connection;
 use super::open::{Dialer, Opened};
 use crate::lineage::fence::Pass;
 use crate::tasks;
+use crate::transport::append_window::AppendId;
 use crate::transport::bulk;
 use crate::transport::outbox::Outbox;
 use prost::Message as _;
@@ -29,13 +30,20 @@ impl Dialer {
             bulk,
         } = opened;
         let (peer, _client) = (&self.peer, control.client);
+        let outbox = bulk.channel.outbox.clone();
+        outbox.carry_appends(
+            self.transport.follower_memory_bytes() / 2,
+            peer.reports_paths(),
+        );
         let mut bulk_tasks = JoinSet::new();
         bulk_tasks.spawn(tasks::erased(
-            self.clone().send_bulk(bulk.to, bulk.channel.outbox.clone()),
+            self.clone().send_bulk(bulk.to, outbox.clone()),
         ));
-        bulk_tasks.spawn(tasks::erased(
-            self.clone().receive_bulk(bulk.from, bulk.pass),
-        ));
+        bulk_tasks.spawn(tasks::erased(self.clone().receive_bulk(
+            bulk.from,
+            bulk.pass,
+            outbox.clone(),
+        )));
         let (open, mut closed) = oneshot::channel();
         peer.addresses.lock().set_working(&address);
         peer.is_tunnelled.store(via.is_some(), Ordering::Release);
@@ -68,7 +76,7 @@ impl Dialer {
                 Ok(Some(envelope)) => {
                     self.transport
                         .count_in(Some(peer.id), envelope.encoded_len());
-                    if !self.dispatch(&control.pass, envelope) {
+                    if !self.dispatch(&control.pass, &outbox, envelope) {
                         break;
                     }
                 }
@@ -80,20 +88,18 @@ impl Dialer {
     }
 
     async fn send_bulk(self, mut to: WriteHalf, outbox: Arc<Outbox>) {
-        let on_queue_space = |groups| self.handler.on_queue_space(self.peer.id, groups);
-        if let Err(error) = bulk::send_all(&mut to, &outbox, &self.transport, on_queue_space).await
-        {
+        if let Err(error) = bulk::send_all(&mut to, &outbox, &self.transport).await {
             self.log_bulk_error(&error);
         }
     }
 
-    async fn receive_bulk(self, mut from: impl AsyncRead + Unpin, pass: Pass) {
+    async fn receive_bulk(self, mut from: impl AsyncRead + Unpin, pass: Pass, outbox: Arc<Outbox>) {
         while let Ok(Some((envelope, bytes))) = bulk::read_frame(&mut from)
             .await
             .inspect_err(|e| self.log_bulk_error(e))
         {
             self.transport.count_in(Some(self.peer.id), bytes);
-            if !self.dispatch(&pass, envelope) {
+            if !self.dispatch(&pass, &outbox, envelope) {
                 return;
             }
         }
@@ -104,7 +110,7 @@ impl Dialer {
     }
 
     /// Delivers replies. Returns false if the peer has been replaced since its hello.
-    fn dispatch(&self, pass: &Pass, envelope: Envelope) -> bool {
+    fn dispatch(&self, pass: &Pass, bulk: &Outbox, envelope: Envelope) -> bool {
         let Some(_held) = pass.hold() else {
             return false;
         };
@@ -120,8 +126,11 @@ impl Dialer {
                     tracing::debug!(peer = peer.id.0, "rejected: {}", refused.reason);
                 }
                 Some(body) if message.request % 2 == 1 => {
-                    self.handler
-                        .on_response(peer.id, message.group, message.request, &body);
+                    let (group, request) = (message.group, message.request);
+                    // The groups that have waited come before this one.
+                    let resume = |group| self.handler.on_queue_space(peer.id, group);
+                    bulk.on_response(AppendId { group, request }, resume);
+                    self.handler.on_response(peer.id, group, request, &body);
                 }
                 Some(body) => peer.complete(message.request, body),
             }

@@ -7,7 +7,7 @@ use crate::transport::outbox::Outbox;
 use crate::transport::probes::{Verdict, Watchdog, large_probe, notice};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidelog_net::{SocketHandle, Stream, TcpCounters, Watched};
 use tidelog_proto_peer::peer::{Probe, message::Body};
@@ -16,12 +16,17 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A path that delivers this much in one sample loses packets only because it is full, for example behind
 /// a policer. It would be as full for any other leader.
 const CONGESTED_BYTES: u64 = 1 << 20;
+const UNSENT_BYTES_MIN: u64 = 256 << 10;
 
 /// One outgoing connection. Dropping it closes the connection.
 pub(super) struct Channel {
     pub outbox: Arc<Outbox>,
     socket: SocketHandle,
-    has_received: Arc<AtomicBool>,
+    /// How often bytes were received, and the same at the last check.
+    reads: Arc<AtomicU64>,
+    checked_reads: u64,
+    /// The kernel accepts no more bytes while it has this many that it has not sent.
+    unsent_bytes_max: u64,
     watchdog: Watchdog,
     /// The counters at the last sample.
     sampled: TcpCounters,
@@ -32,7 +37,9 @@ impl Channel {
         Ok(Channel {
             outbox,
             socket: stream.handle()?,
-            has_received: Arc::default(),
+            reads: Arc::default(),
+            checked_reads: 0,
+            unsent_bytes_max: 0,
             watchdog: Watchdog::default(),
             sampled: TcpCounters::default(),
         })
@@ -40,13 +47,28 @@ impl Channel {
 
     /// Wraps the stream from which this connection is read.
     pub fn watch<S>(&self, stream: S) -> Watched<S> {
-        let has_received = self.has_received.clone();
-        Watched::new(stream, move || has_received.store(true, Ordering::Relaxed))
+        let reads = self.reads.clone();
+        Watched::new(stream, move || {
+            reads.fetch_add(1, Ordering::Relaxed);
+        })
+    }
+
+    pub fn reads(&self) -> u64 {
+        self.reads.load(Ordering::Relaxed)
+    }
+
+    /// Keeps the backlog of a slow line in the outbox, where the groups take turns.
+    fn limit_unsent(&mut self, bytes_per_sample: u64) {
+        let bytes = (bytes_per_sample / 16).clamp(UNSENT_BYTES_MIN, 1 << 30);
+        if std::mem::replace(&mut self.unsent_bytes_max, bytes) != bytes {
+            self.socket.limit_unsent(bytes as u32);
+        }
     }
 
     /// Probes the connection if that is due. Returns whether it has stalled.
     fn check(&mut self, counted: Duration, suspicion: Duration) -> bool {
-        let has_received = self.has_received.swap(false, Ordering::Relaxed);
+        let reads = self.reads();
+        let has_received = std::mem::replace(&mut self.checked_reads, reads) != reads;
         let verdict = self.watchdog.check(has_received, counted, suspicion);
         if verdict == Verdict::Probe {
             self.outbox.push(notice(Body::Probe(Probe::default())));
@@ -130,6 +152,7 @@ impl Peer {
         if connection.unsampled >= SAMPLE_INTERVAL && is_direct {
             connection.unsampled = Duration::ZERO;
             let (control, bulk) = (connection.control.sample(), connection.bulk.sample());
+            connection.bulk.limit_unsent(bulk.acknowledged_bytes);
             let is_congested = bulk.acknowledged_bytes >= CONGESTED_BYTES;
             self.losses.lock().record(
                 control.sent_segments + bulk.sent_segments,
@@ -153,6 +176,14 @@ impl Peer {
         Some(stalled)
     }
 
+    /// Whether the bulk connection's probe has just become overdue, which is the first sign of a stall.
+    pub(crate) fn take_overdue_probe(&self) -> bool {
+        let mut connection = self.connection.lock();
+        connection
+            .as_mut()
+            .is_some_and(|c| c.bulk.watchdog.take_overdue())
+    }
+
     /// Makes the bulk connection stall if its path drops full-sized packets. Little traffic would not
     /// reveal that.
     pub(crate) fn verify_path(&self) {
@@ -163,6 +194,7 @@ impl Peer {
             .filter(|_| self.reports_paths())
         {
             connection.use_bulk().push(notice(large_probe()));
+            connection.bulk.watchdog.hurry();
         }
     }
 
