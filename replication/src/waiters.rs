@@ -23,8 +23,12 @@ impl Waiters {
         self.any.store(true, Ordering::SeqCst);
     }
 
+    pub(crate) fn has_any(&self) -> bool {
+        self.any.load(Ordering::SeqCst)
+    }
+
     pub fn wake(&self) {
-        if !self.any.load(Ordering::SeqCst) {
+        if !self.has_any() {
             return;
         }
         let woken = {

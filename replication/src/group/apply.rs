@@ -4,6 +4,7 @@
 //! overlap with the applying of their entries.
 
 use super::events::Event;
+use super::proposals::Applied;
 use super::state_machine::{Machine, Manifest, wakes_readers};
 use super::workers::Work;
 use crate::group::RaftGroup;
@@ -193,10 +194,15 @@ impl RaftGroup {
         }
         self.log.set_applied(self.machine.applied_index());
         let run = &run[..replies.len()];
-        if run.iter().any(wakes_readers) {
-            self.machine.waiters.wake();
+        let has_readers = run.iter().any(wakes_readers) && self.machine.waiters.has_any();
+        let results = self.proposers.on_applied(run, replies);
+        if has_readers || !results.is_empty() {
+            let machine = has_readers.then(|| self.machine.clone());
+            self.context.workers.notify(Box::new(move || {
+                machine.inspect(|machine| machine.waiters.wake());
+                results.into_iter().for_each(Applied::send);
+            }));
         }
-        self.proposers.on_applied(run, replies);
         Ok(true)
     }
 

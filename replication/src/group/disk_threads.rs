@@ -1,7 +1,7 @@
 //! The threads that write to segments. A disk that hangs blocks only them (decision 0057).
 //!
-//! Waking a thread costs more than a small write. Work that no client waits for is therefore deferred
-//! for a moment, and shares one wake-up.
+//! Waking a thread costs more than a small write. Work therefore shares its wake-ups, and a further thread
+//! starts only when the queue is slow. Work that no client waits for is deferred for a moment.
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
@@ -13,8 +13,12 @@ use tidelog_storage::threads;
 /// The longest time until deferred work is due. As much later, it is overdue and precedes other work.
 const DEFERRAL: Duration = Duration::from_millis(5);
 
+/// Urgent work that has waited for this long gets a further thread.
+const WAIT_MAX: Duration = Duration::from_millis(2);
+
 struct Queue<T> {
-    urgent: VecDeque<T>,
+    /// With the times at which they were queued.
+    urgent: VecDeque<(Instant, T)>,
     /// With the times at which they are due, in ascending order.
     deferred: VecDeque<(Instant, T)>,
     /// A thread sleeps until deferred work is due.
@@ -49,12 +53,18 @@ impl<T> Queue<T> {
         self.next_due().is_some_and(|due| due + DEFERRAL <= now)
     }
 
+    fn needs_thread(&self, now: Instant) -> bool {
+        self.urgent
+            .front()
+            .is_some_and(|(queued, _)| self.awake == 0 || *queued + WAIT_MAX <= now)
+    }
+
     fn pop(&mut self, now: Instant) -> Option<T> {
         if self.urgent.is_empty() || self.is_overdue(now) {
             let due = self.deferred.pop_front_if(|(due, _)| *due <= now);
             return due.map(|(_, work)| work);
         }
-        self.urgent.pop_front()
+        self.urgent.pop_front().map(|(_, work)| work)
     }
 }
 
@@ -80,13 +90,23 @@ impl<T: Send + 'static> DiskThreads<T> {
         Ok(pool)
     }
 
-    /// Queues work that a client waits for.
-    pub fn push(&self, work: T) {
+    /// Queues work that a client waits for. Returns true if [`DiskThreads::wake`] must follow soon.
+    #[must_use]
+    pub fn push(&self, work: T) -> bool {
+        let (mut queue, now) = (self.0.queue.lock(), Instant::now());
+        queue.urgent.push_back((now, work));
+        queue.needs_thread(now)
+    }
+
+    pub fn wake(&self) {
         let mut queue = self.0.queue.lock();
-        queue.urgent.push_back(work);
-        if queue.awake < queue.urgent.len() {
+        if queue.needs_thread(Instant::now()) {
             self.wake_one(&mut queue);
         }
+    }
+
+    pub fn has_urgent_work(&self) -> bool {
+        !self.0.queue.lock().urgent.is_empty()
     }
 
     /// Queues work that may wait for a few milliseconds.
@@ -144,12 +164,22 @@ mod tests {
         queue.defer(2, now + DEFERRAL / 2);
         queue.defer(3, now + DEFERRAL / 2);
         assert_eq!(queue.pop(now + DEFERRAL / 2), None);
-        queue.urgent.push_back(4);
+        queue.urgent.push_back((now, 4));
         for expected in [4, 1, 2] {
             assert_eq!(queue.pop(now + DEFERRAL), Some(expected));
         }
-        queue.urgent.push_back(5);
+        queue.urgent.push_back((now, 5));
         assert_eq!(queue.pop(now + 2 * DEFERRAL), Some(3));
+    }
+
+    #[test]
+    fn a_further_thread_starts_only_for_work_that_has_waited() {
+        let (mut queue, now) = (Queue::new(0), Instant::now());
+        assert!(!queue.needs_thread(now));
+        queue.urgent.extend([(now, 1), (now, 2)]);
+        assert!(queue.needs_thread(now));
+        queue.awake = 1;
+        assert!(!queue.needs_thread(now) && queue.needs_thread(now + WAIT_MAX));
     }
 
     #[test]
@@ -163,7 +193,9 @@ mod tests {
         })
         .expect("threads");
         let hanging = disk.lock();
-        (0..50).for_each(|work| pool.push(work));
+        (0..50)
+            .filter(|work| pool.push(*work))
+            .for_each(|_| pool.wake());
         (50..100).for_each(|work| pool.defer(work));
         drop(hanging);
         assert_eq!(results.iter().take(100).sum::<u32>(), 4_950);

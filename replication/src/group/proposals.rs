@@ -38,6 +38,15 @@ impl Proposer {
     }
 }
 
+/// The result of an applied command, which its proposer has yet to get.
+pub struct Applied(oneshot::Sender<Outcome>, Reply);
+
+impl Applied {
+    pub fn send(self) {
+        let _ = self.0.send(Ok(self.1));
+    }
+}
+
 /// The proposers of entries that are not applied yet.
 #[derive(Default)]
 pub struct Proposers(Mutex<VecDeque<(LogId, Proposer)>>);
@@ -49,11 +58,12 @@ impl Proposers {
         self.0.lock().extend(ids.zip(proposers));
     }
 
-    /// Completes the proposals for applied entries. Another leader's entry may have replaced one
+    /// Takes the proposals for applied entries. Another leader's entry may have replaced one
     /// proposed here.
-    pub fn on_applied(&self, run: &[RaftEntry], replies: Vec<Reply>) {
+    pub fn on_applied(&self, run: &[RaftEntry], replies: Vec<Reply>) -> Vec<Applied> {
+        let mut results = Vec::new();
         if self.0.lock().is_empty() {
-            return;
+            return results;
         }
         for (entry, reply) in run.iter().zip(replies) {
             let id = entry.log_id;
@@ -63,11 +73,15 @@ impl Proposers {
             {
                 if proposed_id == id {
                     drop(waiting);
-                    proposer.complete(Ok(reply));
+                    if let Some(in_flight) = proposer.in_flight {
+                        in_flight.appended();
+                    }
+                    results.push(Applied(proposer.outcome, reply));
                     break;
                 }
             }
         }
+        results
     }
 
     /// Releases unused capacity.
@@ -117,7 +131,10 @@ mod tests {
         );
         // Entries 11 and 12 are from another leader, and the last one is still undecided.
         let run = [entry(3, 10), entry(4, 11), entry(4, 12)];
-        proposers.on_applied(&run, vec![Reply::None; 3]);
+        proposers
+            .on_applied(&run, vec![Reply::None; 3])
+            .into_iter()
+            .for_each(Applied::send);
         assert!(matches!(receivers[0].try_recv(), Ok(Ok(Reply::None))));
         for lost in &mut receivers[1..3] {
             assert!(

@@ -160,7 +160,7 @@ impl Node {
         }
         tasks.periodic(
             "disk-monitor",
-            &Monitor::new(shared, &self.disk),
+            &Monitor::new(shared, &self.disk, &self.context.workers),
             Monitor::run,
         );
         tasks.periodic("heartbeats", shared, detector::heartbeats);

@@ -3,6 +3,7 @@
 
 use super::Node;
 use super::disk_space::DiskSpace;
+use crate::group::workers::Workers;
 use crate::host::Host;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
@@ -45,6 +46,7 @@ fn hangs(delays: SyncDelays, waiting_bytes: u64) -> bool {
 pub struct Monitor {
     shared: Arc<NodeShared>,
     disk: Arc<DiskSpace>,
+    workers: Arc<Workers>,
     /// When a sync was last seen to hang, and when that was last logged.
     hung_at: Option<Instant>,
     warned_at: Option<Instant>,
@@ -52,10 +54,11 @@ pub struct Monitor {
 
 impl Monitor {
     /// Makes the first report, which the first heartbeats must have.
-    pub fn new(shared: &Arc<NodeShared>, disk: &Arc<DiskSpace>) -> Monitor {
+    pub fn new(shared: &Arc<NodeShared>, disk: &Arc<DiskSpace>, workers: &Arc<Workers>) -> Monitor {
         let mut monitor = Monitor {
             shared: shared.clone(),
             disk: disk.clone(),
+            workers: workers.clone(),
             hung_at: None,
             warned_at: None,
         };
@@ -70,6 +73,7 @@ impl Monitor {
             if let Some(refresh) = self.disk.refresh() {
                 let _ = timeout(REFRESH_WAIT, refresh).await;
             }
+            self.workers.release_waiting();
             self.check();
         }
     }

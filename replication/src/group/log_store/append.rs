@@ -5,7 +5,7 @@
 //! record of the group first journals the staged entries in full, which keeps the journal in order
 //! without waiting for that thread.
 
-use super::{Entries, GroupLog};
+use super::{Entries, GroupLog, MESSAGE_BYTES_MAX};
 use crate::group::speculative_writes::Backlog;
 use crate::group::state_machine::leader_epoch;
 use crate::raft::types::*;
@@ -17,6 +17,9 @@ use std::sync::atomic::Ordering;
 use tidelog_storage::batch::{BatchHeader, UNCHECKED_BYTES};
 use tidelog_storage::journal::{Completion, EntryReference, ReferencedFile};
 use tidelog_storage::log::{PendingBatch, SpeculativeBatch};
+
+/// A staged write with this many entries takes no further append.
+const SHARED_ENTRIES_MAX: usize = 64;
 
 /// The entries of one append, which the journal does not have yet.
 struct Append {
@@ -36,6 +39,28 @@ pub(super) struct Staged {
 }
 
 impl Staged {
+    /// Consecutive speculative appends share one write.
+    fn push(&mut self, mut append: Append) {
+        let is_last_free = self.appends.len() > usize::from(self.is_writing);
+        let can_share = |last: &mut Append| {
+            let both = last.entries.iter().chain(&append.entries);
+            is_last_free
+                && last.is_speculative
+                && append.is_speculative
+                && last.entries.len() < SHARED_ENTRIES_MAX
+                && both.map(batch_bytes).sum::<usize>() <= MESSAGE_BYTES_MAX
+        };
+        if let Some(Append { entries, done, .. }) = self.appends.pop_back_if(can_share) {
+            let later = append.done;
+            append.entries.splice(..0, entries);
+            append.done = Box::new(move || {
+                done();
+                later();
+            });
+        }
+        self.appends.push_back(append);
+    }
+
     pub fn record_truncation(&mut self, end: u64) {
         self.truncated_from = Some(self.truncated_from.map_or(end, |from| from.min(end)));
     }
@@ -92,7 +117,7 @@ impl GroupLog {
         };
         let is_staged = is_speculative || !entries.staged.appends.is_empty();
         match is_staged {
-            true => entries.staged.appends.push_back(append),
+            true => entries.staged.push(append),
             false => self.submit(&mut entries, append, None),
         }
         is_staged
