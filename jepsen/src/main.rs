@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 use tidelog_jepsen::run::disk::DiskOptions;
-use tidelog_jepsen::run::life::{self, EventKind, Script};
+use tidelog_jepsen::run::life::{self, EventKind, Script, tight};
 use tidelog_jepsen::run::liveness::{self, Fault, Victim};
 use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::{self, Options, WORKLOADS, schedule};
@@ -145,6 +145,14 @@ struct Life {
     /// Path of Prometheus' promtool, which evaluates the alert rules
     #[arg(long, env = "PROMTOOL", default_value = "promtool")]
     promtool: PathBuf,
+    /// Play short lives with consecutive seeds, which draw full disks, slow lines, many partitions and one incident
+    #[arg(long, conflicts_with_all = ["events", "sequence"])]
+    tight: bool,
+    /// With --tight, a setting for all brokers, with a TOML value; with an empty value, the broker's default applies
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting, requires = "tight")]
+    settings: Vec<(String, String)>,
+    #[command(flatten)]
+    overrides: tight::Overrides,
 }
 
 #[derive(Args)]
@@ -296,6 +304,20 @@ async fn liveness(args: Liveness) -> Result<bool> {
     Ok(is_valid)
 }
 
+async fn tight_lives(args: Life) -> Result<bool> {
+    let options = tight::Options {
+        duration: Duration::try_from_secs_f64(args.setup.minutes * 60.0).context("--minutes")?,
+        binary: args.setup.binary()?,
+        dir: args.setup.directory("tight-")?.canonicalize()?,
+        seed: args.setup.seed,
+        overrides: args.overrides,
+        settings: args.settings,
+    };
+    let is_valid = tight::run(&options).await?;
+    print_verdict(is_valid);
+    Ok(is_valid)
+}
+
 async fn life(args: Life) -> Result<bool> {
     let script = match args.sequence.is_empty() {
         true => Script::Random {
@@ -324,6 +346,7 @@ async fn until_signal(command: Command) -> Result<bool> {
         match command {
             Command::Run(args) => run(args).await,
             Command::Link(setup) => link(setup).await,
+            Command::Life(args) if args.tight => tight_lives(args).await,
             Command::Life(args) => life(args).await,
             Command::Liveness(args) => liveness(args).await,
         }
@@ -339,7 +362,9 @@ async fn until_signal(command: Command) -> Result<bool> {
 fn main() -> ExitCode {
     let command = Cli::parse().command;
     match command {
-        Command::Liveness(_) => run::disk::enter_mount_and_network_namespaces(),
+        Command::Liveness(_) | Command::Life(Life { tight: true, .. }) => {
+            run::disk::enter_mount_and_network_namespaces()
+        }
         _ => run::disk::enter_mount_namespace(),
     }
     let runtime = tokio::runtime::Runtime::new().map_err(anyhow::Error::from);

@@ -54,6 +54,20 @@ fn a_life_has_either_a_sequence_of_known_events_or_a_duration() {
 }
 
 #[test]
+fn only_a_tight_life_has_resources_to_choose() {
+    for (arguments, reason) in [
+        (["--brokers=6", "--seed=1"], "--tight"),
+        (["--tight", "--brokers=10"], "3..=9"),
+        (["--tight", "--events=grow"], "cannot be used with"),
+        (["--tight", "--minutes=-1"], "--minutes"),
+    ] {
+        let stderr =
+            stderr_of_failure(&[&["life", "--binary=/no/broker"], &arguments[..]].concat());
+        assert!(stderr.contains(reason), "{arguments:?}: {stderr}");
+    }
+}
+
+#[test]
 fn a_liveness_run_needs_a_known_fault_and_a_majority_that_survives_it() {
     for (argument, reason) in [
         ("--fault=flood", "silent-name-server"),

@@ -35,7 +35,7 @@ pub struct Stored {
 
 impl Stored {
     /// The key and value at each offset.
-    fn records(&self) -> Result<BTreeMap<i64, KeyValue>> {
+    pub(super) fn records(&self) -> Result<BTreeMap<i64, KeyValue>> {
         let mut bytes = Bytes::copy_from_slice(&self.bytes);
         let mut records = BTreeMap::new();
         while !bytes.is_empty() {

@@ -4,4 +4,5 @@
 pub mod age;
 pub mod growth;
 pub mod placement;
+pub mod repairs;
 pub mod status;

@@ -9,6 +9,8 @@
 //!   scrapes the metrics for the `alerts`. `usage` measures the brokers.
 //! - Checks: `settling` waits after an event, and `inspection` then applies [`crate::check::life`]
 //!   and the checkers of the history. `report` lists what has failed.
+//!
+//! [`tight`] plays shorter lives, whose resources the seed draws.
 
 mod addresses;
 mod alerts;
@@ -23,6 +25,7 @@ mod report;
 mod schedule;
 mod settling;
 mod site;
+pub mod tight;
 mod usage;
 
 use std::fs;

@@ -77,10 +77,12 @@ pub fn topics() -> impl Iterator<Item = NewTopic> {
 }
 
 /// One record of the probe.
-struct Write {
-    topic: String,
-    partition: i32,
-    value: Value,
+pub struct Write {
+    pub topic: String,
+    pub partition: i32,
+    pub value: Value,
+    /// The number of spaces after the value.
+    pub padding_bytes: usize,
 }
 
 /// Writes one record to every partition in each round, without retries, until it is dropped.
@@ -94,7 +96,7 @@ pub async fn run(observer: Arc<Observer>) {
         if let Ok(Ok((admin, leaders))) = timeout(TIMEOUT, plan(&observer, &mut admin)).await {
             let sends = leaders
                 .iter()
-                .map(|(leader, writes)| send(admin, *leader, writes));
+                .map(|(leader, writes)| send(admin, *leader, writes, TIMEOUT));
             for (writes, offsets) in leaders.values().zip(join_all(sends).await) {
                 let offsets = offsets.unwrap_or_default();
                 for write in writes {
@@ -148,6 +150,7 @@ async fn plan<'a>(
                     topic: topic.name.clone(),
                     partition: partition.index,
                     value: next_value(),
+                    padding_bytes: 0,
                 });
             }
         }
@@ -156,10 +159,15 @@ async fn plan<'a>(
 }
 
 /// Returns the offset of each acknowledged write.
-async fn send(admin: &Admin, leader: i32, writes: &[Write]) -> Result<BTreeMap<String, i64>> {
+pub async fn send(
+    admin: &Admin,
+    leader: i32,
+    writes: &[Write],
+    limit: Duration,
+) -> Result<BTreeMap<String, i64>> {
     let mut request = ProduceRequest::default()
         .with_acks(-1)
-        .with_timeout_ms(TIMEOUT.as_millis() as i32 - 1_000);
+        .with_timeout_ms(limit.as_millis() as i32 - 1_000);
     for of_topic in writes.chunk_by(|a, b| a.topic == b.topic) {
         let name = TopicName(StrBytes::from_string(of_topic[0].topic.clone()));
         let mut topic = TopicProduceData::default().with_name(name);
@@ -167,13 +175,13 @@ async fn send(admin: &Admin, leader: i32, writes: &[Write]) -> Result<BTreeMap<S
             let data = PartitionProduceData::default().with_index(write.partition);
             topic
                 .partition_data
-                .push(data.with_records(Some(batch(write.partition, write.value)?)));
+                .push(data.with_records(Some(batch(write)?)));
         }
         request.topic_data.push(topic);
     }
     let sending = admin.send_raw(Destination::Broker(leader), PRODUCE_VERSION, &request);
     let mut offsets = BTreeMap::new();
-    for topic in timeout(TIMEOUT, sending).await??.responses {
+    for topic in timeout(limit, sending).await??.responses {
         let written = topic
             .partition_responses
             .iter()
@@ -184,7 +192,8 @@ async fn send(admin: &Admin, leader: i32, writes: &[Write]) -> Result<BTreeMap<S
 }
 
 /// The readers of every workload can parse this record: for `transfers`, it is an empty account.
-fn batch(partition: i32, value: Value) -> Result<Bytes> {
+fn batch(write: &Write) -> Result<Bytes> {
+    let padding = " ".repeat(write.padding_bytes);
     let record = Record {
         transactional: false,
         control: false,
@@ -196,8 +205,8 @@ fn batch(partition: i32, value: Value) -> Result<Bytes> {
         offset: 0,
         sequence: NO_SEQUENCE,
         timestamp: unix_ms(),
-        key: Some(Bytes::from(format!("probe-{partition}"))),
-        value: Some(Bytes::from(format!("{value} 0"))),
+        key: Some(Bytes::from(format!("probe-{}", write.partition))),
+        value: Some(Bytes::from(format!("{} 0{padding}", write.value))),
         headers: Default::default(),
     };
     let options = RecordEncodeOptions {

@@ -78,7 +78,7 @@ pub struct Site {
     dir: PathBuf,
 }
 
-fn quoted(text: impl std::fmt::Display) -> String {
+pub fn quoted(text: impl std::fmt::Display) -> String {
     format!("\"{text}\"")
 }
 

@@ -11,7 +11,7 @@ mod observer;
 mod phases;
 mod site;
 mod sources;
-mod wire;
+pub(super) mod wire;
 
 use std::fs;
 use std::path::{Path, PathBuf};

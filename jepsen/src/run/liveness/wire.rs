@@ -15,6 +15,8 @@ use crate::run::peer::PEER_PORT;
 const SOURCE: &str = include_str!("wire.c");
 /// Several records are replicated in this time.
 const TRAFFIC_SAMPLE: Duration = Duration::from_secs(4);
+/// A line drops the packets that would wait for longer.
+const QUEUE_MS: u32 = 200;
 
 /// What happens to the packets in one direction.
 #[derive(Clone, Copy)]
@@ -88,6 +90,17 @@ impl Wire {
     pub fn between(&mut self, these: &[i32], those: &[i32], path: Path) -> Result<()> {
         self.one_way(these, those, path)?;
         self.one_way(those, these, path)
+    }
+
+    /// Gives each broker one line, which all packets from its peers share.
+    pub fn limit(&mut self, ids: &[i32], mbit: u64, delay_ms: u32) -> Result<()> {
+        for to in ids {
+            self.send(&format!("queue {to} {mbit} {QUEUE_MS}"))?;
+            for from in ids {
+                self.send(&format!("path {from} {to} {delay_ms} 0 0 {to}"))?;
+            }
+        }
+        Ok(())
     }
 
     /// Drops all packets from and to a port of a broker.
