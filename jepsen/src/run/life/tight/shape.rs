@@ -119,6 +119,11 @@ impl Shape {
         (self.data_mb + JOURNALS_MB) * 1_000_000 * 100 / (self.fill_percent - UNAVAILABLE_PERCENT)
     }
 
+    /// With a larger reserve, the brokers would hold back copies that fit according to the checks.
+    pub fn reserve_bytes(&self) -> u64 {
+        self.disk_bytes() / 25
+    }
+
     /// The brokers that run before the incident.
     pub fn first_brokers(&self) -> Vec<i32> {
         let joining = i32::from(self.incident == Incident::NewBroker);

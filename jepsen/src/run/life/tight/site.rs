@@ -15,7 +15,7 @@ use crate::run::disk::{Disk, DiskKind, DiskOptions};
 use crate::run::life::addresses::HTTP_PORT;
 use crate::run::life::command::Cli;
 use crate::run::life::observer::get;
-use crate::run::life::site::{RESERVE_BYTES, quoted};
+use crate::run::life::site::quoted;
 use crate::run::liveness::wire::Wire;
 use crate::run::logs::error_lines;
 use crate::run::network::{Host, Network, ip};
@@ -79,7 +79,7 @@ impl Site {
             broker.add_settings(&SETTINGS.map(|(name, value)| (name, value.to_owned())))?;
             broker.add_settings(&[
                 ("broker.rack", quoted(rack_of(id))),
-                ("disk.reserve.bytes", RESERVE_BYTES.to_string()),
+                ("disk.reserve.bytes", shape.reserve_bytes().to_string()),
                 ("http.listener", quoted(format!("0.0.0.0:{HTTP_PORT}"))),
             ])?;
             for (name, value) in overrides {
