@@ -1,6 +1,7 @@
 """Hosts in network namespaces, whose only link is the model of a network in wire.c."""
 
 import ctypes
+import itertools
 import os
 import re
 import subprocess
@@ -21,6 +22,7 @@ class Network:
 
     def __init__(self, stack: ExitStack, wire: Path, size: int) -> None:
         self.hosts = range(1, size + 1)
+        self.queues = 0
         self.names = {host: f"availability-{os.getpid()}-{host}" for host in self.hosts}
         for name in self.names.values():
             subprocess.run(["ip", "netns", "add", name], check=True)
@@ -67,6 +69,21 @@ class Network:
         for sender in senders:
             for receiver in receivers:
                 self._send(f"path {sender} {receiver} {DELAY_MS} {loss} {bytes_max} 0")
+
+    def add_line(
+        self,
+        near: list[int],
+        far: list[int],
+        mbit: float,
+        round_trip_ms: float,
+        queue_ms: float,
+    ) -> None:
+        """Makes the paths between two groups of hosts share one bottleneck in each direction."""
+        for these, those in (near, far), (far, near):
+            self.queues += 1
+            self._send(f"queue {self.queues} {mbit} {queue_ms}")
+            for this, that in itertools.product(these, those):
+                self._send(f"path {this} {that} {round_trip_ms / 2} 0 0 {self.queues}")
 
     def cut(self, these: list[int], those: list[int]) -> None:
         self.one_way(these, those, loss=1)

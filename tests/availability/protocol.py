@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from network import address
 
 PORT = 19092
-METADATA, FIND_COORDINATOR, CREATE_TOPICS = 3, 10, 19
+LIST_OFFSETS, METADATA, FIND_COORDINATOR, CREATE_TOPICS = 2, 3, 10, 19
 TOPIC_ALREADY_EXISTS = 36
 
 
@@ -56,8 +56,9 @@ def call(broker: int, api: int, version: int, body: bytes) -> Response:
     return Response(frame[8:])
 
 
-def metadata(broker: int) -> Metadata:
-    response = call(broker, METADATA, 4, numbers(-1) + b"\0")
+def metadata(broker: int, only_topic: str | None = None) -> Metadata:
+    topics = numbers(1) + text(only_topic) if only_topic else numbers(-1)
+    response = call(broker, METADATA, 4, topics + b"\0")
     for _ in range(response.number()):
         _broker = response.number(), response.text(), response.number(), response.text()
     _cluster_id = response.text()
@@ -74,6 +75,14 @@ def metadata(broker: int) -> Metadata:
                 response.number(), response.numbers(), response.numbers()
             )
     return found
+
+
+def end_offset(leader: int, topic: str, index: int) -> int:
+    """-1 after an error."""
+    partition = text(topic) + struct.pack(">iiq", 1, index, -1)
+    response = call(leader, LIST_OFFSETS, 2, struct.pack(">ibi", -1, 0, 1) + partition)
+    response.seek(-8, io.SEEK_END)
+    return response.number(8)
 
 
 def coordinator(broker: int, key: str, is_transaction: bool) -> int:
