@@ -43,7 +43,7 @@ pub(super) struct Engine {
     failed_partitions: BTreeSet<PartitionKey>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     prefetch: Prefetch,
-    /// When the next heartbeat is due; `None` while one is in flight.
+    /// When the next heartbeat is due; `None` while one is in flight, and after the last one.
     heartbeat_at: Option<Instant>,
     lock_check_at: Instant,
     refresh_at: Option<Instant>,
@@ -139,8 +139,9 @@ impl Engine {
     /// Starts all work that is due, and returns the next wake-up time.
     fn poll_timers(&mut self) -> Instant {
         let now = Instant::now();
-        if self.heartbeat_at.is_some_and(|at| at <= now) && !self.ready.is_closing() {
-            self.heartbeat_at = None;
+        // Every due timer is cleared, even if its work is skipped. It would otherwise wake the task
+        // again at once.
+        if self.heartbeat_at.take_if(|at| *at <= now).is_some() && !self.ready.is_closing() {
             let beat = self.member.heartbeat();
             self.events
                 .push(Box::pin(async move { Event::Heartbeat(beat.await) }));
@@ -167,7 +168,9 @@ impl Engine {
         self.send_requests(now);
         let refresh_at = self.refresh_at.filter(|_| !self.refreshing);
         let times = [self.heartbeat_at, refresh_at, Some(self.lock_check_at)];
-        times.into_iter().flatten().min().unwrap_or(now)
+        let until = times.into_iter().flatten().min().unwrap_or(now);
+        debug_assert!(until > now, "a due timer was left set");
+        until
     }
 
     /// Schedules a metadata refresh when a request is overdue. A hung leader keeps its connection

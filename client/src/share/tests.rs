@@ -259,6 +259,25 @@ async fn closing_releases_only_the_jobs_that_the_application_took() {
     assert_eq!(*prefetched, (State::Free, 1));
 }
 
+/// The paused clock advances only while every task sleeps.
+#[tokio::test(start_paused = true)]
+async fn closing_sleeps_while_a_leader_is_slower_than_the_heartbeats() {
+    let queue = Mutex::new(MockShareGroup::new(1));
+    let client = mock::client(move |incoming| {
+        match incoming.with(|_: ShareAcknowledgeRequest| ShareAcknowledgeResponse::default()) {
+            Some(_) => Some(mock::never()),
+            None => queue.lock().respond(incoming),
+        }
+    });
+    let consumer = ShareConsumer::new(client, ShareConfig::new("g"), ["t"])
+        .await
+        .unwrap();
+    let _job = next(&consumer).await;
+    let began = tokio::time::Instant::now();
+    consumer.close().await;
+    assert!(began.elapsed() >= CALL_TIMEOUT);
+}
+
 #[tokio::test(start_paused = true)]
 async fn every_acknowledgement_type_reaches_the_broker() {
     let (consumer, queue, errors) = consumer(MockShareGroup::new(4)).await;
