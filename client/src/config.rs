@@ -23,7 +23,8 @@ pub struct ClientConfig {
     /// versions and authentication.
     pub connect_timeout: Duration,
     /// The timeout for one request, after which its connection is closed. A fetch gets its maximum
-    /// wait in addition, and a request of a producer up to five more seconds.
+    /// wait in addition, and a request of a producer up to five more seconds. The time of a fetch
+    /// starts again whenever a part of its response arrives.
     pub request_timeout: Duration,
     /// The timeout for a metadata request, after which another broker is tried. When any response
     /// is overdue by half of this, the client also checks whether the leader has changed.

@@ -286,7 +286,8 @@ impl Connection {
     ///
     /// # Errors
     /// [`Error::Connection`] if no response arrives within `limit`, excluding throttle time. The
-    /// connection is then closed, because a broker responds in order.
+    /// connection is then closed, because a broker responds in order. For a fetch, the limit starts
+    /// again whenever bytes arrive.
     pub(crate) async fn send<R: Request + 'static>(
         &self,
         version: i16,
@@ -512,7 +513,11 @@ impl PendingFrame {
             // Extend the deadline while throttled, since requests then wait here or in the broker's
             // queue.
             let throttled_until = *self.connection.inner.waiting.throttled_until.lock();
-            match throttled_until.map(|until| until + limit) {
+            // On a slow line, a repeated fetch would take just as long.
+            let is_fetch = [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16].contains(&self.api);
+            let received_at = *self.connection.inner.waiting.received_at.lock();
+            let active_at = throttled_until.max(received_at.filter(|_| is_fetch));
+            match active_at.map(|at| at + limit) {
                 Some(extended) if extended > deadline => deadline = extended,
                 _ => break,
             }
@@ -538,7 +543,31 @@ mod tests {
     use super::*;
     use crate::mock;
     use crate::waits::tests::RecordingHook;
-    use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+    use kafka_protocol::messages::{FetchRequest, HeartbeatRequest, HeartbeatResponse};
+    use tokio::io::AsyncWriteExt as _;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fetch_times_out_only_when_no_bytes_arrive() {
+        const LIMIT: Duration = Duration::from_secs(1);
+        // The correlation ID, the throttle time and the number of topics are all zero.
+        const RESPONSE_BYTES: u32 = 12;
+        for sent in [RESPONSE_BYTES, RESPONSE_BYTES - 1] {
+            let (client, mut broker) = tokio::io::duplex(1024);
+            let (reader, writer) = tokio::io::split(client);
+            let config = ClientConfig::new("mock:9000");
+            let connection = Connection::start("mock:9000".into(), reader, writer, &config);
+            let trickle = async {
+                broker.write_u32(RESPONSE_BYTES).await.unwrap();
+                for _ in 0..sent {
+                    tokio::time::sleep(LIMIT / 2).await;
+                    broker.write_u8(0).await.unwrap();
+                }
+            };
+            let request = FetchRequest::default();
+            let (response, ()) = tokio::join!(connection.send(4, &request, LIMIT), trickle);
+            assert_eq!(response.is_ok(), sent == RESPONSE_BYTES, "{response:?}");
+        }
+    }
 
     /// A broker does not read from a connection while throttling it.
     #[tokio::test(start_paused = true)]

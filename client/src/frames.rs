@@ -38,6 +38,8 @@ pub(crate) struct Waiting {
     pub(crate) state: Mutex<WaitingState>,
     /// The end of the broker's throttle time. Nothing is written before it.
     pub(crate) throttled_until: Mutex<Option<Instant>>,
+    /// When a part of a response last arrived.
+    pub(crate) received_at: Mutex<Option<Instant>>,
     /// Reusable frame buffers, up to [`SPARE_BYTES_MAX`] in total.
     spare: Mutex<Vec<BytesMut>>,
 }
@@ -151,7 +153,7 @@ pub(crate) async fn read_frames(
     frame_bytes_max: usize,
 ) {
     let reason = loop {
-        match read_frame(&mut reader, frame_bytes_max).await {
+        match read_frame(&mut reader, frame_bytes_max, &waiting).await {
             Ok(frame) => {
                 let id = (&frame[..4]).get_i32();
                 let reply = waiting.state.lock().replies.remove(&id);
@@ -174,6 +176,7 @@ pub(crate) async fn read_frames(
 async fn read_frame(
     reader: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
+    waiting: &Waiting,
 ) -> std::io::Result<Bytes> {
     let start = reader.read_i32().await?;
     let length = usize::try_from(start)
@@ -195,6 +198,7 @@ async fn read_frame(
         if limited.read_buf(&mut frame).await? == 0 {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
         }
+        *waiting.received_at.lock() = Some(Instant::now());
     }
     Ok(frame.freeze())
 }
