@@ -11,7 +11,9 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, MetadataRequest, MetadataResponse, TopicName,
+};
 use kafka_protocol::protocol::{Request, StrBytes};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -98,22 +100,34 @@ impl Cluster {
                 majority: Mutex::default(),
             }),
         };
-        let fetched = cluster.fetch_metadata(TopicSelection::None, false).await;
-        fetched.map_err(|error| cluster.add_sasl_hint(error))?;
-        Ok(cluster)
+        match cluster.fetch_metadata(TopicSelection::None, false).await {
+            Ok(_) => Ok(cluster),
+            Err(Error::Connection { address, reason }) if reason == CLOSED => {
+                let reason = format!("{CLOSED}{}", cluster.explain_close(&address).await);
+                Err(Error::Connection { address, reason })
+            }
+            Err(error) => Err(error),
+        }
     }
 
-    /// Adds a hint to the error: a listener that requires SASL responds to ApiVersions, but closes
-    /// the connection on any other request.
-    fn add_sasl_hint(&self, error: Error) -> Error {
-        match error {
-            Error::Connection { address, reason }
-                if self.inner.config.sasl.is_none() && reason == CLOSED =>
-            {
-                let reason = format!("{reason}, possibly because it requires SASL authentication");
-                Error::Connection { address, reason }
+    /// Says why a broker has closed the connection after a Metadata request. A listener that requires
+    /// SASL does so after any request but ApiVersions, whereas a faulty broker withholds only metadata.
+    #[boxed]
+    async fn explain_close(&self, address: &str) -> &'static str {
+        let probe = async {
+            let connection = self.connection(address.to_owned(), Lane::Main).await?;
+            let deadline = Instant::now() + self.inner.config.metadata_timeout;
+            self.send(&connection, &DescribeConfigsRequest::default(), deadline)
+                .await
+        };
+        match probe.await {
+            Ok(_) => {
+                ", because it has no current metadata; use another broker, or see its /readyz for the cause"
             }
-            error => error,
+            Err(_) if self.inner.config.sasl.is_none() => {
+                ", possibly because it requires SASL authentication"
+            }
+            Err(_) => "",
         }
     }
 
@@ -522,6 +536,14 @@ mod tests {
             error.to_string().contains("requires SASL authentication"),
             "{error}"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_that_withholds_only_metadata_does_not_require_sasl() {
+        let config =
+            mock::client(|incoming| incoming.with(|_: DescribeConfigsRequest| Default::default()));
+        let error = Cluster::connect(config).await.unwrap_err().to_string();
+        assert!(error.contains("no current metadata"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]
