@@ -85,6 +85,22 @@ impl Sender {
         if (self.is_held)() {
             return Err(PushError::Held);
         }
+        let url = self.listed(&request.url)?;
+        let lookup = tidelog_resolver::resolve_host(url.host(), url.port());
+        Box::pin(self.send_after(lookup, &url, &request)).await
+    }
+
+    /// The receiver's time begins after the lookup, which has a limit of its own.
+    pub(crate) async fn send_after(
+        &self,
+        lookup: impl Future<Output = io::Result<Vec<SocketAddr>>>,
+        url: &Url,
+        request: &Request,
+    ) -> Result<Response, PushError> {
+        let addresses = lookup.await.map_err(|error| connection_error(url, error))?;
+        if !self.shared.targets.allows_addresses(&addresses) {
+            return Err(PushError::ForbiddenAddress(url.host().to_owned()));
+        }
         let began = Instant::now();
         let deadline = began + request.timeout;
         let processing = request.processing.clone().unwrap_or_default();
@@ -98,7 +114,7 @@ impl Sender {
         let sent = tokio::select! {
             biased;
             () = processing.notified() => return Ok(interim()),
-            sent = timeout_at(deadline, Box::pin(self.exchange(&request))) => sent,
+            sent = timeout_at(deadline, self.exchange(request, url, &addresses)) => sent,
         };
         let (connection, response) = sent.map_err(|_| PushError::Timeout(request.timeout))??;
         let (elapsed, (head, body)) = (began.elapsed(), response.into_parts());
@@ -120,26 +136,24 @@ impl Sender {
     async fn exchange(
         &self,
         request: &Request,
+        url: &Url,
+        addresses: &[SocketAddr],
     ) -> Result<(Connection, hyper::Response<Incoming>), PushError> {
-        let url = self.listed(&request.url)?;
-        let request = request.to_http(&url)?;
-        let failed = |reason| PushError::Connection(format!("{}: {reason}", url.authority()));
-        let addresses = tidelog_resolver::resolve_host(url.host(), url.port()).await;
-        let addresses = addresses.map_err(|error| failed(error.to_string()))?;
-        if !self.shared.targets.allows_addresses(&addresses) {
-            return Err(PushError::ForbiddenAddress(url.host().to_owned()));
-        }
+        let request = request.to_http(url)?;
         // The receiver may be closing an idle connection just now, which is not a failure.
-        if let Some(mut connection) = self.shared.pool.take(&url, &addresses)
+        if let Some(mut connection) = self.shared.pool.take(url, addresses)
             && connection.requests.ready().await.is_ok()
             && let Ok(response) = connection.requests.send_request(request.clone()).await
         {
             return Ok((connection, response));
         }
-        let connection = self.connect(&url, &addresses).await;
-        let mut connection = connection.map_err(|error| failed(error.to_string()))?;
+        let connection = self.connect(url, addresses).await;
+        let mut connection = connection.map_err(|error| connection_error(url, error))?;
         let response = connection.requests.send_request(request).await;
-        Ok((connection, response.map_err(|e| failed(with_cause(&e)))?))
+        Ok((
+            connection,
+            response.map_err(|e| connection_error(url, with_cause(&e)))?,
+        ))
     }
 
     async fn connect(&self, url: &Url, checked: &[SocketAddr]) -> io::Result<Connection> {
@@ -154,6 +168,10 @@ impl Sender {
             .await
             .map_err(io::Error::other)
     }
+}
+
+fn connection_error(url: &Url, reason: impl std::fmt::Display) -> PushError {
+    PushError::Connection(format!("{}: {reason}", url.authority()))
 }
 
 async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {

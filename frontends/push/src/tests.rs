@@ -3,7 +3,7 @@
 use crate::{PushError, Request, Sender, TrustRoots};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_http_client::Stream;
+use tidelog_http_client::{Stream, Url};
 use tidelog_test_certificates::TestCa;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -69,6 +69,29 @@ async fn a_silent_receiver_times_out() {
     let limit = Duration::from_millis(50);
     let sent = sender("127.0.0.1:*").send(request.timeout(limit)).await;
     assert_eq!(sent.unwrap_err(), PushError::Timeout(limit));
+}
+
+#[tokio::test]
+async fn a_slow_lookup_does_not_use_up_the_timeout() {
+    let (listener, request) = listen("http").await;
+    let (address, url) = (
+        listener.local_addr().unwrap(),
+        Url::parse(&request.url).unwrap(),
+    );
+    tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        respond(&mut stream, "200 OK", "").await;
+    });
+    let lookup = async {
+        tokio::time::pause();
+        tokio::time::sleep(request.timeout * 2).await;
+        tokio::time::resume();
+        Ok(vec![address])
+    };
+    let sent = sender("127.0.0.1:*")
+        .send_after(lookup, &url, &request)
+        .await;
+    assert_eq!(sent.unwrap().status, 200);
 }
 
 #[tokio::test]
