@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::error::{Error, Result};
-use crate::fetch::requests::{Position, fetch};
+use crate::fetch::requests::{FetchLimits, Position, fetch};
 use crate::fetch::{batches, history};
 use crate::peer::{EARLIEST, Peer, Query};
 use futures_util::future::try_join;
@@ -57,9 +57,14 @@ impl Log {
             topic_id: self.topic_id,
             offset,
         };
-        let fetched = fetch(&self.peer, &[position], FETCH_BYTES, FETCH_WAIT_MS)
-            .await?
-            .remove(0)?;
+        let fetched = fetch(
+            &self.peer,
+            &[position],
+            FetchLimits::fixed(FETCH_BYTES),
+            FETCH_WAIT_MS,
+        )
+        .await?
+        .remove(0)?;
         let partition = &self.query.partition;
         batches::headers(fetched.records)
             .map_err(|reason| Error::new(format!("{partition} after offset {offset}: {reason}")))

@@ -43,6 +43,16 @@ pub fn first_offset(records: &[u8]) -> Option<i64> {
         .map(|header| header.base_offset)
 }
 
+/// The size of the incomplete batch at the end, if there is one.
+pub fn truncated_bytes(mut records: &[u8]) -> usize {
+    while let Ok(header) = BatchHeader::parse(records)
+        && let Some(rest) = records.get(header.size_in_bytes()..)
+    {
+        records = rest;
+    }
+    records.len()
+}
+
 /// The headers of the complete batches.
 ///
 /// # Errors

@@ -1,8 +1,8 @@
 //! Copies the partitions of one link that this broker leads.
 //!
-//! Each leader of the source has at most one fetch in flight. `follower` decides for one partition,
-//! with `history`, `batches` and `log_start`, and `requests` speaks the protocol. `lag` keeps the lag
-//! true while no fetch does.
+//! Each leader of the source has at most one fetch in flight, which `window` sizes. `follower` decides
+//! for one partition, with `history`, `batches` and `log_start`, and `requests` speaks the protocol.
+//! `lag` keeps the lag true while no fetch does.
 
 pub mod batches;
 mod follower;
@@ -10,6 +10,7 @@ pub mod history;
 mod lag;
 mod log_start;
 pub mod requests;
+mod window;
 
 use crate::context::{Context, Job, Warnings, find_link};
 use crate::error::Result;
@@ -25,13 +26,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_link::Link;
 use tokio::time::{Instant, sleep, timeout_at};
+use window::{ResponseSize, Window};
 
 /// The interval for finding the partitions that this broker leads.
 const SCAN_INTERVAL: Duration = Duration::from_millis(200);
 /// A hung leader fails no request, so the source's metadata is also read without an error.
 const METADATA_INTERVAL: Duration = Duration::from_secs(2);
+/// For a fetch, this is the time without any bytes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-const RESPONSE_BYTES_MAX: u64 = 8 << 20;
 /// No fetch starts while this much waits for replication.
 const IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
 const LONG_POLL_MS: i32 = 500;
@@ -57,6 +59,12 @@ enum Event {
     LagStored(u64),
 }
 
+struct InFlightFetch {
+    sent_at: Instant,
+    /// The throttle for which the fetch was sized.
+    throttle: u64,
+}
+
 struct Fetcher {
     context: Arc<Context>,
     link: Arc<Link>,
@@ -65,11 +73,13 @@ struct Fetcher {
     last_id: u64,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     /// The source's brokers that have a fetch in flight.
-    busy: BTreeSet<i32>,
+    busy: BTreeMap<i32, InFlightFetch>,
     /// Those that have a request for their ends in flight.
     polled: BTreeSet<i32>,
-    /// By broker, the last follower that got records. The next fetch begins after it.
-    last_served: BTreeMap<i32, u64>,
+    /// By broker.
+    windows: BTreeMap<i32, Window>,
+    /// Counts the times that a partition has got records.
+    turn: u64,
     bytes_in_flight: usize,
     throttled_until: Instant,
     /// `None` while a request is in flight.
@@ -96,9 +106,10 @@ pub async fn run(context: Arc<Context>, name: String) {
         followers: BTreeMap::new(),
         last_id: 0,
         events: FuturesUnordered::new(),
-        busy: BTreeSet::new(),
+        busy: BTreeMap::new(),
         polled: BTreeSet::new(),
-        last_served: BTreeMap::new(),
+        windows: BTreeMap::new(),
+        turn: 0,
         bytes_in_flight: 0,
         throttled_until: next_scan,
         metadata_read: Some(next_scan),
@@ -241,7 +252,7 @@ impl Fetcher {
         let (mut by_broker, mut incomplete) = (BTreeMap::<i32, Vec<_>>::new(), BTreeSet::new());
         for (id, follower) in self.followers.iter().filter(|(_, f)| f.is_copying()) {
             let broker = follower.leader.map(|leader| leader.broker);
-            if let Some(broker) = broker.filter(|broker| !self.busy.contains(broker)) {
+            if let Some(broker) = broker.filter(|broker| !self.busy.contains_key(broker)) {
                 match follower.position() {
                     Some(position) => by_broker
                         .entry(broker)
@@ -251,14 +262,11 @@ impl Fetcher {
                 }
             }
         }
-        let bytes_max = match self.link.throttle_bytes_per_second {
-            0 => RESPONSE_BYTES_MAX,
-            rate => (rate / 4).clamp(1, RESPONSE_BYTES_MAX),
-        };
+        let (sent_at, throttle) = (Instant::now(), self.link.throttle_bytes_per_second);
         for (broker, mut ready) in by_broker {
-            let last = self.last_served.get(&broker).copied().unwrap_or(0);
-            let served = ready.partition_point(|((id, _), _)| *id <= last);
-            ready.rotate_left(served);
+            // Every partition comes first eventually, which a batch above the limits needs.
+            ready.sort_by_cached_key(|((id, _), _)| self.followers[id].served_turn);
+            let limits = self.windows.entry(broker).or_default().limits(throttle);
             let (tickets, positions): (Vec<_>, Vec<_>) = ready.into_iter().unzip();
             let wait_ms = if incomplete.contains(&broker) {
                 SHORT_POLL_MS
@@ -266,9 +274,10 @@ impl Fetcher {
                 LONG_POLL_MS
             };
             let source = self.source.clone();
-            self.busy.insert(broker);
+            self.busy
+                .insert(broker, InFlightFetch { sent_at, throttle });
             self.events.push(Box::pin(async move {
-                let fetched = requests::fetch(&source, &positions, bytes_max as i32, wait_ms);
+                let fetched = requests::fetch(&source, &positions, limits, wait_ms);
                 Event::Fetched(broker, tickets, fetched.await)
             }));
         }
@@ -290,20 +299,15 @@ impl Fetcher {
                 self.deliver(tickets, results, Follower::on_described)
             }
             Event::Fetched(broker, tickets, results) => {
-                self.busy.remove(&broker);
-                for ((id, _), result) in tickets.iter().zip(results.iter().flatten()) {
-                    if let Ok(fetched) = result
-                        && !fetched.records.is_empty()
-                    {
-                        self.last_served.insert(broker, *id);
-                        self.charge(fetched.records.len());
-                    }
-                }
+                self.end_fetch(broker, &tickets, results.as_deref().unwrap_or_default());
                 self.deliver(tickets, results, Follower::on_fetched);
             }
             Event::Ends(broker, tickets, results) => {
                 self.polled.remove(&broker);
-                self.deliver(tickets, results, Follower::on_source_end);
+                // A failure would discard the fetch in flight, which may be what fills the line.
+                if results.is_ok() || !self.busy.contains_key(&broker) {
+                    self.deliver(tickets, results, Follower::on_source_end);
+                }
             }
             Event::LagStored(id) => {
                 if let Some(follower) = self.followers.get_mut(&id) {
@@ -323,6 +327,31 @@ impl Fetcher {
                     }
                 }
             }
+        }
+    }
+
+    /// Accounts for a response in the order of the partitions, the window and the throttle.
+    fn end_fetch(&mut self, broker: i32, tickets: &[Ticket], results: &[Result<Fetched>]) {
+        let Some(fetch) = self.busy.remove(&broker) else {
+            return;
+        };
+        let mut size = ResponseSize::default();
+        for ((id, _), result) in tickets.iter().zip(results) {
+            if let Ok(Fetched { records, .. }) = result
+                && !records.is_empty()
+            {
+                size.add(records.len(), batches::truncated_bytes(records));
+                self.turn += 1;
+                if let Some(follower) = self.followers.get_mut(id) {
+                    follower.served_turn = self.turn;
+                }
+            }
+        }
+        let window = self.windows.entry(broker).or_default();
+        window.record(size, fetch.sent_at.elapsed());
+        // A response that was sized for a higher rate would stop the link for long.
+        if fetch.throttle == self.link.throttle_bytes_per_second {
+            self.charge(size.bytes);
         }
     }
 

@@ -15,6 +15,23 @@ use uuid::Uuid;
 const LAST_VERSION_BY_NAME: i16 = 12;
 const PARTITION_BYTES_MAX: i32 = 2 << 20;
 
+/// The most bytes of records to fetch. The first batch of a response may exceed both.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchLimits {
+    pub response_bytes: i32,
+    pub partition_bytes: i32,
+}
+
+impl FetchLimits {
+    /// The limits of an occasional fetch.
+    pub fn fixed(response_bytes: i32) -> FetchLimits {
+        FetchLimits {
+            response_bytes,
+            partition_bytes: response_bytes.min(PARTITION_BYTES_MAX),
+        }
+    }
+}
+
 pub struct Position {
     pub query: Query,
     pub topic_id: Uuid,
@@ -54,7 +71,7 @@ pub async fn describe_logs(peer: &Peer, queries: &[Query]) -> Result<Vec<Result<
 pub async fn fetch(
     peer: &Peer,
     positions: &[Position],
-    bytes_max: i32,
+    limits: FetchLimits,
     wait_ms: i32,
 ) -> Result<Vec<Result<Fetched>>> {
     let partition = |position: &Position| {
@@ -62,7 +79,7 @@ pub async fn fetch(
             .with_partition(position.query.partition.partition)
             .with_current_leader_epoch(position.query.leader.epoch)
             .with_fetch_offset(position.offset)
-            .with_partition_max_bytes(PARTITION_BYTES_MAX.min(bytes_max))
+            .with_partition_max_bytes(limits.partition_bytes)
     };
     let runs = positions.chunk_by(|a, b| a.query.partition.topic == b.query.partition.topic);
     let topics = runs.map(|run| {
@@ -74,7 +91,7 @@ pub async fn fetch(
     let request = FetchRequest::default()
         .with_max_wait_ms(wait_ms)
         .with_min_bytes(1)
-        .with_max_bytes(bytes_max)
+        .with_max_bytes(limits.response_bytes)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
     let has_ids = positions.iter().all(|position| !position.topic_id.is_nil());

@@ -3,7 +3,7 @@
 use crate::context::blocking;
 use crate::error::Result;
 use crate::fetch::batches::split_batch;
-use crate::fetch::requests::{Position, fetch};
+use crate::fetch::requests::{FetchLimits, Position, fetch};
 use crate::peer::{Peer, Query, Topology};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -100,7 +100,7 @@ pub async fn read(
     }
     let mut all = Vec::new();
     for (positions, ranges) in by_broker.into_values() {
-        let responses = fetch(source, &positions, FETCH_BYTES, wait_ms).await?;
+        let responses = fetch(source, &positions, FetchLimits::fixed(FETCH_BYTES), wait_ms).await?;
         let contents = blocking(move || {
             Vec::from_iter(responses.into_iter().zip(ranges).map(|(fetched, range)| {
                 fetched.map_or((Content::Unknown, range.start), |it| {

@@ -3,7 +3,7 @@
 use crate::context::blocking;
 use crate::error::{Error, Result, ensure};
 use crate::fetch::batches::split_batch;
-use crate::fetch::requests::{Position, fetch};
+use crate::fetch::requests::{FetchLimits, Position, fetch};
 use crate::peer::{Peer, Query, Topology, text};
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -59,7 +59,7 @@ impl Transfer<'_> {
         let mut fetched = fetch(
             self.peer,
             &[position],
-            self.batch_bytes as i32,
+            FetchLimits::fixed(self.batch_bytes as i32),
             FETCH_WAIT_MS,
         )
         .await?;

@@ -67,6 +67,8 @@ pub struct Follower {
     /// Counts restarts. A response to an earlier attempt is dropped.
     pub attempt: u64,
     pub changes_in_flight: u32,
+    /// The fetcher's turn in which the partition last got records.
+    pub served_turn: u64,
     not_before: Instant,
     failing: Option<(Instant, String)>,
     doubted_since: Option<Instant>,
@@ -95,6 +97,7 @@ impl Follower {
             phase: Phase::Unverified,
             attempt: 0,
             changes_in_flight: 0,
+            served_turn: 0,
             not_before: Instant::now(),
             failing: None,
             doubted_since: None,
