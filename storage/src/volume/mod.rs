@@ -157,6 +157,7 @@ impl Volume {
                 let bandwidth = state.speed.bandwidth(now);
                 return state.pacer.charge(priority, size.cost(), bandwidth, now);
             }
+            state.speed.record_pacing();
             drop(state);
             std::thread::sleep(delay);
         }

@@ -30,6 +30,11 @@ const SAMPLE_WEIGHT: f64 = 0.2;
 const DOUBLING_TIME: Duration = Duration::from_secs(120);
 /// An estimate that has not been confirmed for this long is discarded.
 const ESTIMATE_AGE_MAX: Duration = Duration::from_secs(600);
+/// In a saturated window of this length, no transfer has ended for at least [`WINDOW`].
+const STALLED_WINDOW: Duration = Duration::from_millis(250);
+/// After a stall, the estimate is this multiple of any paced rate at which transfers were queued for
+/// less than the inverse share of the time.
+const RECOVERY_FACTOR: f64 = 2.0;
 /// An unmeasured volume is assumed to transfer this much during its latency. Network volumes and
 /// local SSDs are both within a small factor of it.
 const ASSUMED_BYTES_PER_LATENCY: f64 = 128.0 * 1024.0;
@@ -57,6 +62,8 @@ struct Window {
     /// The time during which at least one transfer was queued, and the end of the last such one.
     queued: Duration,
     queued_until: Instant,
+    /// A step has waited for the pacer.
+    was_paced: bool,
 }
 
 /// The evaluation of a window that has ended.
@@ -72,6 +79,9 @@ pub struct ClosedWindow {
 struct Bandwidth {
     bytes_per_second: f64,
     confirmed: Instant,
+    /// The estimate may come from a stall. Otherwise quick steps prove nothing, because a volume with
+    /// a burst allowance completes them quickly right up to its limit.
+    is_doubtful: bool,
 }
 
 /// What is known about the speed of one volume.
@@ -145,6 +155,13 @@ impl SpeedEstimate {
         }
     }
 
+    /// Records that the estimate has held a step back.
+    pub fn record_pacing(&mut self) {
+        if let Some(window) = &mut self.window {
+            window.was_paced = true;
+        }
+    }
+
     /// Records a transfer. Returns the window that it has ended, if any.
     pub fn record(&mut self, transfer: Transfer) -> Option<ClosedWindow> {
         let took = transfer.ended.saturating_duration_since(transfer.began);
@@ -185,11 +202,21 @@ impl SpeedEstimate {
         if self.bandwidth(now).is_none() {
             self.bandwidth = None;
         }
+        let has_stalled = length >= STALLED_WINDOW;
+        let has_headroom = window.was_paced && window.queued.mul_f64(RECOVERY_FACTOR) < length;
         match &mut self.bandwidth {
             Some(known) if is_sample => {
+                // The doubt ends when a steady load has found the limit.
+                known.is_doubtful = match has_stalled {
+                    true => known.is_doubtful || rate * RECOVERY_FACTOR < known.bytes_per_second,
+                    false => known.is_doubtful && rate > known.bytes_per_second,
+                };
                 let blended = known.bytes_per_second * (1.0 - SAMPLE_WEIGHT) + rate * SAMPLE_WEIGHT;
                 known.bytes_per_second = blended.max(BANDWIDTH_MIN);
                 known.confirmed = now;
+            }
+            Some(known) if known.is_doubtful && has_headroom => {
+                known.bytes_per_second = known.bytes_per_second.max(rate * RECOVERY_FACTOR);
             }
             // Any rate that the volume has sustained is a lower bound.
             Some(known) => known.bytes_per_second = known.bytes_per_second.max(self.average),
@@ -197,6 +224,7 @@ impl SpeedEstimate {
                 self.bandwidth = Some(Bandwidth {
                     bytes_per_second: rate.max(BANDWIDTH_MIN),
                     confirmed: now,
+                    is_doubtful: has_stalled,
                 });
             }
             None => {}
@@ -217,6 +245,7 @@ impl Window {
             operations: 0,
             queued: Duration::ZERO,
             queued_until: began,
+            was_paced: false,
         }
     }
 }
@@ -255,6 +284,23 @@ mod tests {
             }
         }
 
+        /// Runs steps at 80 % of the estimate, on a volume that completes them within its latency while
+        /// they stay below `limit` bytes per second.
+        fn run_paced(&mut self, length: Duration, limit: f64) {
+            let until = self.now + length;
+            while self.now < until {
+                let bytes = self.speed.step_bytes();
+                let time_at = |rate: f64| Duration::from_secs_f64(bytes as f64 / rate);
+                let rate = 0.8 * self.speed.bandwidth(self.now).unwrap();
+                if rate > limit {
+                    self.run(1, bytes, time_at(limit), Duration::ZERO);
+                } else {
+                    self.speed.record_pacing();
+                    self.run(1, bytes, 4 * MS, time_at(rate).saturating_sub(4 * MS));
+                }
+            }
+        }
+
         fn megabytes_per_second(&self) -> Option<u64> {
             let bandwidth = self.speed.bandwidth(self.now)?;
             Some((bandwidth / 1e6).round() as u64)
@@ -270,6 +316,27 @@ mod tests {
         // The volume has used up its burst credits.
         volume.run(60, 1_000_000, 100 * MS, Duration::ZERO);
         assert_eq!(volume.megabytes_per_second(), Some(10));
+    }
+
+    #[test]
+    fn the_estimate_recovers_from_stalls_within_seconds() {
+        for earlier_transfers in [0, 40] {
+            let mut volume = Timeline::new();
+            volume.run(earlier_transfers, 1_000_000, 20 * MS, Duration::ZERO);
+            volume.run(12, 500_000, 400 * MS, Duration::ZERO);
+            assert!(volume.megabytes_per_second() < Some(10));
+            volume.run_paced(4_000 * MS, 50e6);
+            let estimate = volume.megabytes_per_second().unwrap();
+            assert!((50..=65).contains(&estimate), "{estimate}");
+        }
+    }
+
+    #[test]
+    fn quick_steps_do_not_raise_the_estimate_of_a_volume_that_has_not_stalled() {
+        let mut volume = Timeline::new();
+        volume.run(20, 1_000_000, 40 * MS, Duration::ZERO);
+        volume.run_paced(2_000 * MS, 25e6);
+        assert_eq!(volume.megabytes_per_second(), Some(25));
     }
 
     #[test]
