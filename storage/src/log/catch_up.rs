@@ -270,6 +270,7 @@ impl PartitionLog {
         let active = self.segments.read().last().cloned();
         let due = active.and_then(|s| s.due_write_back(self.volume, bytes.len() as u64));
         if let Some((file, dirty)) = due {
+            self.volume.record_copy();
             write_back_in_background(self.volume, &file, dirty);
         }
         Ok(())

@@ -212,6 +212,11 @@ impl Volume {
         (state.overload).record(window.length, is_at_limit, transfer.ended);
     }
 
+    /// Records that the copy of a replica writes to this volume, which raises the pacer's budget.
+    pub fn record_copy(&self) {
+        self.state.lock().pacer.last_copy = Some(Instant::now());
+    }
+
     /// Records the duration of a journal write.
     pub fn record_latency(&self, took: Duration) {
         self.state.lock().speed.record_latency(took);

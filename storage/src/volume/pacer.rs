@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 
 /// The share of the bandwidth that paced work fills up to.
 const BUDGET_SHARE: f64 = 0.8;
+/// The same while the volume receives the copy of a replica. The copy gains on its leader only with
+/// what the live load leaves, so unused bandwidth prolongs it out of proportion.
+const COPY_BUDGET_SHARE: f64 = 0.95;
 /// The share of the bandwidth that any work gets, however busy the volume is.
 const GUARANTEED_SHARE: f64 = 0.15;
 /// Write-back also gets this multiple of the journal's rate, with which it must keep up.
@@ -44,6 +47,8 @@ pub struct Pacer {
     last_active: [Option<Instant>; Priority::COUNT],
     /// The bytes per second that the journal writes to this volume.
     pub journal_load: f64,
+    /// When the copy of a replica last wrote to this volume.
+    pub last_copy: Option<Instant>,
 }
 
 impl Pacer {
@@ -69,7 +74,11 @@ impl Pacer {
         let at_share = |share: f64| Duration::from_secs_f64(bytes as f64 / (bandwidth * share));
         let earliest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
         let from = self.paid_until.unwrap_or(earliest);
-        self.paid_until = Some(from.clamp(earliest, now + DEBT_MAX) + at_share(BUDGET_SHARE));
+        let budget = match self.last_copy {
+            Some(at) if now.saturating_duration_since(at) < ACTIVE_FOR => COPY_BUDGET_SHARE,
+            _ => BUDGET_SHARE,
+        };
+        self.paid_until = Some(from.clamp(earliest, now + DEBT_MAX) + at_share(budget));
         let needed = match priority {
             Priority::WriteBack => WRITE_BACK_FACTOR * self.journal_load / bandwidth,
             _ => 0.0,
@@ -108,6 +117,19 @@ mod tests {
     fn background_work_takes_what_commits_leave() {
         assert_eq!(percent_beside(Priority::Background, 1), 79);
         assert_eq!(percent_beside(Priority::Background, 30), 50);
+    }
+
+    #[test]
+    fn the_budget_is_larger_only_while_a_replica_is_copied() {
+        let start = Instant::now();
+        for (later, bytes_per_second) in [(Duration::ZERO, 23_750_000), (ACTIVE_FOR, 20_000_000)] {
+            let (mut pacer, now) = (Pacer::default(), start + later);
+            pacer.last_copy = Some(start);
+            pacer.charge(Priority::Commit, 0, Some(BANDWIDTH), now);
+            pacer.charge(Priority::Background, bytes_per_second, Some(BANDWIDTH), now);
+            let delay = pacer.delay(Priority::Background, now);
+            assert!((990..=1_000).contains(&delay.as_millis()), "{delay:?}");
+        }
     }
 
     #[test]
