@@ -1,6 +1,7 @@
 //! Broker status and the metrics of the last hour, as the console receives them.
 
 use std::collections::BTreeMap;
+pub use tidelog_proto_inspection::{CopyReport, Outlook};
 use tidelog_proto_kafka::TopicPartition;
 
 /// A broker-wide statistic. The numbers are sent to other brokers and must not change.
@@ -112,6 +113,8 @@ pub struct BrokerReport {
     pub blocked_dead_letters: Vec<BlockedDeadLetters>,
     /// `None` if the broker's version has no budget.
     pub client_memory: Option<ClientMemory>,
+    /// `None` if the broker's version does not report its copies.
+    pub copies: Option<CopyReport>,
 }
 
 /// The use of a broker's `client.memory.max.bytes`. Brokers send it to each other.

@@ -3,6 +3,7 @@
 
 mod authentication;
 mod budget;
+mod copies;
 mod front_end;
 mod links;
 pub mod page;

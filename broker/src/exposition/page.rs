@@ -1,8 +1,8 @@
 //! Renders the response of `/metrics`.
 
 use super::{
-    authentication, budget, front_end, links, peers, process, quotas, records, registry, remote,
-    renamed, rest, scalars, shares, status, tls,
+    authentication, budget, copies, front_end, links, peers, process, quotas, records, registry,
+    remote, renamed, rest, scalars, shares, status, tls,
 };
 use std::fmt::Write as _;
 use tidelog_broker_services::broker::Broker;
@@ -24,6 +24,7 @@ pub fn render(broker: &Broker) -> String {
     scalars::render(&mut text, broker, &node);
     journal_latency(&mut text, &node.journal);
     peers::render(&mut text, &broker.cluster);
+    copies::render(&mut text, &broker.cluster);
     status::render(&mut text, &broker.cluster);
     tls::render(&mut text, &broker.tls);
     quotas::render(&mut text, &broker.quotas);

@@ -39,6 +39,7 @@ fn families() -> BTreeMap<String, (String, String)> {
         .chain(links::TOPIC_METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(tls::METRICS.iter().map(|m| (m.0, m.1, m.3)))
         .chain(budget::METRICS)
+        .chain(copies::METRICS)
         .chain(status::METRICS)
         .chain(peers::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(quotas::METRICS.iter().map(|m| (m.0, "counter", m.1)))

@@ -59,6 +59,16 @@ pub fn size(bytes: i64) -> String {
     }
 }
 
+/// Formats a duration with its two most significant units.
+pub fn duration(seconds: f64) -> String {
+    let seconds = seconds.ceil() as u64;
+    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, seconds) => format!("{seconds} s"),
+        (0, minutes, seconds) => format!("{minutes} min {seconds} s"),
+        (hours, minutes, _) => format!("{hours} h {minutes} min"),
+    }
+}
+
 /// `unit` is the suffix of setting names with the same unit, such as `.ms`.
 fn number(unit: &str, text: &str) -> Result<u64, String> {
     let with_unit = plain_number(unit, text).ok().flatten();

@@ -1,12 +1,16 @@
-//! Lists the connections and MQTT sessions of a Tidelog cluster, and reads a broker's diagnostics.
+//! Lists the connections, MQTT sessions and copies of a Tidelog cluster, and reads a broker's
+//! diagnostics.
 
 use crate::boxed;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use prost::Message as _;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_client::{Admin, ClientConfig, Destination, Error, ErrorCode, Result};
-pub use tidelog_proto_inspection::{ClientConnection, InspectResponse, MqttSession, Subject};
+pub use tidelog_proto_inspection::{
+    ClientConnection, CopyReport, InspectResponse, MqttSession, Outlook, Subject,
+};
 use tidelog_proto_inspection::{InspectRequest, TAG};
 use tidelog_values::cold::ColdSort as _;
 use tokio::time::{sleep, timeout};
@@ -135,6 +139,17 @@ pub async fn mqtt_sessions(admin: &Admin) -> Result<MqttSessions> {
     }
     all.found.cold_sort_by(|a, b| a.client_id.cmp(&b.client_id));
     Ok(all)
+}
+
+/// The progress of the replicas that are being copied to each broker. Brokers that are down, slow or
+/// too old are missing.
+///
+/// # Errors
+/// Fails without Describe on the cluster, and if the broker that is asked is too old.
+#[boxed]
+pub async fn copies(admin: &Admin) -> Result<BTreeMap<i32, CopyReport>> {
+    let response = send(admin, Destination::Any, request(Subject::Copies, 0, "")).await?;
+    Ok(accepted(response)?.copies)
 }
 
 /// Reads one part of a debug bundle from the broker at `address`, without involving any other broker.

@@ -4,12 +4,16 @@
 //! resources, and the [`InspectResponse`] in the same field of the response. A broker without the
 //! extension responds without the field.
 
+mod copies;
+
+pub use copies::{CopyReport, Outlook};
+
 use std::collections::BTreeMap;
 
 /// Far above the tags that Kafka assigns.
 pub const TAG: i32 = 10_020;
 
-/// What a request asks for. Only the MQTT sessions involve other brokers.
+/// What a request asks for. Only the MQTT sessions and the copies involve other brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Subject {
@@ -18,12 +22,14 @@ pub enum Subject {
     AdapterConnections = 1,
     /// The sessions of one shard, whichever broker leads it.
     MqttSessions = 2,
-    /// This subject and the following ones are the parts of a debug bundle, as text.
+    /// This subject and the next four are the parts of a debug bundle, as text.
     Settings = 3,
     Status = 4,
     Topics = 5,
     Metrics = 6,
     Log = 7,
+    /// The progress of the replicas that are being copied to each broker.
+    Copies = 8,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -61,6 +67,9 @@ pub struct InspectResponse {
     pub sessions: Vec<MqttSession>,
     #[prost(string, tag = "9")]
     pub text: String,
+    /// By broker. Those that are down, slow or too old are missing.
+    #[prost(btree_map = "int32, message", tag = "10")]
+    pub copies: BTreeMap<i32, CopyReport>,
 }
 
 /// The connection of a client of any protocol. A text that the client has not sent is empty.

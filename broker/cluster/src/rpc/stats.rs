@@ -5,7 +5,7 @@ use super::TopicIndex;
 /// Sent to any broker. A build that does not support it replies without a [`StatsResponse`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StatsRequest {
-    #[prost(oneof = "StatsQuery", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "StatsQuery", tags = "1, 2, 3, 4, 5, 6")]
     pub query: Option<StatsQuery>,
 }
 
@@ -26,6 +26,9 @@ pub enum StatsQuery {
     /// The broker's findings about its own settings and machine.
     #[prost(message, tag = "5")]
     Check(()),
+    /// Only the progress of the copies to the broker.
+    #[prost(message, tag = "6")]
+    Copies(()),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -78,6 +81,9 @@ pub struct StatsResponse {
     /// Absent if the build has no budget.
     #[prost(message, optional, tag = "17")]
     pub client_memory: Option<tidelog_broker_api::stats::ClientMemory>,
+    /// Absent if the build does not support [`StatsQuery::Copies`].
+    #[prost(message, optional, tag = "18")]
+    pub copies: Option<tidelog_broker_api::stats::CopyReport>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -44,6 +44,7 @@ impl From<StatsResponse> for BrokerReport {
             most_lagging: latest.collect(),
             blocked_dead_letters: stuck.collect(),
             client_memory: report.client_memory,
+            copies: report.copies,
         }
     }
 }

@@ -5,7 +5,7 @@ use super::report::{self, MAX_LISTED};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidelog_broker_api::stats::{Broker, BrokerReport, Cluster, Series};
+use tidelog_broker_api::stats::{Broker, BrokerReport, Cluster, CopyReport, Series};
 use tidelog_broker_cluster::rpc::{self, PeerCall, StatsQuery, StatsRequest, StatsResponse};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::Address;
@@ -59,6 +59,16 @@ pub async fn query_all(
     let request =
         alive.map(|id| async move { Some((id, query(collector, id, request.clone()).await?)) });
     join_all(request).await.into_iter().flatten().collect()
+}
+
+/// The progress of the copies to each broker that reports it.
+pub async fn copies(collector: &Collector) -> BTreeMap<i32, CopyReport> {
+    let reports = query_all(collector, &StatsQuery::Copies(()))
+        .await
+        .into_iter();
+    reports
+        .filter_map(|(id, report)| Some((id.0, report.copies?)))
+        .collect()
 }
 
 /// The series of one topic or group, each summed over the brokers that recorded it.

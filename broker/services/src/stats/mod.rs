@@ -10,6 +10,7 @@
 mod assignments;
 pub mod checks;
 pub mod cluster;
+pub mod copies;
 mod histogram;
 mod lag;
 pub mod report;

@@ -1,6 +1,6 @@
 //! Builds a broker's statistics report.
 
-use super::{Collector, self_check};
+use super::{Collector, copies, self_check};
 use std::collections::BTreeMap;
 use tidelog_broker_api::stats::{ClientMemory, MemoryUse};
 use tidelog_broker_cluster::cluster::Cluster;
@@ -40,6 +40,10 @@ pub fn handle(collector: &Collector, request: StatsRequest) -> StatsResponse {
             check: Some(self_check::run(collector)),
             ..StatsResponse::default()
         },
+        Some(StatsQuery::Copies(())) => StatsResponse {
+            copies: Some(copies::report(&collector.cluster)),
+            ..StatsResponse::default()
+        },
         None => StatsResponse::default(),
     }
 }
@@ -73,6 +77,7 @@ fn broker_report(collector: &Collector) -> StatsResponse {
         stuck: stuck(collector),
         replicas: Vec::new(),
         check: None,
+        copies: Some(copies::report(cluster)),
         client_memory: Some(client_memory(blocking(|| collector.budget.usage()))),
     }
 }

@@ -1,12 +1,14 @@
 //! Diagnoses why a cluster is unavailable, as far as the Kafka protocol reveals it.
 
 use futures_util::{StreamExt as _, stream};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{
     Admin, ClusterFinding, ClusterInfo, ConfigEntry, ConfigResource, Error, MetadataQuorum,
     PartitionInfo, Reassignment, TopicInfo, TopicPartition,
 };
+use tidelog_ops::inspection::CopyReport;
 use tokio::time::timeout;
 
 /// Timeout for one request.
@@ -36,6 +38,8 @@ pub struct Diagnosis {
     pub unwritable: Unwritable,
     /// Rebuilds in progress, replicas that were lost for good, and brokers that cannot write.
     pub recovery: Vec<ClusterFinding>,
+    /// The copies to each broker that has reported them.
+    pub copies: BTreeMap<i32, CopyReport>,
 }
 
 /// The partitions that have a leader but do not accept writes, each as `TOPIC-PARTITION`.

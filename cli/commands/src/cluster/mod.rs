@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod balance;
 pub(crate) mod check;
+mod copies;
 pub mod diagnosis;
 mod feature;
 pub mod force_recover;

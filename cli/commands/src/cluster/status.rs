@@ -1,8 +1,8 @@
 //! `tidelog cluster status`: shows brokers and partitions, and whether all partitions are
 //! available.
 
-use super::check;
 use super::diagnosis::{self, Diagnosis};
+use super::{check, copies};
 use crate::output::{Table, Target};
 use crate::topic::ongoing_reassignments;
 use crate::units;
@@ -16,6 +16,7 @@ use std::time::Duration;
 use tidelog_client::{
     Admin, ClientConfig, ClusterInfo, Error, PartitionInfo, Reassignment, RetryPolicy, TopicInfo,
 };
+use tidelog_ops::inspection;
 use tidelog_values::cold::ColdSort as _;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -149,7 +150,10 @@ impl ClusterSnapshot {
             .await;
             reported.ok().and_then(Result::ok).unwrap_or_default()
         };
-        let unwritable = diagnosis::unwritable(admin, &cluster, &topics, &moving, &recovery).await;
+        let (unwritable, copies) = tokio::join!(
+            diagnosis::unwritable(admin, &cluster, &topics, &moving, &recovery),
+            inspection::copies(no_retry),
+        );
         Ok(ClusterSnapshot {
             cluster,
             topics,
@@ -161,6 +165,7 @@ impl ClusterSnapshot {
                 down,
                 unwritable,
                 recovery,
+                copies: copies.unwrap_or_default(),
             },
         })
     }
@@ -329,7 +334,8 @@ impl<'a> Status<'a> {
                 broker.out_of_sync.to_string(),
             ]);
         }
-        Ok(table.print(out)?)
+        table.print(out)?;
+        Ok(copies::print_text(&self.diagnosis.copies, out)?)
     }
 
     fn print_json(&self, out: &mut impl Write) -> Result<()> {
@@ -358,6 +364,7 @@ impl<'a> Status<'a> {
                 "leaders": broker.leaders,
                 "replicas": broker.replicas,
                 "replicas_behind": broker.out_of_sync,
+                "copying": self.diagnosis.copies.get(&broker.id).map(copies::to_json),
             })
         });
         let status = json!({

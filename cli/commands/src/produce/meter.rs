@@ -2,6 +2,7 @@
 
 use super::resume::count;
 use crate::progress::ProgressLine;
+use crate::units::duration;
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -93,16 +94,6 @@ fn progress(records: u64, read_bytes: u64, size_bytes: Option<u64>, took: Durati
         text.push_str(&format!(", {left} left"));
     }
     text
-}
-
-/// Formats a duration with its two most significant units.
-fn duration(seconds: f64) -> String {
-    let seconds = seconds.ceil() as u64;
-    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
-        (0, 0, seconds) => format!("{seconds} s"),
-        (0, minutes, seconds) => format!("{minutes} min {seconds} s"),
-        (hours, minutes, _) => format!("{hours} h {minutes} min"),
-    }
 }
 
 fn summary(records: u64, bytes: u64, took: Duration) -> String {

@@ -12,6 +12,7 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::Address;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::inspection::{connections, diagnostics, mqtt_sessions, recent_log};
+use tidelog_broker_services::stats;
 use tidelog_proto_inspection::{InspectRequest, InspectResponse, Subject, TAG};
 
 /// The longest cursor is the longest client id of MQTT.
@@ -65,6 +66,13 @@ async fn respond(context: &RequestContext, field: &[u8]) -> Result<InspectRespon
         Subject::Topics => bundle_part(context, diagnostics::topics),
         Subject::Metrics => bundle_part(context, broker.render_metrics),
         Subject::Log => bundle_part(context, |_| recent_log::text()),
+        Subject::Copies => {
+            context.authorize_cluster(Operation::Describe)?;
+            Ok(InspectResponse {
+                copies: stats::cluster::copies(&broker.stats).await,
+                ..InspectResponse::default()
+            })
+        }
     }
 }
 

@@ -36,6 +36,7 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
     if !is_total_outage(cluster) {
         found.extend(under_replicated(cluster));
     }
+    found.extend(blocked_copies(cluster));
     found.extend(stuck(cluster));
     found.cold_sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     found
@@ -171,6 +172,21 @@ fn under_replicated(cluster: &Cluster) -> Option<Problem> {
     })
 }
 
+fn blocked_copies(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    cluster.brokers.iter().filter_map(|broker| {
+        let obstacle = broker.report.as_ref()?.copies?.outlook().obstacle()?;
+        Some(Problem {
+            severity: Severity::Warning,
+            text: format!(
+                "Broker {} cannot finish copying its replicas: {obstacle}",
+                broker.id
+            ),
+            remedy: "",
+            link: Some(("/ui/brokers#copying".to_owned(), "Show progress".to_owned())),
+        })
+    })
+}
+
 /// One warning for each queue and cause, however many partitions it affects.
 fn stuck(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     let report = cluster.brokers.iter().filter_map(|b| b.report.as_ref());
@@ -204,7 +220,7 @@ pub fn broker_names(brokers: &[i32]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stats::{BlockedDeadLetters, Broker, BrokerReport};
+    use crate::stats::{BlockedDeadLetters, Broker, BrokerReport, CopyReport, Outlook};
 
     fn cluster(report: Vec<Option<BrokerReport>>) -> Cluster {
         let brokers = report.into_iter().zip(1..).map(|(report, id)| Broker {
@@ -225,6 +241,24 @@ mod tests {
         found
             .map(|problem| (problem.severity, problem.text))
             .collect()
+    }
+
+    #[test]
+    fn only_a_copy_that_does_not_finish_is_a_warning() {
+        let report = |outlook: Outlook| {
+            let copies = CopyReport {
+                replicas: 1,
+                outlook: outlook.into(),
+                ..CopyReport::default()
+            };
+            Some(BrokerReport {
+                copies: Some(copies),
+                ..BrokerReport::default()
+            })
+        };
+        let cluster = cluster(vec![report(Outlook::Finishes), report(Outlook::Stalled)]);
+        let text = "Broker 2 cannot finish copying its replicas: no source sends data";
+        assert_eq!(texts(&cluster), [(Severity::Warning, text.to_owned())]);
     }
 
     #[test]
