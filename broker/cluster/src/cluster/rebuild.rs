@@ -12,8 +12,12 @@ impl Cluster {
         let image = self.metadata.load();
         let lost = image.replacements.lost_count(self.id);
         let replicas = image.topics.load_of(self.id).replicas.saturating_sub(lost) as u64;
+        let waiting = match self.node.copy_progress().waiting_for_space {
+            0 => String::new(),
+            count => format!("; replicas that wait for disk space: {count}"),
+        };
         Some(format!(
-            "{} of {replicas} replicas are complete, and {} MiB are copied",
+            "{} of {replicas} replicas are complete, and {} MiB are copied{waiting}",
             progress.rebuilt_replicas.min(replicas),
             progress.bytes >> 20
         ))

@@ -1,6 +1,6 @@
 //! Metadata changes for request handlers: validate, propose, wait.
 
-use super::placement::{check_leader_racks, conditions};
+use super::placement::{check_leader_racks, conditions, records_of};
 use super::replication_factor::default_replication_factor;
 use crate::cluster::Cluster;
 use async_recursion::async_recursion as boxed;
@@ -14,8 +14,8 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::config::topic::{check_compaction_lags, check_topic_settings};
 use tidelog_broker_metadata::metadata::command::{
     AllocateProducerIds, AlterConfigs, AlterGroupConfigs, AlterReassignments, Command,
-    ConfigChange, CreatePartitions, DeleteTopic, Envelope, ReassignmentChange, Rejection, Replicas,
-    Reply, TopicRecord, ids_of,
+    ConfigChange, CreatePartitions, DeleteTopic, Envelope, ReassignmentChange, Rejection, Reply,
+    TopicRecord,
 };
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use tidelog_broker_metadata::metadata::placement::{PlannedReplicas, place};
@@ -216,18 +216,11 @@ pub fn plan_topic(
     Ok(TopicRecord {
         name: new.name.clone(),
         id: Uuid::new_v4().as_bytes().to_vec(),
-        partitions: sets.iter().map(|s| replicas(s)).collect(),
+        partitions: records_of(cluster, &sets, new.assignments.is_some()),
         configs: new.configs.clone(),
         first_sequences: false,
         remote: None,
     })
-}
-
-pub(super) fn replicas(set: &[BrokerId]) -> Replicas {
-    Replicas {
-        brokers: ids_of(set),
-        ..Replicas::default()
-    }
 }
 
 fn check_count(cluster: &Cluster, count: i32) -> Result<(), ApiError> {
@@ -447,7 +440,7 @@ pub async fn create_partitions(
         let command = Command::CreatePartitions(CreatePartitions {
             topic_id: topic.id.as_bytes().to_vec(),
             from_count: current as u32,
-            partitions: sets.iter().map(|s| replicas(s)).collect(),
+            partitions: records_of(cluster, &sets, assignments.is_some()),
         });
         if let Some(reason) = links::objection(&cluster.metadata.load(), &command) {
             return Err(ApiError::new(ResponseError::PolicyViolation, reason));

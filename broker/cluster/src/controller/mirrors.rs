@@ -1,6 +1,7 @@
 //! Plans the commands that create a mirror topic, and that give it the shape of its source.
 
-use super::changes::{NewTopic, plan_partitions, plan_topic, replicas};
+use super::changes::{NewTopic, plan_partitions, plan_topic};
+use super::placement::records_of;
 use crate::cluster::Cluster;
 use kafka_protocol::error::ResponseError;
 use tidelog_broker_api::link::{Settings, TopicShape};
@@ -99,7 +100,7 @@ pub fn plan_reshape(
         command.partitions = Some(CreatePartitions {
             topic_id: topic.id.as_bytes().to_vec(),
             from_count: topic.partitions.len() as u32,
-            partitions: sets.iter().map(|set| replicas(set)).collect(),
+            partitions: records_of(cluster, &sets, false),
         });
     }
     let (current, merged) = merge_settings(cluster, &name, shape.settings);

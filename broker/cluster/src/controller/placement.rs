@@ -3,10 +3,13 @@
 use crate::cluster::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use tidelog_broker_metadata::config::{CORDONED, LEADER_RACKS};
+use tidelog_broker_metadata::config::{BALANCE_PAUSE, CORDONED, LEADER_RACKS};
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::placement::{Conditions, DiskLimit, LeaderRacks};
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_PLACEMENT_SETTINGS};
+use tidelog_broker_metadata::metadata::command::{Replicas, ids_of};
+use tidelog_broker_metadata::metadata::placement::{Conditions, DiskLimit, LeaderRacks, home_of};
+use tidelog_broker_metadata::metadata::version::{
+    self, FIRST_WITH_HOMES, FIRST_WITH_PLACEMENT_SETTINGS, METADATA_VERSION,
+};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::BrokerId;
 
@@ -26,6 +29,24 @@ pub fn conditions<'a>(
         leader_racks: LeaderRacks::of(configs),
         is_internal: is_internal(topic),
     }
+}
+
+/// The records of new partitions. Unless the request has named their brokers, they move to the racks
+/// that are down now when those return.
+pub(super) fn records_of(
+    cluster: &Cluster,
+    sets: &[Vec<BrokerId>],
+    is_manual: bool,
+) -> Vec<Replicas> {
+    let (image, configs) = (cluster.metadata.load(), BTreeMap::new());
+    let conditions = conditions(cluster, "", &configs);
+    let turns = sets.iter().zip(image.next_group as usize..);
+    let records = turns.map(|(set, turn)| Replicas {
+        brokers: ids_of(set),
+        home: home_of(&image, &conditions, set, turn).filter(|_| !is_manual),
+        ..Replicas::default()
+    });
+    records.collect()
 }
 
 /// The brokers above the limit, from the total and free bytes of each. There are none unless some
@@ -79,6 +100,25 @@ pub fn check_cordon(cluster: &Cluster, broker: BrokerId, dirs: &str) -> Result<(
             cluster.data_dir().display()
         )),
     }
+}
+
+/// Checks that `balance.pause`, if set for `broker` or for all, would apply to every controller.
+///
+/// # Errors
+/// Returns the reason for the rejection.
+pub fn check_pause(image: &MetadataImage, broker: Option<BrokerId>) -> Result<(), String> {
+    if broker.is_some() {
+        return Err(format!("{BALANCE_PAUSE} can only be set for all brokers"));
+    }
+    for (id, supported) in &image.broker_features {
+        let levels = supported.get(METADATA_VERSION);
+        if levels.is_some_and(|(_, newest)| i64::from(*newest) < i64::from(FIRST_WITH_HOMES)) {
+            return Err(format!(
+                "broker {id} runs a build that would ignore {BALANCE_PAUSE}; upgrade it first"
+            ));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 pub(super) const ORDER: &str = "set-aside.json";
 const PREFIX: &str = "older-copy-";
+const CORRUPT_JOURNAL_PREFIX: &str = "journal.damaged-";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Order {
@@ -51,11 +52,14 @@ impl DataDir {
         write_json(&self.path, ORDER, &order).map(|()| kept)
     }
 
-    /// The names of the older copies that have been set aside and not deleted.
-    pub fn older_copies(&self) -> Vec<String> {
+    /// The names of the older copies and corrupt journals that have been set aside and not deleted.
+    pub fn set_aside_names(&self) -> Vec<String> {
         let entries = std::fs::read_dir(&self.path).into_iter().flatten();
         let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let mut names = Vec::from_iter(names.filter(|name| name.starts_with(PREFIX)));
+        let mut names =
+            Vec::from_iter(names.filter(|name| {
+                name.starts_with(PREFIX) || name.starts_with(CORRUPT_JOURNAL_PREFIX)
+            }));
         names.sort_unstable();
         names
     }
@@ -137,7 +141,7 @@ mod tests {
 
             let new = open(path);
             assert!(new.incarnation != incarnation && new.cluster_id().is_empty());
-            assert_eq!(new.older_copies(), ["older-copy-1"]);
+            assert_eq!(new.set_aside_names(), ["older-copy-1"]);
             assert_eq!(
                 Roster::read(path, new.incarnation.as_u128())?.met_cluster,
                 "c"

@@ -25,11 +25,11 @@ pub fn diverged_reason(cluster: &Cluster, image: &MetadataImage, detail: Detail)
     ))
 }
 
-/// The processes that this broker rejects, and the older copies that take up its disk.
+/// The processes that this broker rejects, and the data that it has set aside.
 pub fn notes(cluster: &Cluster) -> Vec<String> {
     let conflicts = cluster.node.conflicts().into_iter();
     let conflicts = conflicts.map(|conflict| format!("{}; {GUIDE}", printable(&conflict.reason)));
-    let kept = cluster.data_dir.older_copies().into_iter().map(|name| {
+    let kept = cluster.data_dir.set_aside_names().into_iter().map(|name| {
         let name = printable(&name);
         format!(
             "data.dir holds {name}, which was set aside; delete it when you do not need its records"

@@ -352,6 +352,9 @@ pub struct GroupSize {
     /// The recent writes to the replica. Absent until it has been observed for a while.
     #[prost(uint64, optional, tag = "3")]
     pub bytes_per_second: Option<u64>,
+    /// Whether the copy of this replica has stopped because it does not fit.
+    #[prost(bool, tag = "4")]
+    pub waits_for_space: bool,
 }
 
 /// A broker's data disk, at the moment at which the sizes of its replicas were taken.
@@ -367,4 +370,7 @@ pub struct DiskRecord {
     /// Equal for brokers that share a file system. Empty if it is unknown.
     #[prost(string, tag = "4")]
     pub file_system: String,
+    /// The directories in `data.dir` with data that was set aside.
+    #[prost(string, repeated, tag = "5")]
+    pub set_aside: Vec<String>,
 }

@@ -62,6 +62,8 @@ pub const MAINTENANCE: &str = broker_name("broker.maintenance");
 pub const DECOMMISSION: &str = broker_name("broker.decommission");
 /// The per-broker setting that keeps new replicas off a broker.
 pub const CORDONED: &str = broker_name("cordoned.log.dirs");
+/// The setting that pauses all automatic moves.
+pub const BALANCE_PAUSE: &str = broker_name("balance.pause");
 /// The topic setting that pins leaders to racks.
 pub const LEADER_RACKS: &str = "leader.racks";
 

@@ -10,6 +10,7 @@ use super::catalog::CatalogRecord;
 use super::catalog::commands::{CatalogChange, CatalogReply};
 use super::downtimes::{self, RecordDowntimes};
 use super::features::supported_levels;
+use super::home::{AutomaticMove, Home};
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::recoveries::commands::AdvanceRecovery;
 use super::recoveries::commands::BeginRecovery;
@@ -317,6 +318,9 @@ pub struct Replicas {
     /// Replicas that were added later. The others are the founders.
     #[prost(int32, repeated, tag = "4")]
     pub added: Vec<i32>,
+    /// Requires `metadata.version` 10.
+    #[prost(message, optional, tag = "5")]
+    pub home: Option<Home>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -327,6 +331,9 @@ pub struct ReassignmentRecord {
     pub original: Vec<i32>,
     #[prost(uint64, tag = "3")]
     pub id: u64,
+    /// Requires `metadata.version` 10.
+    #[prost(bool, tag = "4")]
+    pub is_automatic: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -419,6 +426,9 @@ pub struct ReassignmentChange {
     /// In preference order. Empty cancels the reassignment.
     #[prost(int32, repeated, tag = "3")]
     pub target: Vec<i32>,
+    /// Absent from an operator's change. Requires `metadata.version` 10.
+    #[prost(message, optional, tag = "4")]
+    pub automatic: Option<AutomaticMove>,
 }
 
 /// The partition leader reports that the voters are exactly the target of the reassignment with
@@ -663,6 +673,7 @@ impl Replicas {
         let replicas = brokers_of(&self.brokers);
         PartitionMeta {
             group: GroupId(self.group),
+            home: self.home.clone().map(Box::new),
             founders: replicas
                 .iter()
                 .copied()
@@ -672,6 +683,7 @@ impl Replicas {
             reassignment: self.reassignment.as_ref().map(|reassignment| Reassignment {
                 target: brokers_of(&reassignment.target),
                 original: brokers_of(&reassignment.original),
+                is_automatic: reassignment.is_automatic,
                 id: reassignment.id,
             }),
         }
@@ -681,12 +693,14 @@ impl Replicas {
         Replicas {
             brokers: ids_of(&partition.replicas),
             group: partition.group.0,
+            home: partition.home.as_deref().cloned(),
             reassignment: partition
                 .reassignment
                 .as_ref()
                 .map(|reassignment| ReassignmentRecord {
                     target: ids_of(&reassignment.target),
                     original: ids_of(&reassignment.original),
+                    is_automatic: reassignment.is_automatic,
                     id: reassignment.id,
                 }),
             added: partition

@@ -5,6 +5,7 @@ use super::catalog::Catalog;
 use super::deleted::Deleted;
 use super::downtimes::Downtimes;
 use super::features::SupportedLevels;
+use super::home::Home;
 use super::recoveries::Recoveries;
 use super::releases::Releases;
 use super::remote::RemoteUse;
@@ -61,6 +62,8 @@ pub struct PartitionMeta {
     /// The replicas that have been members since the Raft group's first entry. Only they may
     /// bootstrap the group.
     pub founders: Vec<BrokerId>,
+    /// Set from a drain or a relief until its replicas have returned, or an operator places them.
+    pub home: Option<Box<Home>>,
 }
 
 /// A partition reassignment in progress.
@@ -72,6 +75,8 @@ pub struct Reassignment {
     pub target: Vec<BrokerId>,
     /// The replicas before the reassignment. Cancelling restores them.
     pub original: Vec<BrokerId>,
+    /// Whether the balancer has started it. Always false before `metadata.version` 10.
+    pub is_automatic: bool,
 }
 
 impl PartitionMeta {
@@ -82,6 +87,7 @@ impl PartitionMeta {
             founders: replicas.clone(),
             replicas,
             reassignment: None,
+            home: None,
         }
     }
 
@@ -91,6 +97,19 @@ impl PartitionMeta {
             Some(reassignment) => &reassignment.target,
             None => &self.replicas,
         }
+    }
+
+    /// Whether a reassignment that the balancer has started is in progress.
+    pub fn is_moving_automatically(&self) -> bool {
+        self.reassignment
+            .as_ref()
+            .is_some_and(|running| running.is_automatic)
+    }
+
+    /// The brokers to which the balancer has yet to return a replica.
+    pub fn displaced(&self) -> Vec<BrokerId> {
+        let home = self.home.as_ref();
+        home.map_or_else(Vec::new, |home| home.displaced(self.target()))
     }
 
     /// Kafka's *adding replicas*.

@@ -4,6 +4,7 @@
 //! - [`command`] defines the replicated commands, and [`state_machine`] applies them.
 //! - [`image`] is the view that request handlers read, and [`topics`] its largest part.
 //! - [`placement`] assigns replicas to brokers, and [`reassign`] applies reassignment commands.
+//! - [`home`] records where displaced replicas belong.
 //! - [`replacements`] admits a new data directory under the id of a lost one.
 //! - [`releases`] ends the hold of a restored cluster.
 //! - [`downtimes`] counts how long brokers have been unreachable.
@@ -24,6 +25,7 @@ pub mod definitions;
 pub mod deleted;
 pub mod downtimes;
 pub mod features;
+pub mod home;
 pub mod image;
 pub mod links;
 pub mod placement;

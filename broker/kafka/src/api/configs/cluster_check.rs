@@ -48,7 +48,7 @@ async fn findings(context: &RequestContext, is_recovery_only: bool) -> Vec<Check
         topics: finding.topics.into_iter().map(text).collect(),
     };
     let findings = match is_recovery_only {
-        true => checks::recovery::check(&context.broker.cluster, &is_visible).await,
+        true => checks::status(&context.broker.stats, &is_visible).await,
         false => checks::run(&context.broker.stats, &is_visible).await,
     };
     findings.into_iter().map(encode).collect()

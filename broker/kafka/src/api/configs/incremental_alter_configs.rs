@@ -30,7 +30,7 @@ use tidelog_broker_metadata::config::topic::{
 use tidelog_broker_metadata::config::validate::{
     broker_setting, check, client_metrics_setting, group_setting, nearest, normalize, topic_setting,
 };
-use tidelog_broker_metadata::config::{CORDONED, DECOMMISSION, MAINTENANCE};
+use tidelog_broker_metadata::config::{BALANCE_PAUSE, CORDONED, DECOMMISSION, MAINTENANCE};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::links::settings_objection;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_TASK_SETTINGS};
@@ -190,6 +190,10 @@ pub async fn apply(
                         "{name} can only be set for a single broker, not as the cluster default"
                     ),
                 ));
+            }
+            if let Some(Some(_)) = changes.get(BALANCE_PAUSE) {
+                controller::placement::check_pause(&context.broker.cluster.metadata.load(), broker)
+                    .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))?;
             }
             if let (Some(broker), Some(Some(dirs))) = (broker, changes.get(CORDONED)) {
                 controller::placement::check_cordon(&context.broker.cluster, broker, dirs)

@@ -70,6 +70,7 @@ pub async fn handle(
                         topic_id: topic.id.as_bytes().to_vec(),
                         partition: partition.partition_index,
                         target: target.unwrap_or_default(),
+                        automatic: None,
                     });
                 }
             }

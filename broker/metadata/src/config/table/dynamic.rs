@@ -20,8 +20,8 @@ settings! {
     /// overrides manual placements; see [balancing](../guides/balancing.md)
     balance_continuous: bool = false, Kind::Bool, "balance.continuous";
 
-    /// a broker whose data disk is fuller gives replicas away, and no move takes a disk within five
-    /// points of this limit
+    /// a broker whose data disk is fuller gives replicas away, and only a repair takes a disk within
+    /// five points of this limit; above 80, it also lets repairs leave less space for growth
     balance_disk_max_percent: u32 = 80, Kind::Int(10, 100), "balance.disk.max.percent";
 
     /// relieves full disks, pins leaders, and spreads replicas and preferred leaders evenly after a
@@ -31,6 +31,10 @@ settings! {
     /// interval between the balancer's checks of disks, racks and load; all its waiting periods are
     /// multiples of it
     balance_interval_ms: u64 = 30000, Kind::Int(10, 86_400_000), "balance.interval.ms";
+
+    /// the balancer starts no move at all, not even off a dead or decommissioned broker; moves in
+    /// progress continue
+    balance_pause: bool = false, Kind::Bool, "balance.pause";
 
     /// replicas of a broker that is unreachable for this long are rebuilt on other brokers, and its
     /// seat in the metadata quorum is reassigned; time without a quorum does not count

@@ -1,6 +1,8 @@
 //! Replica placement for new partitions.
 
+use super::home::Home;
 use super::image::MetadataImage;
+use super::version::FIRST_WITH_HOMES;
 use crate::config::LEADER_RACKS;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -217,6 +219,38 @@ pub fn place(
             replicas
         })
         .collect())
+}
+
+/// The home of a new partition whose `replicas` share a rack only because other brokers are down or
+/// cannot write. Successive values of `turn` rotate over those brokers.
+pub fn home_of(
+    image: &MetadataImage,
+    conditions: &Conditions<'_>,
+    replicas: &[BrokerId],
+    turn: usize,
+) -> Option<Home> {
+    if image.metadata_version() < FIRST_WITH_HOMES {
+        return None;
+    }
+    let mut unfit = alternate_racks(image, |broker| {
+        let is_unfit =
+            !conditions.alive.contains(&broker) || conditions.unwritable.contains(&broker);
+        is_unfit && !image.is_cordoned(broker)
+    });
+    let shift = turn.checked_rem(unfit.len())?;
+    unfit.rotate_left(shift);
+    let mut home = replicas.to_vec();
+    for broker in unfit {
+        let in_rack = |id: BrokerId| image.count_in_rack_of(id, &home);
+        let crowded = (0..home.len()).max_by_key(|at| in_rack(home[*at]))?;
+        if !home.contains(&broker) && in_rack(broker) + 1 < in_rack(home[crowded]) {
+            home[crowded] = broker;
+        }
+    }
+    (home != replicas).then(|| Home {
+        replicas: home.iter().map(|broker| broker.0).collect(),
+        relieved: Vec::new(),
+    })
 }
 
 /// Adds candidates until there are `target` replicas, each time from the rack that has the fewest.

@@ -6,6 +6,7 @@ use super::command::{
     AlterReassignments, FinishReassignment, Outcome, ReassignmentChange, Rejection, ReplicaRemoved,
     Reply, brokers_of, rejected,
 };
+use super::home::Home;
 use super::image::{Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::state_machine::find;
 use std::sync::Arc;
@@ -43,9 +44,14 @@ fn alter_one(
     })?;
     let meta = &topic.partitions[index];
     let target = brokers_of(&change.target);
+    let automatic = change.automatic.as_ref();
+    if automatic.is_some_and(|planned| brokers_of(&planned.replaces) != meta.target()) {
+        let outdated = "The partition was reassigned after this move was planned.".to_owned();
+        return Err((Rejection::InvalidReplicaAssignment, outdated));
+    }
     // A command starts at most one reassignment per partition, so its id is unique.
     let id = image.next_change_id();
-    let moved = if target.is_empty() {
+    let mut moved = if target.is_empty() {
         let reassignment = meta.reassignment.as_ref().ok_or_else(|| {
             let none = "No reassignment is in progress.".to_owned();
             (Rejection::NoReassignmentInProgress, none)
@@ -56,6 +62,19 @@ fn alter_one(
         check(image, meta, &target, allow_factor_change)?;
         with_target(meta, target, id)
     };
+    moved.home = automatic.and_then(|planned| {
+        Home::after_move(
+            meta.home.clone(),
+            planned.kind(),
+            meta.target(),
+            moved.target(),
+        )
+    });
+    if let Some(started) = &mut moved.reassignment {
+        // An operator's reassignment stays one when the balancer redirects it.
+        started.is_automatic =
+            automatic.is_some() && (meta.reassignment.is_none() || meta.is_moving_automatically());
+    }
     for broker in &moved.replicas {
         // A dropped replica that is assigned again continues with its existing data.
         image.dropped.remove(&(*broker, moved.group));
@@ -148,6 +167,7 @@ fn with_target(meta: &PartitionMeta, target: Vec<BrokerId>, id: u64) -> Partitio
         id,
         target,
         original,
+        is_automatic: false,
     });
     moved
 }
@@ -197,6 +217,23 @@ pub fn removed(image: &mut MetadataImage, command: &ReplicaRemoved) -> Reply {
     Reply::default()
 }
 
+/// Removes a broker that has been unregistered from the homes of all partitions.
+pub(super) fn remove_from_homes(image: &mut MetadataImage, broker: BrokerId) {
+    let is_affected = |meta: &PartitionMeta| meta.displaced().contains(&broker);
+    let affected = image
+        .topics
+        .values()
+        .filter(|topic| topic.partitions.iter().any(is_affected));
+    let affected: Vec<Topic> = affected.map(|topic| Topic::clone(topic)).collect();
+    for mut topic in affected {
+        for meta in topic.partitions.iter_mut().filter(|meta| is_affected(meta)) {
+            let home = meta.home.take();
+            meta.home = home.and_then(|home| home.without(broker, meta.target()));
+        }
+        image.topics.insert(topic.name.clone(), Arc::new(topic));
+    }
+}
+
 fn partition(
     image: &MetadataImage,
     topic_id: &[u8],
@@ -211,6 +248,12 @@ fn replace(image: &mut MetadataImage, topic: &Topic, index: usize, mut partition
     let founders = std::mem::take(&mut partition.founders);
     let replicas = partition.replicas.iter().copied();
     partition.founders = replicas.filter(|b| founders.contains(b)).collect();
+    if partition.reassignment.is_none() {
+        partition.home = partition
+            .home
+            .take()
+            .filter(|home| home.is_pending(&partition.replicas));
+    }
     let mut changed = topic.clone();
     changed.partitions[index] = partition;
     image.topics.insert(changed.name.clone(), Arc::new(changed));

@@ -1,9 +1,11 @@
 use super::*;
-use crate::metadata::command::Replicas;
 use crate::metadata::command::{
     Command, Envelope, RegisterBroker, Snapshot, TopicRecord, UnregisterBroker,
 };
+use crate::metadata::command::{Replicas, ids_of};
+use crate::metadata::home::{AutomaticMove, MoveKind};
 use crate::metadata::state_machine::apply;
+use crate::metadata::version::{FIRST_WITH_HOMES, METADATA_VERSION};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -50,6 +52,7 @@ fn change(image: &mut MetadataImage, target: &[i32], allow_factor_change: bool) 
                 topic_id: TOPIC.as_bytes().to_vec(),
                 partition: 0,
                 target: target.to_vec(),
+                automatic: None,
             }],
             allow_factor_change,
         }),
@@ -285,6 +288,114 @@ proptest! {
             prop_assert!(image.dropped.keys().all(|(b, _)| !now.replicas.contains(b)));
             let copy = Snapshot::of(&image).image();
             prop_assert_eq!(&copy, &image);
+        }
+    }
+}
+
+fn cluster_at(version: u32) -> MetadataImage {
+    let mut image = cluster();
+    image
+        .features
+        .insert(METADATA_VERSION.to_owned(), version as i16);
+    image
+}
+
+/// The balancer's command for the current state of the partition.
+fn planned(image: &MetadataImage, kind: MoveKind, target: &[i32]) -> Command {
+    Command::AlterReassignments(AlterReassignments {
+        changes: vec![ReassignmentChange {
+            topic_id: TOPIC.as_bytes().to_vec(),
+            partition: 0,
+            target: target.to_vec(),
+            automatic: Some(AutomaticMove {
+                kind: kind as i32,
+                replaces: ids_of(meta(image).target()),
+            }),
+        }],
+        allow_factor_change: false,
+    })
+}
+
+fn start(image: &mut MetadataImage, kind: MoveKind, target: &[i32]) -> Rejection {
+    let command = planned(image, kind, target);
+    run(image, command).refusal()
+}
+
+#[test]
+fn an_older_version_records_no_home() {
+    let mut image = cluster_at(FIRST_WITH_HOMES - 1);
+    assert_eq!(
+        start(&mut image, MoveKind::Drain, &[4, 2, 3]),
+        Rejection::UnsupportedVersion
+    );
+}
+
+#[test]
+fn the_balancer_does_not_override_an_operator_who_was_faster() {
+    let mut image = cluster_at(FIRST_WITH_HOMES);
+    let outdated = planned(&image, MoveKind::Relief, &[4, 2, 3]);
+    change(&mut image, &[5, 2, 3], false);
+    run(&mut image, outdated);
+    assert_eq!(meta(&image).target(), ids(&[5, 2, 3]));
+    start(&mut image, MoveKind::Drain, &[4, 2, 3]);
+    assert!(!meta(&image).is_moving_automatically());
+    assert_eq!(meta(&image).displaced(), ids(&[5]));
+}
+
+#[test]
+fn the_home_follows_a_spread_and_loses_an_unregistered_broker() {
+    let mut image = cluster_at(FIRST_WITH_HOMES);
+    start(&mut image, MoveKind::Drain, &[4, 2, 3]);
+    assert!(meta(&image).is_moving_automatically());
+    finish_current(&mut image);
+    start(&mut image, MoveKind::Balance, &[4, 5, 3]);
+    finish_current(&mut image);
+    assert_eq!(meta(&image).displaced(), ids(&[1]));
+    let unregister = UnregisterBroker {
+        id: 1,
+        needs_decommission: false,
+    };
+    run(&mut image, Command::UnregisterBroker(unregister));
+    assert_eq!(meta(&image).home, None);
+}
+
+proptest! {
+    /// The model is the operator's last placement.
+    #[test]
+    fn the_displaced_replicas_are_those_that_the_last_placement_lacks(
+        steps in proptest::collection::vec((0..5_u8, 0..3_usize, 1..6_i32), 0..40)
+    ) {
+        let mut image = cluster_at(FIRST_WITH_HOMES);
+        let mut placed = vec![1, 2, 3];
+        for (step, position, broker) in steps {
+            let mut target = ids_of(meta(&image).target());
+            if !target.contains(&broker) {
+                target[position] = broker;
+            }
+            match step {
+                0 => {
+                    placed.clone_from(&target);
+                    change(&mut image, &target, false)
+                }
+                1 => start(&mut image, MoveKind::Drain, &target),
+                2 => start(&mut image, MoveKind::Relief, &target),
+                3 => start(&mut image, MoveKind::Undo, &placed),
+                _ => finish_current(&mut image),
+            };
+            let now = meta(&image);
+            let (mut expected, mut found) = (ids(&placed), now.displaced());
+            expected.retain(|broker| !now.target().contains(broker));
+            expected.sort_unstable();
+            found.sort_unstable();
+            prop_assert_eq!(&found, &expected);
+            if let Some(home) = &now.home {
+                prop_assert!(now.reassignment.is_some() || !found.is_empty());
+                prop_assert!(home.relieved.iter().all(|broker| placed.contains(broker)));
+            }
+            let stored = prost::Message::encode_to_vec(&Snapshot::of(&image));
+            let snapshot: Snapshot = prost::Message::decode(&stored[..]).expect("a snapshot");
+            let restored = snapshot.image();
+            prop_assert_eq!(meta(&restored), now);
         }
     }
 }

@@ -106,6 +106,7 @@ fn settle_former_replicas(
                 id: image.next_change_id(),
                 target: meta.target().to_vec(),
                 original: vec![broker],
+                is_automatic: false,
             });
             meta.replicas.push(broker);
             image.dropped.remove(&(broker, meta.group));
@@ -137,6 +138,7 @@ fn restart(image: &mut MetadataImage, meta: &mut PartitionMeta, part: &mut Parti
         replicas,
         reassignment: None,
         founders: Vec::new(),
+        home: None,
     };
     part.group = meta.group.0;
     image.recoveries.change().restarted.push(part.group);

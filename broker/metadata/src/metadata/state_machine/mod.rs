@@ -265,17 +265,30 @@ pub(super) fn store_registration(image: &mut MetadataImage, command: &RegisterBr
         meta.endpoints.clear();
     }
     let id = meta.id;
+    let is_new = (image.brokers.get(&id)).is_none_or(|known| known.incarnation != meta.incarnation);
     image.brokers.insert(id, meta);
     image.downtimes.remove(&id);
-    // A broker without replicas has just joined, or was offline so long that all of them were
-    // reassigned.
-    if !image.topics.is_empty() && image.topics.load_of(id).replicas == 0 {
+    if needs_share(image, id, is_new) {
         image.request_spread();
     }
     Reply {
         cluster_id: image.cluster_id.clone(),
         ..Reply::default()
     }
+}
+
+/// Whether a broker that has just registered needs a spread to get replicas. `is_new` says whether its
+/// data directory is.
+fn needs_share(image: &MetadataImage, broker: BrokerId, is_new: bool) -> bool {
+    if image.topics.is_empty() || image.topics.load_of(broker).replicas > 0 {
+        return false;
+    }
+    if image.metadata_version() < version::FIRST_WITH_HOMES {
+        // The broker may have been drained, of which these versions have no record.
+        return true;
+    }
+    let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    is_new && !image.is_cordoned(broker) && !partitions.any(|p| p.displaced().contains(&broker))
 }
 
 fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> Reply {
@@ -311,6 +324,7 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
     image.broker_features.remove(&id);
     image.dropped.retain(|(broker, _), _| *broker != id);
     image.retired.insert(id);
+    reassign::remove_from_homes(image, id);
     image.replacements.end_rebuild(id);
     Reply::default()
 }

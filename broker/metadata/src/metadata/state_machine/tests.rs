@@ -451,6 +451,11 @@ fn replicas_are_spread_when_an_empty_broker_joins_or_on_request() {
     let finish = |id| Command::FinishSpread(FinishSpread { id });
     assert_eq!(spread(finish(first)), Some(second));
     assert_eq!(spread(finish(second)), None);
+    assert_eq!(
+        spread(register(4)),
+        None,
+        "the empty broker has only restarted"
+    );
     assert_eq!(spread(set(None, BALANCE, Some("false"))), None);
     assert_eq!(spread(set(Some(1), DECOMMISSION, Some("true"))), None);
     assert!(spread(set(Some(1), DECOMMISSION, None)).is_some());

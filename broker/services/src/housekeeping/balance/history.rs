@@ -24,6 +24,11 @@ impl Periods {
         self.interval * 2
     }
 
+    /// How long a broker is up and writable before its displaced replicas return.
+    pub fn recovery(self) -> Duration {
+        self.interval * 2
+    }
+
     /// How long all brokers are up before racks are repaired.
     pub fn racks(self) -> Duration {
         self.interval * 10
@@ -84,11 +89,38 @@ impl HighSince {
     }
 }
 
+/// A broker that has been up and writable without interruption.
+#[derive(Debug, Clone, Copy)]
+struct Uptime {
+    since: Instant,
+    window_start: Instant,
+    /// The highest use of its disk in the previous window and in the current one, in bytes.
+    peaks: [u64; 2],
+}
+
+impl Uptime {
+    fn advance(known: Option<Uptime>, used_bytes: u64, window: Duration, now: Instant) -> Uptime {
+        let mut uptime = known.unwrap_or(Uptime {
+            since: now,
+            window_start: now,
+            peaks: [0; 2],
+        });
+        if now - uptime.window_start >= window {
+            uptime.window_start = now;
+            uptime.peaks = [uptime.peaks[1], 0];
+        }
+        uptime.peaks[1] = uptime.peaks[1].max(used_bytes);
+        uptime
+    }
+}
+
 /// The cluster at one moment.
 #[derive(Default)]
 pub struct Observation<'a> {
     pub disks: Vec<(BrokerId, Level)>,
     pub unwritable: Vec<BrokerId>,
+    /// The other live brokers, with the used bytes of their disks.
+    pub writable: Vec<(BrokerId, u64)>,
     /// Whether no broker is down, being rebuilt or in maintenance.
     pub is_normal: bool,
     pub topics: Option<&'a Topics>,
@@ -99,6 +131,7 @@ pub struct History {
     disks: HighSince,
     unwritable: HighSince,
     leaders: HighSince,
+    uptimes: BTreeMap<BrokerId, Uptime>,
     normal_since: Option<Instant>,
     /// The topics at the last observation.
     topics: Topics,
@@ -111,6 +144,16 @@ impl History {
         self.disks.observe(seen.disks, periods.disk(), now);
         let unwritable = seen.unwritable.into_iter().map(|id| (id, Level::High));
         (self.unwritable).observe(unwritable.collect(), periods.disk(), now);
+        let known = std::mem::take(&mut self.uptimes);
+        for (broker, used_bytes) in seen.writable {
+            let uptime = Uptime::advance(
+                known.get(&broker).copied(),
+                used_bytes,
+                periods.rest() / 2,
+                now,
+            );
+            self.uptimes.insert(broker, uptime);
+        }
         self.normal_since = seen.is_normal.then(|| self.normal_since.unwrap_or(now));
         self.changed.retain(|_, at| now - *at < periods.rest());
         let Some(topics) = seen.topics else {
@@ -152,6 +195,18 @@ impl History {
 
     pub fn long_unwritable(&self, periods: Periods, now: Instant) -> BTreeSet<BrokerId> {
         self.unwritable.lasting(periods.disk(), now)
+    }
+
+    /// The brokers that have been up and writable for a while, each with the highest use of its disk in
+    /// at most the last [`Periods::rest`].
+    pub fn recovered(&self, periods: Periods, now: Instant) -> BTreeMap<BrokerId, u64> {
+        let lasting = self
+            .uptimes
+            .iter()
+            .filter(|(_, up)| now - up.since >= periods.recovery());
+        lasting
+            .map(|(broker, up)| (*broker, up.peaks[0].max(up.peaks[1])))
+            .collect()
     }
 
     pub fn is_steady(&self, periods: Periods, now: Instant) -> bool {
@@ -215,6 +270,28 @@ mod tests {
             let busy = history.observe_leaders(vec![(BrokerId(1), Level::High)], PERIODS, now);
             let found = [history.is_steady(PERIODS, now), !busy.is_empty()];
             assert_eq!(found, expected, "at {seconds} s");
+        }
+    }
+
+    #[test]
+    fn a_broker_recovers_after_a_minute_and_its_peak_counts_for_up_to_an_hour() {
+        let (mut history, start) = (History::default(), Instant::now());
+        for (seconds, used, peak) in [
+            (0, Some(90), None),
+            (60, Some(10), Some(90)),
+            (1800, Some(20), Some(90)),
+            (3600, Some(10), Some(20)),
+            (3601, None, None),
+            (3602, Some(10), None),
+        ] {
+            let now = start + Duration::from_secs(seconds);
+            let seen = Observation {
+                writable: Vec::from_iter(used.map(|used: u64| (BrokerId(1), used))),
+                ..Observation::default()
+            };
+            history.observe(seen, PERIODS, now);
+            let recovered = history.recovered(PERIODS, now);
+            assert_eq!(recovered.get(&BrokerId(1)).copied(), peak, "at {seconds} s");
         }
     }
 

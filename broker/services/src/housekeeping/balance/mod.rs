@@ -1,26 +1,33 @@
 //! The balancer. It moves replicas off brokers that are decommissioned or dead, relieves full disks,
-//! spreads replicas after a broker joins, and chooses preferred leaders.
+//! returns what it has displaced, spreads replicas after a broker joins, and chooses preferred leaders.
 //!
 //! Every broker keeps the `history` that the waiting periods need, and the `rates` at which its
 //! replicas are written. The metadata leader takes a `survey` of all brokers, computes a `plan`, and
 //! requests ordinary reassignments, which [`tidelog_broker_cluster::controller::members`] executes.
 //! These are stored in the metadata, so a new leader continues where the previous one stopped.
-//! `report` explains all of this to operators.
+//! Every new replica must fit the `capacity` of its disk, which the `gate` of the receiving broker checks
+//! during the copy. `report` and `shortage` explain all of this to operators.
 
+mod capacity;
+mod gate;
 mod history;
 mod load;
 mod plan;
 mod rates;
 mod report;
+mod shortage;
 mod situation;
 mod survey;
 
+pub use shortage::Shortage;
+
+use gate::SpaceGate;
 use history::{History, Periods};
 use parking_lot::Mutex;
 use plan::{Goals, Move, Plan};
 use rates::WriteRates;
 use situation::Situation;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,8 +38,9 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::command::{
     Command, FinishSpread, ReassignmentChange, ids_of,
 };
+use tidelog_broker_metadata::metadata::home::AutomaticMove;
 use tidelog_broker_metadata::metadata::placement::DiskLimit;
-use tidelog_replication::BrokerId;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_HOMES;
 use tokio::time::Instant;
 
 /// Interval between checks, unless `balance.interval.ms` is shorter.
@@ -51,6 +59,9 @@ pub struct Balancer {
     rates: Mutex<WriteRates>,
     /// [`survey::file_system_of`] the data directory.
     file_system: String,
+    /// The directories that were set aside, which only a start does.
+    set_aside: Vec<String>,
+    gate: Arc<SpaceGate>,
     unrelieved_disks: AtomicU64,
 }
 
@@ -90,6 +101,7 @@ pub async fn run(balancer: Arc<Balancer>) {
             blocking(|| balancer.rates.lock().sample(node));
         }
         balancer.observe();
+        balancer.gate.refresh(cluster);
         if node.metadata_leader() == Some(cluster.id) && node.metadata_is_current() {
             balancer.check(&mut state, is_round).await;
         } else {
@@ -104,6 +116,8 @@ impl Balancer {
     pub fn new(cluster: Arc<Cluster>) -> Balancer {
         Balancer {
             file_system: survey::file_system_of(cluster.data_dir()),
+            set_aside: cluster.data_dir.set_aside_names(),
+            gate: SpaceGate::install(&cluster),
             cluster,
             history: Mutex::default(),
             rates: Mutex::default(),
@@ -115,15 +129,6 @@ impl Balancer {
     /// this broker is the metadata leader.
     pub fn unrelieved_count(&self) -> u64 {
         self.unrelieved_disks.load(Ordering::Relaxed)
-    }
-
-    /// The brokers whose disks have been above the limit for a while, and that no move relieves.
-    pub async fn unrelieved_disks(&self) -> BTreeSet<BrokerId> {
-        if self.situation().full.is_empty() {
-            return BTreeSet::new();
-        }
-        let survey = self.survey().await;
-        self.plan(&self.situation(), survey).unrelieved
     }
 
     fn periods(&self) -> Periods {
@@ -157,11 +162,16 @@ impl Balancer {
         let survey = self.survey().await;
         let is_complete = survey.silent.is_empty();
         // The survey may have taken seconds.
-        let situation = self.situation();
+        let situation = self.situation_after(&survey);
+        let set_aside = shortage::set_aside_of(&survey);
         let plan = self.plan(&situation, survey);
         let unrelieved = plan.unrelieved.len() as u64;
         self.unrelieved_disks.store(unrelieved, Ordering::Relaxed);
-        state.warn_of(&plan);
+        state.warn_of(&plan, &set_aside);
+        if situation.is_halted {
+            state.settled = Some(inputs);
+            return;
+        }
         state.has_more = plan.has_more;
         // A broker that cannot write gets its share when it has recovered.
         let is_spread = plan.is_balanced && is_complete && situation.unwritable.is_empty();
@@ -192,9 +202,15 @@ impl Balancer {
                 true => plan::leader_levels(&load),
                 false => Vec::new(),
             };
+            let spread = is_complete && situation.spread.is_some();
+            let recovered = match may_balance || spread {
+                true => self.recovered(situation),
+                false => BTreeMap::new(),
+            };
             let mut history = self.history.lock();
             load.goals = Goals {
-                spread: is_complete && situation.spread.is_some(),
+                spread,
+                recovered,
                 relieve: may_balance,
                 racks: is_continuous && situation.is_steady,
                 pin: may_balance,
@@ -208,8 +224,8 @@ impl Balancer {
 }
 
 impl LeaderState {
-    fn warn_of(&mut self, plan: &Plan) {
-        let warning = report::obstacles_of(plan).join(" ");
+    fn warn_of(&mut self, plan: &Plan, set_aside: &shortage::SetAside) {
+        let warning = report::obstacles_of(plan, set_aside).join(" ");
         if warning == self.warning || self.warned.is_some_and(|at| at.elapsed() < WARN_INTERVAL) {
             return;
         }
@@ -232,10 +248,15 @@ async fn request_moves(cluster: &Cluster, mut moves: Vec<Move>) {
     let count = moves.len();
     // Only a redirected reassignment of an operator changes the replication factor.
     let changes_factor = moves.iter().any(|m| m.original.len() != m.target.len());
+    let has_homes = cluster.metadata.load().metadata_version() >= FIRST_WITH_HOMES;
     let changes = moves.into_iter().map(|planned| ReassignmentChange {
         topic_id: planned.topic_id.as_bytes().to_vec(),
         partition: planned.partition,
         target: ids_of(&planned.target),
+        automatic: has_homes.then(|| AutomaticMove {
+            kind: planned.reason.kind() as i32,
+            replaces: ids_of(&planned.replaces),
+        }),
     });
     let outcomes = alter_reassignments(cluster, changes.collect(), changes_factor).await;
     match outcomes.and_then(|all| all.into_iter().collect::<Result<(), _>>()) {

@@ -3,6 +3,7 @@
 use super::history::Level;
 use super::load::Loads;
 use super::plan::{self, ClusterLoad, Goals, Move, Plan, Reason};
+use super::shortage::{self, SetAside};
 use super::situation::Situation;
 use super::survey::Survey;
 use super::{Balancer, MAX_CONCURRENT_MOVES};
@@ -26,11 +27,15 @@ impl Balancer {
     }
 
     fn report_of(&self, survey: Survey, is_visible: Visibility<'_>) -> BalanceResponse {
-        let (image, situation) = (self.cluster.metadata.load_full(), self.situation());
+        let (image, situation) = (
+            self.cluster.metadata.load_full(),
+            self.situation_after(&survey),
+        );
         let mut load = self.cluster_load(&image, &situation, survey);
         self.skip_waiting(&mut load, &situation);
         let plan = plan::plan(&load, MAX_CONCURRENT_MOVES);
-        let mut obstacles = obstacles_of(&plan);
+        let mut obstacles = obstacles_of(&plan, &shortage::set_aside_of(&load.survey));
+        obstacles.extend(self.pending_returns(&image));
         obstacles.extend(self.reasons_to_wait(&load, &situation, &plan));
         obstacles.extend(unmet_pins(&image, is_visible));
         let encode = |change: &Move| {
@@ -72,11 +77,26 @@ impl Balancer {
         load.goals = Goals {
             spread: load.image.spread.is_some(),
             relieve: true,
+            recovered: situation.alive.iter().map(|id| (*id, 0)).collect(),
             racks: situation.is_continuous,
             pin: true,
             overloaded,
             resting: history.resting(),
         };
+    }
+
+    fn pending_returns(&self, image: &MetadataImage) -> Option<String> {
+        let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+        let count: usize = partitions.map(|meta| meta.displaced().len()).sum();
+        (count > 0).then(|| {
+            format!(
+                "Drains and reliefs have displaced {}. Unless that crowds a rack, a replica returns \
+                 once its broker has been up for {:?}, or its disk has had space for up to {:?}.",
+                counted(count, "replica"),
+                self.periods().recovery(),
+                self.periods().rest()
+            )
+        })
     }
 
     fn reasons_to_wait(
@@ -142,7 +162,7 @@ fn counted(count: usize, noun: &str) -> String {
 }
 
 /// What an operator must resolve, in whole sentences.
-pub fn obstacles_of(plan: &Plan) -> Vec<String> {
+pub fn obstacles_of(plan: &Plan, set_aside: &SetAside) -> Vec<String> {
     let mut found = Vec::new();
     if plan.unplaceable > 0 {
         found.push(format!(
@@ -164,6 +184,14 @@ pub fn obstacles_of(plan: &Plan) -> Vec<String> {
              it. Enlarge the disk, add a broker, shorten the retention, or use tiered storage."
         )
     }));
+    let of_copies = shortage::of_copies(plan).into_iter();
+    found.extend(of_copies.map(|copies| format!("{} {}", copies.problem, copies.remedy)));
+    let short = &(&plan.short_of_space | &plan.overfilled) | &plan.unrelieved;
+    found.extend(
+        short
+            .iter()
+            .filter_map(|broker| set_aside.get(broker).cloned()),
+    );
     found
 }
 
@@ -228,6 +256,7 @@ fn running_moves(load: &ClusterLoad<'_>) -> Vec<Move> {
                 topic_id: topic.id,
                 partition,
                 original: running.original.clone(),
+                replaces: running.target.clone(),
                 target: running.target.clone(),
                 bytes: load.survey.bytes_of(meta.group),
                 reason: reason_of(load, meta),
@@ -246,10 +275,14 @@ fn reason_of(load: &ClusterLoad<'_>, meta: &PartitionMeta) -> Reason {
         let in_rack = |broker: &BrokerId| load.image.count_in_rack_of(*broker, replicas);
         replicas.iter().map(in_rack).sum()
     };
+    let home = meta.home.as_deref();
+    let returns = home.is_some_and(|home| meta.adding().iter().any(|b| home.contains(*b)));
+    let relieves = home.is_some_and(|home| removed.clone().any(|b| home.relieved.contains(&b.0)));
     match () {
         () if original.len() != target.len() => Reason::Manual,
         () if leaves(&load.leaving) => Reason::Drain,
-        () if leaves(&load.full) => Reason::Disk,
+        () if returns => Reason::Return,
+        () if relieves || leaves(&load.full) => Reason::Disk,
         () if crowding(target) < crowding(original) => Reason::Racks,
         () if original == target => Reason::Cancel,
         () if load.goals.spread => Reason::Spread,

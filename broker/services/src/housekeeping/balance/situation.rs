@@ -4,9 +4,9 @@ use super::Balancer;
 use super::history::{Level, Observation};
 use super::plan::{ClusterLoad, Goals};
 use super::survey::Survey;
-use std::collections::BTreeSet;
-use tidelog_broker_metadata::metadata::MetadataImage;
+use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_metadata::metadata::placement::LeaderRacks;
+use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_replication::BrokerId;
 use tokio::time::Instant;
 
@@ -22,6 +22,8 @@ pub struct Situation {
     pub failed: BTreeSet<BrokerId>,
     /// The brokers whose disks have been above the limit for a while, until they reach the goal.
     pub full: BTreeSet<BrokerId>,
+    /// `balance.pause`, with which no move starts.
+    pub is_halted: bool,
     /// Why only draining and a requested spread may move anything.
     pub pause: Option<String>,
     /// The request to spread replicas, if it can be served.
@@ -48,23 +50,36 @@ impl Situation {
     /// Whether a plan is needed once per interval.
     pub fn has_continuous_goals(&self, image: &MetadataImage) -> bool {
         let mut pins = image.topics.values().map(|t| LeaderRacks::of(&t.configs));
-        self.is_continuous || !self.full.is_empty() || pins.any(|pin| pin.names().next().is_some())
+        let mut partitions = image.topics.values().flat_map(|t| &t.partitions);
+        // Only a survey shows whether a copy waits for space.
+        let is_unsettled = |p: &PartitionMeta| p.reassignment.is_some() || p.home.is_some();
+        self.is_continuous
+            || !self.full.is_empty()
+            || pins.any(|pin| pin.names().next().is_some())
+            || partitions.any(is_unsettled)
+            || self
+                .alive
+                .iter()
+                .any(|id| image.replacements.is_rebuilding(*id))
     }
 }
 
 /// Why the cluster is not in its normal state. A leaving broker may never return, so it does not
-/// count.
+/// count. Neither does the rebuild of a broker that is `short_of_space`, which may need moves to end.
 fn disturbance(
     image: &MetadataImage,
     alive: &BTreeSet<BrokerId>,
     leaving: &BTreeSet<BrokerId>,
+    short_of_space: &BTreeSet<BrokerId>,
 ) -> Option<String> {
     let in_maintenance = image.in_maintenance();
     let mut staying = image.brokers.keys().filter(|id| !leaving.contains(id));
     staying.find_map(|id| {
         let state = match () {
             () if !alive.contains(id) => "down",
-            () if image.replacements.is_rebuilding(*id) => "being rebuilt",
+            () if image.replacements.is_rebuilding(*id) && !short_of_space.contains(id) => {
+                "being rebuilt"
+            }
             () if in_maintenance.contains(id) => "in maintenance",
             () => return None,
         };
@@ -86,14 +101,25 @@ impl Balancer {
         let (node, limit) = (&self.cluster.node, self.disk_limit());
         let image = self.cluster.metadata.load();
         let [alive, _, leaving] = self.liveness(&image);
-        let disks = node.disks().into_iter().map(|(broker, disk)| {
-            let used = disk.total_bytes.saturating_sub(disk.free_bytes);
-            (broker, Level::of_disk(used, disk.total_bytes, limit))
+        let (disks, unwritable) = (node.disks(), node.unwritable_brokers());
+        let used_bytes = |id: &BrokerId| {
+            disks
+                .get(id)
+                .map_or(0, |disk| disk.total_bytes.saturating_sub(disk.free_bytes))
+        };
+        let writable = alive.iter().filter(|id| !unwritable.contains_key(id));
+        let writable = writable.map(|id| (*id, used_bytes(id))).collect();
+        let levels = disks.iter().map(|(broker, disk)| {
+            (
+                *broker,
+                Level::of_disk(used_bytes(broker), disk.total_bytes, limit),
+            )
         });
         let observation = Observation {
-            disks: disks.collect(),
-            unwritable: node.unwritable_brokers().into_keys().collect(),
-            is_normal: disturbance(&image, &alive, &leaving).is_none(),
+            disks: levels.collect(),
+            writable,
+            unwritable: unwritable.into_keys().collect(),
+            is_normal: disturbance(&image, &alive, &leaving, &BTreeSet::new()).is_none(),
             // Until then the metadata changes because it is being replayed.
             topics: self
                 .cluster
@@ -107,15 +133,20 @@ impl Balancer {
     }
 
     pub(super) fn situation(&self) -> Situation {
+        self.situation_after(&Survey::default())
+    }
+
+    pub(super) fn situation_after(&self, survey: &Survey) -> Situation {
         let (image, settings) = (self.cluster.metadata.load(), self.cluster.settings());
         let [alive, dead, leaving] = self.liveness(&image);
         let is_enabled = settings.broker.balance_enable;
         let pause = match () {
+            () if settings.broker.balance_pause => Some("balance.pause is true".to_owned()),
             () if !is_enabled => Some("balance.enable is false".to_owned()),
             () if self.cluster.is_recovering(&image) => {
                 Some("a forced recovery is running".to_owned())
             }
-            () => disturbance(&image, &alive, &leaving),
+            () => disturbance(&image, &alive, &leaving, &survey.short_of_space()),
         };
         let mut staying = image.brokers.keys().filter(|id| !leaving.contains(id));
         let are_all_alive = staying.all(|id| alive.contains(id));
@@ -126,6 +157,7 @@ impl Balancer {
             unwritable: unwritable.filter(|id| !leaving.contains(id)).collect(),
             failed: &dead | &history.long_unwritable(periods, now),
             full: &history.full_disks(periods, now) - &leaving,
+            is_halted: settings.broker.balance_pause,
             pause,
             spread: image.spread.filter(|_| is_enabled && are_all_alive),
             is_continuous: settings.broker.balance_continuous,
@@ -133,6 +165,18 @@ impl Balancer {
             alive,
             dead,
             leaving,
+        }
+    }
+
+    /// The value of [`Goals::recovered`]. A spread does not wait, because it would otherwise fill the
+    /// brokers with other replicas than their own.
+    pub(super) fn recovered(&self, situation: &Situation) -> BTreeMap<BrokerId, u64> {
+        match situation.spread {
+            Some(_) => situation.alive.iter().map(|id| (*id, 0)).collect(),
+            None => self
+                .history
+                .lock()
+                .recovered(self.periods(), Instant::now()),
         }
     }
 
@@ -180,7 +224,7 @@ mod tests {
         }
         let set = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
         let reason = |image: &MetadataImage, alive: &[i32], leaving: &[i32]| {
-            disturbance(image, &set(alive), &set(leaving)).unwrap_or_default()
+            disturbance(image, &set(alive), &set(leaving), &set(&[])).unwrap_or_default()
         };
         assert_eq!(reason(&image, &[1, 2], &[]), "");
         assert_eq!(reason(&image, &[1], &[]), "broker 2 is down");

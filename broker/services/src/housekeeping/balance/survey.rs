@@ -25,6 +25,8 @@ pub struct Survey {
     pub rates: HashMap<GroupId, u64>,
     /// The size of each replica.
     pub stored: HashMap<(BrokerId, GroupId), u64>,
+    /// The replicas whose copies have stopped because they do not fit.
+    pub waiting: BTreeSet<(BrokerId, GroupId)>,
     /// Older builds do not report their disks.
     pub disks: BTreeMap<BrokerId, DiskRecord>,
     /// The live brokers that did not respond.
@@ -47,6 +49,9 @@ impl Survey {
                 let largest = survey.bytes.entry(group).or_default();
                 *largest = size.bytes.max(*largest);
                 survey.stored.insert((broker, group), size.bytes);
+                survey
+                    .waiting
+                    .extend(size.waits_for_space.then_some((broker, group)));
                 rates
                     .entry(group)
                     .or_default()
@@ -65,6 +70,17 @@ impl Survey {
     /// A missing partition counts as empty.
     pub fn bytes_of(&self, group: GroupId) -> u64 {
         self.bytes.get(&group).copied().unwrap_or(0)
+    }
+
+    /// The brokers on which a copy waits for space.
+    pub fn short_of_space(&self) -> BTreeSet<BrokerId> {
+        self.waiting.iter().map(|(broker, _)| *broker).collect()
+    }
+
+    /// The bytes that `broker` lacks of a partition.
+    pub fn missing_on(&self, broker: BrokerId, group: GroupId) -> u64 {
+        self.bytes_of(group)
+            .saturating_sub(self.stored_on(broker, group))
     }
 
     pub fn rate_of(&self, group: GroupId) -> u64 {
@@ -89,11 +105,15 @@ impl Balancer {
     /// This broker's reply to [`ReplicaSizes`].
     pub fn local_report(&self) -> PeerReply {
         blocking(|| {
+            let mut set_aside = self.set_aside.clone();
+            set_aside.retain(|name| self.cluster.data_dir().join(name).exists());
+            let waiting = self.gate.waiting();
             let rates = self.rates.lock();
             let size = |replica: &Arc<Partition>| GroupSize {
                 group: replica.spec().group.0,
                 bytes: replica.log().size_bytes(),
                 bytes_per_second: rates.bytes_per_second(replica.spec().group),
+                waits_for_space: waiting.contains(&replica.spec().group),
             };
             let sizes = self.cluster.node.partitions().iter().map(size).collect();
             let (total_bytes, free_bytes) = self.cluster.disk_space();
@@ -102,6 +122,7 @@ impl Balancer {
                 free_bytes,
                 reserve_bytes: self.cluster.config.fixed.disk_reserve_bytes,
                 file_system: self.file_system.clone(),
+                set_aside,
             };
             PeerReply {
                 sizes,
@@ -137,6 +158,7 @@ mod tests {
                 group: 7,
                 bytes,
                 bytes_per_second,
+                waits_for_space: false,
             };
             Some(PeerReply {
                 sizes: vec![size],

@@ -42,11 +42,26 @@ pub async fn run(
     }));
     findings.extend(reserved_names::check(cluster, &image, is_visible));
     let of_recovery = recovery::check(cluster, is_visible);
-    let (of_brokers, of_recovery) = tokio::join!(ask_brokers(collector, &image), of_recovery);
+    let (of_brokers, of_recovery, shortage) = tokio::join!(
+        ask_brokers(collector, &image),
+        of_recovery,
+        collector.balancer.shortage()
+    );
     findings.extend(of_brokers.into_iter().chain(of_recovery));
-    findings.extend(unrelieved_disks(collector).await);
+    shortage.add_to_check(&mut findings);
     findings.extend(old_feature_levels(cluster, &image));
     findings.sort_by(|a, b| a.check.cmp(&b.check));
+    findings
+}
+
+/// Runs only the checks whose findings `cluster status` shows.
+pub async fn status(
+    collector: &Collector,
+    is_visible: &(dyn Fn(&str) -> bool + Sync),
+) -> Vec<Finding> {
+    let of_recovery = recovery::check(&collector.cluster, is_visible);
+    let (mut findings, shortage) = tokio::join!(of_recovery, collector.balancer.shortage());
+    shortage.add_to_status(&mut findings);
     findings
 }
 
@@ -104,21 +119,6 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
     });
     let clocks = clocks::check(&readings);
     merged.chain(clocks).chain(unchecked).collect()
-}
-
-async fn unrelieved_disks(collector: &Collector) -> Option<Finding> {
-    let brokers = collector.balancer.unrelieved_disks().await;
-    (!brokers.is_empty()).then(|| Finding {
-        check: "disk".to_owned(),
-        problem: "A data disk is above balance.disk.max.percent, and no move of a replica \
-                  relieves it."
-            .to_owned(),
-        remedy: "Enlarge the disk, add a broker, shorten the retention, or use tiered storage. \
-                 `tidelog cluster balance` shows whether balancing is paused."
-            .to_owned(),
-        brokers: brokers.iter().map(|id| id.0).collect(),
-        topics: Vec::new(),
-    })
 }
 
 /// The features whose level is below one that every broker supports.

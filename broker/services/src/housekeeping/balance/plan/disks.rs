@@ -1,5 +1,6 @@
 //! The use of each data disk during the moves that are in progress or planned, and after them.
 
+use crate::housekeeping::balance::capacity::replica_capacity;
 use crate::housekeeping::balance::survey::Survey;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use tidelog_broker_metadata::metadata::MetadataImage;
@@ -11,7 +12,7 @@ use tidelog_replication::BrokerId;
 pub enum Space {
     /// The disk stays at its goal, or the move does not change its use.
     Ample,
-    /// The disk exceeds its goal, but keeps its reserve.
+    /// The disk exceeds its goal, but its replicas can still grow.
     Tight,
     Lacking,
 }
@@ -24,6 +25,8 @@ struct Volume {
     peak: u64,
     /// The size of the replicas that will be deleted.
     outgoing: u64,
+    /// The size of the files that belong to no replica.
+    other: u64,
 }
 
 impl Volume {
@@ -67,6 +70,7 @@ impl Disks {
                 total: disk.total_bytes,
                 peak: disk.total_bytes.saturating_sub(disk.free_bytes),
                 outgoing: 0,
+                other: disk.total_bytes.saturating_sub(disk.free_bytes),
             }));
             let reserve_bytes = disk.reserve_bytes;
             (disks.brokers).insert(
@@ -76,6 +80,12 @@ impl Disks {
                     reserve_bytes,
                 },
             );
+        }
+        for ((broker, _), bytes) in &survey.stored {
+            if let Some(disk) = disks.brokers.get(broker) {
+                let volume = &mut disks.volumes[disk.volume];
+                volume.other = volume.other.saturating_sub(*bytes);
+            }
         }
         disks.add_running_moves(image, survey);
         disks
@@ -87,9 +97,10 @@ impl Disks {
             let adding = meta.adding();
             for broker in meta.target() {
                 kept.insert((*broker, meta.group));
-                if adding.contains(broker) || image.replacements.is_rebuilding(*broker) {
-                    let copied = survey.stored_on(*broker, meta.group);
-                    self.add_incoming(*broker, survey.bytes_of(meta.group).saturating_sub(copied));
+                let is_copied =
+                    adding.contains(broker) || image.replacements.is_rebuilding(*broker);
+                if is_copied && !survey.waiting.contains(&(*broker, meta.group)) {
+                    self.add_incoming(*broker, survey.missing_on(*broker, meta.group));
                 }
             }
         }
@@ -125,6 +136,12 @@ impl Disks {
         }
     }
 
+    /// The use up to which copies may fill a disk.
+    fn ceiling(&self, disk: BrokerDisk) -> u64 {
+        let Volume { total, other, .. } = self.volumes[disk.volume];
+        other + replica_capacity(total - other, disk.reserve_bytes, self.limit)
+    }
+
     /// Whether `to` can take `bytes` from `from`. An unknown disk can take anything.
     pub fn space(&self, from: BrokerId, to: BrokerId, bytes: u64) -> Space {
         let Some(disk) = self.brokers.get(&to) else {
@@ -132,7 +149,7 @@ impl Disks {
         };
         let Volume { total, peak, .. } = self.volumes[disk.volume];
         match peak + bytes {
-            after if after.saturating_add(disk.reserve_bytes) > total => Space::Lacking,
+            after if after > self.ceiling(*disk) => Space::Lacking,
             after if after <= self.limit.goal_bytes(total) => Space::Ample,
             _ if self.is_shared(from, to) => Space::Ample,
             _ => Space::Tight,
@@ -146,10 +163,23 @@ impl Disks {
         self.volume(broker).map_or(0, |v| millionths(v) as u64)
     }
 
-    /// The bytes by which a disk exceeds its goal after all moves.
+    /// The bytes that relief should take off a disk after all moves. If other files alone exceed the
+    /// goal, no move can reach it, and replicas leave only so that the remaining ones can grow.
     pub fn excess(&self, broker: BrokerId) -> u64 {
-        let excess = |v: Volume| v.settled().saturating_sub(self.limit.goal_bytes(v.total));
-        self.volume(broker).map_or(0, excess)
+        let Some(disk) = self.brokers.get(&broker) else {
+            return 0;
+        };
+        let volume = self.volumes[disk.volume];
+        let goal = match self.limit.goal_bytes(volume.total) {
+            goal if volume.other < goal => goal,
+            _ => self.ceiling(*disk),
+        };
+        volume.settled().saturating_sub(goal)
+    }
+
+    /// Whether the copies in progress leave the replicas of a disk too little space to grow.
+    pub fn is_overfilled(&self, broker: BrokerId) -> bool {
+        self.space(broker, broker, 0) == Space::Lacking
     }
 
     pub fn stays_above_limit(&self, broker: BrokerId) -> bool {

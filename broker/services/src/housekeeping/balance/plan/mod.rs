@@ -1,23 +1,27 @@
 //! Computes partition reassignments from a snapshot of the cluster, without I/O.
 //!
 //! The planner first drains the brokers that are leaving (`drain`). If none of that can start, it
-//! pursues its [`Goals`]: it relieves full disks (`relief`), separates replicas that share a rack and
-//! evens out replicas and bytes (`spread`), and chooses preferred `leaders`, which moves no data.
+//! pursues its [`Goals`]: it relieves full disks (`relief`), `returns` the replicas that these two rules
+//! have displaced, separates replicas that share a rack and evens out replicas and bytes (`spread`),
+//! and chooses preferred `leaders`, which moves no data.
 //!
-//! A new replica takes the old one's position in the preference order. Only draining may fill a disk
-//! beyond its goal (`disks`), or move a replica to a rack that has more replicas of its partition.
-//! No rule undoes an earlier one, so repeated planning ends.
+//! A new replica takes the old one's position in the preference order. Every copy leaves space for
+//! growth (`disks`). Only a repair and its return may fill a disk beyond its goal, and only a repair may
+//! move a replica to a rack that has more replicas of its partition.
+//! No rule undoes an earlier one while its cause lasts, so repeated planning ends.
 
 mod disks;
 mod drain;
 mod leaders;
 mod relief;
+mod returns;
 mod spread;
 
 use super::load::Loads;
 use super::survey::Survey;
 use disks::{Disks, Space};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use tidelog_broker_metadata::metadata::home::MoveKind;
 use tidelog_broker_metadata::metadata::placement::{DiskLimit, LeaderRacks};
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta, Topic};
 use tidelog_replication::{BrokerId, GroupId};
@@ -64,6 +68,9 @@ pub struct Goals {
     pub spread: bool,
     /// Whether to relieve the full disks.
     pub relieve: bool,
+    /// The brokers that get their displaced replicas back, each with the highest recent use of its
+    /// disk in bytes.
+    pub recovered: BTreeMap<BrokerId, u64>,
     /// Whether to repair racks.
     pub racks: bool,
     /// Whether to follow `leader.racks`.
@@ -78,9 +85,11 @@ pub struct Goals {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     Drain,
-    /// The target of a reassignment has failed, and no other broker can replace it.
+    /// The target of a reassignment has failed, and no other broker can replace it; or an
+    /// automatic move no longer fits.
     Cancel,
     Disk,
+    Return,
     Racks,
     Spread,
     Pin,
@@ -89,11 +98,23 @@ pub enum Reason {
 }
 
 impl Reason {
+    pub fn kind(self) -> MoveKind {
+        match self {
+            Reason::Drain => MoveKind::Drain,
+            Reason::Disk => MoveKind::Relief,
+            Reason::Cancel | Reason::Return => MoveKind::Undo,
+            Reason::Racks | Reason::Spread | Reason::Pin | Reason::Load | Reason::Manual => {
+                MoveKind::Balance
+            }
+        }
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Reason::Drain => "drain",
             Reason::Cancel => "cancel",
             Reason::Disk => "disk",
+            Reason::Return => "return",
             Reason::Racks => "racks",
             Reason::Spread => "spread",
             Reason::Pin => "pin",
@@ -110,6 +131,8 @@ pub struct Move {
     pub partition: i32,
     /// The replicas before any reassignment in progress.
     pub original: Vec<BrokerId>,
+    /// The target that the partition has without this move.
+    pub replaces: Vec<BrokerId>,
     pub target: Vec<BrokerId>,
     pub bytes: u64,
     pub reason: Reason,
@@ -118,13 +141,18 @@ pub struct Move {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     pub moves: Vec<Move>,
-    /// The number of replicas that must leave their broker but that no other broker can take.
+    /// The number of replicas that must leave their broker but for which there is no other broker.
     pub unplaceable: usize,
+    /// The partitions with a copy that waits for space, and the brokers that lack it.
+    pub waiting_for_space: BTreeSet<GroupId>,
+    pub short_of_space: BTreeSet<BrokerId>,
+    /// The brokers on which the reassignments of operators leave too little space for growth.
+    pub overfilled: BTreeSet<BrokerId>,
     /// The number of partitions that must move, or are moving, but lack a majority.
     pub without_majority: usize,
     /// The full brokers that stay above the limit.
     pub unrelieved: BTreeSet<BrokerId>,
-    /// Whether more disks or racks need a move than may start.
+    /// Whether more moves are needed than may start.
     pub has_more: bool,
     /// Whether no copy is planned or in progress, and no partition has yet to be considered.
     pub is_balanced: bool,
@@ -177,14 +205,6 @@ impl PlannedPartition<'_> {
     fn has(&self, broker: BrokerId) -> bool {
         self.target.contains(&broker)
     }
-
-    /// The space that a new replica on `broker` needs.
-    fn bytes_needed_on(&self, broker: BrokerId) -> u64 {
-        match self.meta.replicas.contains(&broker) {
-            true => 0,
-            false => self.bytes,
-        }
-    }
 }
 
 /// One replica's move. `at` is the partition's position in [`Planner::partitions`].
@@ -211,6 +231,7 @@ struct Planner<'a> {
 /// Plans moves so that at most `capacity` copies are in progress, including existing ones.
 pub fn plan(cluster: &ClusterLoad<'_>, capacity: usize) -> Plan {
     let mut planner = Planner::new(cluster, capacity);
+    planner.plan.overfilled = planner.overfilled();
     planner.drain();
     if planner.partitions.iter().all(|p| p.reason.is_none()) {
         planner.pursue(&cluster.goals);
@@ -238,8 +259,12 @@ impl<'a> Planner<'a> {
             }
         }
         let loads = cluster.loads();
-        let receives =
-            |b: &BrokerId| !cluster.unwritable.contains(b) && !cluster.image.is_cordoned(*b);
+        let short_of_space = cluster.survey.short_of_space();
+        let receives = |b: &BrokerId| {
+            !cluster.unwritable.contains(b)
+                && !cluster.image.is_cordoned(*b)
+                && !short_of_space.contains(b)
+        };
         let receivers = loads.brokers().filter(receives).collect();
         Planner {
             cluster,
@@ -252,16 +277,33 @@ impl<'a> Planner<'a> {
             receivers,
             loads,
             disks: Disks::new(cluster.image, &cluster.survey, cluster.limit),
-            plan: Plan::default(),
+            plan: Plan {
+                waiting_for_space: cluster
+                    .survey
+                    .waiting
+                    .iter()
+                    .map(|(_, group)| *group)
+                    .collect(),
+                short_of_space,
+                ..Plan::default()
+            },
         }
     }
 
     fn pursue(&mut self, goals: &Goals) {
+        let capacity = self.copies_max;
+        if goals.relieve {
+            self.relocate_rebuilds();
+        }
         if !goals.spread {
             self.copies_max = self.copies_max.min(UNREQUESTED_COPIES_MAX);
         }
         if goals.relieve {
             self.relieve_disks();
+        }
+        // Returns may run as many copies as the drain did, unless relief is waiting for its turn.
+        if !self.plan.has_more {
+            self.return_replicas(capacity);
         }
         if goals.spread {
             self.repair_racks(Reason::Spread);
@@ -290,6 +332,7 @@ impl<'a> Planner<'a> {
                 topic_id: part.topic.id,
                 partition: part.index as i32,
                 original: part.meta.voter_sets()[0].to_vec(),
+                replaces: part.meta.target().to_vec(),
                 target: part.target.clone(),
                 bytes: part.bytes,
                 reason: part.reason?,
@@ -302,6 +345,35 @@ impl<'a> Planner<'a> {
             is_balanced: self.copies == 0 && !is_electing,
             ..self.plan
         }
+    }
+
+    fn overfilled(&self) -> BTreeSet<BrokerId> {
+        let manual = self
+            .partitions
+            .iter()
+            .filter(|part| !part.meta.is_moving_automatically());
+        let targets = manual.flat_map(|part| part.meta.adding());
+        targets
+            .filter(|broker| self.disks.is_overfilled(*broker))
+            .collect()
+    }
+
+    /// Whether the target of a move can take what it lacks of the partition.
+    fn space(&self, ReplicaMove { at, from, to }: ReplicaMove) -> Space {
+        let meta = self.partitions[at].meta;
+        match meta.voter_sets()[0].contains(&to) {
+            true => Space::Ample,
+            false => self
+                .disks
+                .space(from, to, self.cluster.survey.missing_on(to, meta.group)),
+        }
+    }
+
+    fn wait_for_space(&mut self, at: usize, brokers: &[BrokerId]) {
+        self.plan
+            .waiting_for_space
+            .insert(self.partitions[at].meta.group);
+        self.plan.short_of_space.extend(brokers);
     }
 
     fn free_slots(&self) -> usize {
@@ -331,8 +403,8 @@ impl<'a> Planner<'a> {
     /// Whether a rule other than draining may make this move.
     fn can_move(&self, ReplicaMove { at, from, to }: ReplicaMove, reason: Reason) -> bool {
         let part = &self.partitions[at];
-        // An older build does not report its disk, so only the reserve limits a spread from it.
-        let has_space = || match self.disks.space(from, to, part.bytes) {
+        // An older build does not report its disk, so the goal does not limit a spread from it.
+        let has_space = || match self.space(ReplicaMove { at, from, to }) {
             Space::Ample => true,
             Space::Tight => !self.disks.is_known(from),
             Space::Lacking => false,
@@ -350,7 +422,8 @@ impl<'a> Planner<'a> {
         let part = &mut self.partitions[at];
         let freed = self.cluster.survey.stored_on(from, part.meta.group);
         self.disks.add_outgoing(from, freed);
-        self.disks.add_incoming(to, part.bytes_needed_on(to));
+        self.disks
+            .add_incoming(to, self.cluster.survey.missing_on(to, part.meta.group));
         if std::mem::replace(&mut part.state, State::Copying) != State::Copying {
             self.copies += 1;
         }

@@ -60,6 +60,7 @@ impl Model {
         cluster.full = self.full.clone();
         cluster.goals = Goals {
             relieve: true,
+            recovered: cluster.alive.iter().map(|id| (*id, 0)).collect(),
             racks: true,
             pin: true,
             overloaded: self.overloaded.clone(),
@@ -106,7 +107,7 @@ impl Model {
                 let disk = disks.get_mut(added).expect("every broker has a disk");
                 disk.free_bytes -= change.bytes;
                 assert!(disk.free_bytes * 4 >= disk.total_bytes, "{change:?}");
-                copies += 1;
+                copies += usize::from(change.reason != Reason::Return);
             }
         }
         assert!(self.spread || copies <= 4);
@@ -287,9 +288,9 @@ proptest! {
         for (broker, _) in &at_goal {
             prop_assert!(!model.full.contains(broker) && !model.overloaded.contains(broker));
         }
-        // A rack that had no space may have some now.
+        // A rack or a relieved disk that had no space may have some now.
         let has_no_cause = model.full.is_empty() && model.overloaded.is_empty();
-        prop_assert!(!has_no_cause || planned.moves.iter().all(|m| m.reason == Reason::Racks));
+        prop_assert!(!has_no_cause || planned.moves.iter().all(|m| matches!(m.reason, Reason::Racks | Reason::Return)));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::*;
 use tidelog_broker_metadata::config::CORDONED;
 
-fn with_dead<'a>(image: &'a MetadataImage, dead: &[i32]) -> ClusterLoad<'a> {
+pub fn with_dead<'a>(image: &'a MetadataImage, dead: &[i32]) -> ClusterLoad<'a> {
     let mut cluster = cluster_load(image, dead, false);
     cluster.alive = &cluster.alive - &set(dead);
     cluster.failed = set(dead);
@@ -74,7 +74,7 @@ fn a_broker_that_cannot_write_or_is_cordoned_gets_nothing() {
 }
 
 #[test]
-fn draining_prefers_disks_with_space_and_never_uses_the_reserve() {
+fn draining_prefers_disks_with_space_and_leaves_space_for_growth() {
     let sets = [ids(&[1, 2, 3]), ids(&[4]), ids(&[5]), ids(&[5])];
     let of = image(&[None; 5], &sets);
     let target = |sizes: [u64; 4]| {
@@ -82,17 +82,17 @@ fn draining_prefers_disks_with_space_and_never_uses_the_reserve() {
         cluster.survey = survey(&of, &sizes, &[1000; 5]);
         cluster.survey.disks.remove(&BrokerId(1));
         let planned = plan(&cluster, 10);
-        assert_eq!(planned.unplaceable + planned.moves.len(), 1);
+        assert_eq!(planned.waiting_for_space.len() + planned.moves.len(), 1);
         planned.moves.first().map(|m| m.target[0].0)
     };
     assert_eq!(target([100, 650, 0, 0]), Some(4), "it has fewer replicas");
     assert_eq!(target([100, 651, 0, 0]), Some(5));
     assert_eq!(
-        target([100, 880, 850, 0]),
+        target([100, 684, 670, 0]),
         Some(5),
-        "all are above the limit"
+        "all are above the goal"
     );
-    assert_eq!(target([100, 891, 891, 0]), None);
+    assert_eq!(target([100, 685, 685, 0]), None);
 }
 
 #[test]

@@ -1,12 +1,14 @@
 mod continuous;
 mod failures;
+mod returns;
+mod space;
 
 use super::*;
 use proptest::prelude::*;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::DiskRecord;
 use tidelog_broker_metadata::metadata::command::RegisterBroker;
+use tidelog_broker_metadata::metadata::home::Home;
 use tidelog_broker_metadata::metadata::image::{Dropped, Reassignment};
 
 const MIB: u64 = 1 << 20;
@@ -74,7 +76,7 @@ fn survey(image: &MetadataImage, mebibytes: &[u64], disks: &[u64]) -> Survey {
             total_bytes: total * MIB,
             free_bytes: total * MIB,
             reserve_bytes: 10 * MIB,
-            file_system: String::new(),
+            ..DiskRecord::default()
         };
         survey.disks.insert(*broker, disk);
     }
@@ -106,6 +108,7 @@ fn reassign(image: &mut MetadataImage, partition: usize, target: &[i32]) {
             id: 9,
             target: ids(target),
             original,
+            is_automatic: false,
         });
     });
 }
@@ -119,6 +122,9 @@ fn apply(image: &mut MetadataImage, moves: &[Move]) {
     let mut topic = (*image.topics["t"]).clone();
     for planned_move in moves {
         let partition = &mut topic.partitions[planned_move.partition as usize];
+        let (kind, target) = (planned_move.reason.kind(), &planned_move.target);
+        let home = Home::after_move(partition.home.take(), kind, &planned_move.replaces, target);
+        partition.home = home.filter(|home| home.is_pending(target));
         partition.replicas = planned_move.target.clone();
         partition.reassignment = None;
     }
