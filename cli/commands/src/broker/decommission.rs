@@ -1,6 +1,7 @@
 //! `tidelog broker decommission`: moves all of a broker's replicas to other brokers.
 
 use super::maintenance::{is_cordoned, is_on};
+use crate::cluster::check::warnings;
 use crate::units;
 use anyhow::{Result, bail};
 use clap::Args;
@@ -204,11 +205,12 @@ async fn watch(admin: &Admin, id: i32, limit: Option<Duration>, json: bool) -> R
     let first = hosted(admin, id).await?;
     let mut now = first;
     let mut last_report: Option<Instant> = None;
+    let mut warned = String::new();
     while now.partitions > 0 {
         if limit.is_some_and(|limit| started.elapsed() >= limit) {
             bail!(
                 "broker {id} still hosts {} partitions after {} s; the decommission continues. \
-                 If the number does not decrease, check the broker logs",
+                 If the number does not decrease, see `tidelog cluster balance`",
                 now.partitions,
                 started.elapsed().as_secs()
             );
@@ -222,6 +224,11 @@ async fn watch(admin: &Admin, id: i32, limit: Option<Duration>, json: bool) -> R
                 "seconds_left": seconds,
             });
             report(json, &line, || describe(id, now, seconds))?;
+            let obstacles = warnings(admin, &["space", "moves-paused"]).await;
+            if obstacles != warned {
+                eprint!("{obstacles}");
+                warned = obstacles;
+            }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         now = hosted(admin, id).await?;

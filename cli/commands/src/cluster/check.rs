@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 27] = [
+const CHECKS: [&str; 30] = [
     "replicas",
     "racks",
     "quorum",
@@ -25,6 +25,9 @@ const CHECKS: [&str; 27] = [
     "clocks",
     "disk",
     "disk-speed",
+    "space",
+    "overfill",
+    "moves-paused",
     "features",
     "rebuild",
     "lost",
@@ -39,6 +42,18 @@ const CHECKS: [&str; 27] = [
 ];
 /// The text output names at most this many topics of a finding.
 const TOPICS_SHOWN: usize = 10;
+
+/// What `cluster status` finds in these checks, as lines for standard error. Empty if the cluster does
+/// not respond.
+pub async fn warnings(admin: &Admin, checks: &[&str]) -> String {
+    let findings = super::diagnosis::recovery(admin).await.unwrap_or_default();
+    let selected = findings
+        .iter()
+        .filter(|found| checks.contains(&found.check.as_str()));
+    let lines =
+        selected.map(|found| format!("tidelog: warning: {} {}\n", found.problem, found.remedy));
+    Vec::from_iter(lines).concat()
+}
 
 #[derive(Debug, Args)]
 pub struct Check {

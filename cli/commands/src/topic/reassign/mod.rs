@@ -3,6 +3,7 @@
 mod resize;
 
 use crate::broker::{is_cordoned, is_decommissioning};
+use crate::cluster::check::warnings;
 use crate::output::{Table, ids};
 use crate::partitions::{self, PartitionSelector, parse_selector};
 use crate::progress::ProgressLine;
@@ -116,6 +117,9 @@ impl Move {
         }
         let mut remaining = BTreeSet::new();
         if !started.is_empty() {
+            if !self.cancel {
+                eprint!("{}", warnings(admin, &["overfill"]).await);
+            }
             let limit = Duration::from_secs(self.wait.unwrap_or(0));
             remaining = wait(admin, started.keys().cloned().collect(), limit).await?;
         }
