@@ -148,13 +148,14 @@ async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
     check_history(&cluster, 4, written.history).await
 }
 
-/// A dead broker's replicas are rebuilt on other brokers, and it is treated like a new broker when
+/// A dead broker's replicas are rebuilt on other brokers, and it gets them back when
 /// it returns. A decommission can be cancelled.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
 async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,
+        settings: vec![("balance.interval.ms".to_owned(), "500".to_owned())],
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::start_with(options).await?;
@@ -181,7 +182,10 @@ async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Resu
     .await?;
     load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     cluster.restart(3).await?;
-    wait_until_even(&cluster, 3, &[1, 2, 3, 4]).await?;
+    wait::until("the return of the replicas", RECOVERY_TIMEOUT, async || {
+        Ok((distribution(&cluster, 3).await? == before).then_some(()))
+    })
+    .await?;
 
     // All replicas move off the broker, and return after the cancellation.
     cluster.command(&["broker", "decommission", "4", "--wait", "60"])?;

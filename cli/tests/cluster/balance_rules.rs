@@ -22,11 +22,11 @@ use super::reassignment::{
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
-const MIB: u64 = 1 << 20;
-const BULK: &str = "bulk";
-const BULK_PARTITIONS: i32 = 12;
+pub const MIB: u64 = 1 << 20;
+pub const BULK: &str = "bulk";
+pub const BULK_PARTITIONS: i32 = 12;
 
-fn four_brokers(settings: &[(&str, &str)]) -> ClusterOptions {
+pub fn four_brokers(settings: &[(&str, &str)]) -> ClusterOptions {
     let settings = settings.iter().chain(&[("balance.interval.ms", "100")]);
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     ClusterOptions {
@@ -36,22 +36,26 @@ fn four_brokers(settings: &[(&str, &str)]) -> ClusterOptions {
     }
 }
 
-fn run(cluster: &Cluster, line: &str) -> Result<String> {
+pub fn run(cluster: &Cluster, line: &str) -> Result<String> {
     cluster.command(&Vec::from_iter(line.split(' ')))
 }
 
-fn expect_failure(cluster: &Cluster, line: &str, expected: &str) -> Result<()> {
+pub fn expect_failure(cluster: &Cluster, line: &str, expected: &str) -> Result<()> {
     let error = cluster.failing_command(&Vec::from_iter(line.split(' ')))?;
     ensure!(error.contains(expected), "{line}: {error}");
     Ok(())
 }
 
-fn report(cluster: &Cluster) -> Result<Value> {
+pub fn report(cluster: &Cluster) -> Result<Value> {
     let output = run(cluster, "cluster balance --dry-run --json")?;
     Ok(serde_json::from_str(&output)?)
 }
 
-async fn wait_for_report(cluster: &Cluster, what: &str, is_met: fn(&Value) -> bool) -> Result<()> {
+pub async fn wait_for_report(
+    cluster: &Cluster,
+    what: &str,
+    is_met: fn(&Value) -> bool,
+) -> Result<()> {
     wait::until(what, RECOVERY_TIMEOUT, async || {
         let report = report(cluster)?;
         ensure!(is_met(&report), "{report}");
@@ -60,12 +64,12 @@ async fn wait_for_report(cluster: &Cluster, what: &str, is_met: fn(&Value) -> bo
     .await
 }
 
-async fn controller(cluster: &Cluster) -> Result<BrokerId> {
+pub async fn controller(cluster: &Cluster) -> Result<BrokerId> {
     let status = status_with_controller(cluster).await?;
     Ok(status["controller"].as_i64().context("an id")?.try_into()?)
 }
 
-async fn create_on(cluster: &Cluster, name: &str, assignments: Vec<Vec<i32>>) -> Result<()> {
+pub async fn create_on(cluster: &Cluster, name: &str, assignments: Vec<Vec<i32>>) -> Result<()> {
     let topic = NewTopic {
         name: name.to_owned(),
         assignments,
@@ -102,7 +106,7 @@ async fn wait_for_leader(cluster: &Cluster, leader: BrokerId) -> Result<()> {
 }
 
 /// Restarts the brokers in the racks a, b, c and c.
-async fn assign_racks(cluster: &mut Cluster) -> Result<()> {
+pub async fn assign_racks(cluster: &mut Cluster) -> Result<()> {
     for (broker, rack) in cluster.brokers.iter_mut().zip(["a", "b", "c", "c"]) {
         broker.kill()?;
         let config = std::fs::read_to_string(&broker.config_path)?;
@@ -258,7 +262,7 @@ async fn a_dead_broker_blocks_no_move_for_ever() -> Result<()> {
 }
 
 /// Writes `value` in a record of 256 KiB, and returns its offset.
-async fn write_bulk(cluster: &Cluster, partition: i32, value: u64) -> Result<i64> {
+pub async fn write_bulk(cluster: &Cluster, partition: i32, value: u64) -> Result<i64> {
     let text = format!("{value} {}", "x".repeat(256 << 10));
     let request = request(BULK, partition, batch([text.into()])?);
     let (code, offset) = wait::until("a write", RECOVERY_TIMEOUT, async || {

@@ -13,6 +13,7 @@ mod backup_contents;
 mod bad_input;
 mod balance;
 mod balance_rules;
+mod balance_space;
 mod bench_disk;
 mod catch_up;
 mod changed_settings;
