@@ -1,4 +1,4 @@
-//! Tells operators where space is short, which copies wait for it, and what they could delete.
+//! Reports the disks that lack space, the copies that wait for it, and the data that was set aside.
 
 use super::plan::{self, Plan};
 use super::survey::Survey;
@@ -30,7 +30,7 @@ pub fn set_aside_of(survey: &Survey) -> SetAside {
     sentences.collect()
 }
 
-/// What keeps the balancer from repairing the cluster.
+/// The obstacles that keep the balancer from repairing the cluster.
 pub struct Shortage {
     plan: Plan,
     set_aside: SetAside,

@@ -305,6 +305,10 @@ impl<'a> Planner<'a> {
         if !self.plan.has_more {
             self.return_replicas(capacity);
         }
+        if goals.spread && self.plan.has_more {
+            // The spread would give away the share that a returning replica needs.
+            return;
+        }
         if goals.spread {
             self.repair_racks(Reason::Spread);
             self.spread_counts();
@@ -342,7 +346,7 @@ impl<'a> Planner<'a> {
         Plan {
             moves: moves.collect(),
             unrelieved: self.unrelieved(),
-            is_balanced: self.copies == 0 && !is_electing,
+            is_balanced: self.copies == 0 && !is_electing && !self.plan.has_more,
             ..self.plan
         }
     }

@@ -11,7 +11,10 @@ impl Planner<'_> {
                 let Some(back) = self.return_to(at, to) else {
                     continue;
                 };
-                if self.space(back) == Space::Lacking {
+                if !self.may_take(&self.partitions[at], to) {
+                    // The broker is still removing its old replica.
+                    self.plan.has_more = true;
+                } else if self.space(back) == Space::Lacking {
                     self.wait_for_space(at, &[to]);
                 } else if self.partitions[at].state == State::Idle && self.copies >= copies_max {
                     self.plan.has_more = true;
@@ -46,7 +49,7 @@ impl Planner<'_> {
         let from = sources.into_iter().min_by_key(|from| added_mates(*from))?;
         let back = ReplicaMove { at, from, to };
         let has_cause_ended = !was_relieved || self.stays_relieved(back, peak_bytes);
-        (part.reason.is_none() && self.may_take(part, to) && has_cause_ended).then_some(back)
+        (part.reason.is_none() && self.receivers.contains(&to) && has_cause_ended).then_some(back)
     }
 
     /// Whether the disk would be at its goal with the replica even at its recent peak. A disk whose use

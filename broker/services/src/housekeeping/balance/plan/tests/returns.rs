@@ -68,6 +68,21 @@ fn a_drain_in_progress_is_undone_when_its_broker_is_back() {
     );
 }
 
+#[test]
+fn a_spread_waits_for_a_replica_that_is_about_to_return() {
+    let mut of = image(&[None; 4], &[ids(&[1, 2, 3]), ids(&[2, 3, 4])]);
+    settle(&mut of, &[1], 32);
+    let dropped = Dropped {
+        dir_name: String::new(),
+        removing: true,
+    };
+    of.dropped.insert((BrokerId(1), GroupId(0)), dropped);
+    let mut cluster = recovered(&of, &[]);
+    cluster.goals.spread = true;
+    let planned = plan(&cluster, 32);
+    assert!(planned.moves.is_empty() && !planned.is_balanced);
+}
+
 proptest! {
     /// Nine brokers are in three racks, and each partition begins with a replica in each rack.
     #[test]
