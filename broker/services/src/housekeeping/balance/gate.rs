@@ -137,7 +137,8 @@ impl SpaceGate {
         let spare_bytes = capacity.saturating_sub(state.replica_bytes);
         state.claims.admit(
             need.group,
-            need.remaining_bytes,
+            // A source of an older build reports no size, and its copy must still stop at the capacity.
+            need.remaining_bytes.max(1),
             spare_bytes,
             Instant::now(),
         )
@@ -145,7 +146,8 @@ impl SpaceGate {
 
     /// Updates the inputs that need a scan of all partitions. Does nothing while no copy runs.
     pub fn refresh(&self, cluster: &Cluster) {
-        if !std::mem::take(&mut self.0.lock().is_in_use) {
+        let is_in_use = std::mem::take(&mut self.0.lock().is_in_use);
+        if !is_in_use && !cluster.node.facts().is_rebuilding {
             return;
         }
         blocking(|| {
