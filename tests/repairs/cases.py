@@ -143,8 +143,8 @@ async def link(mbit: int, size: int, hosts: Hosts) -> Figures:
     await hosts.form_cluster(
         targets, f"link.source.far.bootstrap.servers={address(1)}:{protocol.PORT}"
     )
-    # The target's brokers lead in turn, so each copies from every broker of the source.
-    assignment = sorted(spread(6 * size, sources))
+    # The target's brokers lead in turn, so each copies six partitions from every broker of the source.
+    assignment = sorted(spread(6 * size * size, sources))
     await hosts.create_topic("backlog", assignment)
     records = scaled(hosts, 48 * mbit * BYTES_PER_MBIT / BACKLOG_RECORD_BYTES)
     missing_bytes = await write_backlog(len(assignment), records)
