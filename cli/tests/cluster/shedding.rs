@@ -138,6 +138,15 @@ async fn kafka_clients_stay_only_while_they_are_served() -> Result<()> {
         "{errors:?}"
     );
 
+    let not_leader = ResponseError::NotLeaderOrFollower.code();
+    let mut producer = wait::until("a write is rejected", RECOVERY_TIMEOUT, async || {
+        let mut producer = connect().await?;
+        let code = append(&mut producer, REPLICATED).await?;
+        Ok((code == not_leader).then_some(producer))
+    })
+    .await?;
+    ensure!(producer.receive_frame().await?.is_none());
+
     let mut reader = connect().await?;
     reader.call(&all_topics(), METADATA_VERSION).await?;
     ensure!(has_records(&mut reader).await?);

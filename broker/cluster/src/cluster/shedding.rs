@@ -5,7 +5,7 @@ use super::Cluster;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::PartitionMeta;
-use tidelog_replication::{BrokerId, METADATA_GROUP, WriteFault};
+use tidelog_replication::{BrokerId, LeaderInfo, METADATA_GROUP, WriteFault};
 use tokio::time::Instant;
 
 /// A fault of this broker that the majority of the cluster may not have.
@@ -95,6 +95,13 @@ impl Cluster {
                 .await
                 .expect("the cluster owns the sender");
         }
+    }
+
+    /// The leader that an error names, so that the client needs no Metadata request (KIP-951). A broker
+    /// that sheds clients does not name itself, which would keep the client here.
+    pub fn redirect_target(&self, partition: &PartitionMeta) -> Option<LeaderInfo> {
+        let known = self.node.leader_of(partition.group)?;
+        (known.leader != self.id || self.shedding().is_none()).then_some(known)
     }
 
     /// Whether the partition has a leader and a majority of its replicas among the `alive` brokers.

@@ -543,7 +543,7 @@ impl Pass<'_> {
 
     fn leader_of(&self, topic: &Topic, index: i32) -> Option<(BrokerId, i32)> {
         let partition = topic.partitions.get(usize::try_from(index).ok()?)?;
-        let known = self.cluster.node.leader_of(partition.group)?;
+        let known = self.cluster.redirect_target(partition)?;
         Some((known.leader, known.epoch))
     }
 }

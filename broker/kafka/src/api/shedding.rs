@@ -72,7 +72,7 @@ pub fn is_own_client(context: &RequestContext) -> bool {
 }
 
 /// Closes the connection after the response, if the broker sheds clients. This is for a failed request
-/// that any broker could handle, and that the client would repeat here.
+/// that another broker could handle, and that the client would repeat here.
 pub fn close_after_response(context: &RequestContext) {
     if let Some(shedding) = context.broker.cluster.shedding()
         && matches!(context.connection.demand(), Demand::Kafka(_))

@@ -2,6 +2,7 @@
 
 use crate::api::context::RequestContext;
 use crate::api::entries::handle_all;
+use crate::api::shedding;
 use crate::api::topics::view::ClusterView;
 use crate::wire::layout::{BYTES, INT16, INT32, Layout, STRING, Shape, UUID, shape, structs};
 use crate::wire::response::{Head, ResponseFuture};
@@ -274,11 +275,15 @@ async fn respond(
         })
         .await;
         for response in &mut partitions {
-            if response.error_code == ResponseError::NotLeaderOrFollower.code()
-                && let Some(known) = current_leader(cluster, topic.topic.as_deref(), response.index)
-            {
-                leaders.insert(known.leader_id.0);
-                response.current_leader = known;
+            if response.error_code != ResponseError::NotLeaderOrFollower.code() {
+                continue;
+            }
+            match current_leader(cluster, topic.topic.as_deref(), response.index) {
+                Some(known) => {
+                    leaders.insert(known.leader_id.0);
+                    response.current_leader = known;
+                }
+                None => shedding::close_after_response(context),
             }
         }
         responses.push(
@@ -328,7 +333,7 @@ fn current_leader(
     index: i32,
 ) -> Option<LeaderIdAndEpoch> {
     let partition = topic?.partitions.get(usize::try_from(index).ok()?)?;
-    let leader = cluster.node.leader_of(partition.group)?;
+    let leader = cluster.redirect_target(partition)?;
     Some(
         LeaderIdAndEpoch::default()
             .with_leader_id(BrokerId(leader.leader.0))

@@ -108,11 +108,7 @@ impl<'a> LeaderRedirects<'a> {
         }
         let partitions = &self.image.topic_by_id(topic)?.partitions;
         let partition = partitions.get(usize::try_from(partition).ok()?)?;
-        let cluster = &self.context.broker.cluster;
-        let known = cluster.node.leader_of(partition.group)?;
-        if known.leader == cluster.id && cluster.shedding().is_some() {
-            return None;
-        }
+        let known = self.context.broker.cluster.redirect_target(partition)?;
         self.leaders.push(known.leader);
         Some((known.leader.0, known.epoch))
     }
