@@ -197,12 +197,23 @@ async fn waiting_clients_of_all_protocols_are_shed_until_the_peers_return() -> R
         timeout(RECOVERY_TIMEOUT, stream.read_to_end(&mut Vec::new())).await??;
     }
     ensure!(ping().await.is_err());
-    ensure!(http_status(broker.http, "/topics").await? == 503);
+    wait::until("the survivor is read", RECOVERY_TIMEOUT, async || {
+        let path = "/topics/replicated/partitions/0/records?offset=0";
+        Ok((http_status(broker.http, path).await? == 200).then_some(()))
+    })
+    .await?;
+    for path in [
+        "/topics/unknown",
+        "/topics/single/events",
+        "/topics/single/partitions/0/records?offset=1",
+    ] {
+        ensure!(http_status(broker.http, path).await? == 503, "{path}");
+    }
 
     cluster.broker(2).resume()?;
     wait::until("the broker serves again", RECOVERY_TIMEOUT, async || {
         ping().await?;
-        Ok((http_status(broker.http, "/topics").await? != 503).then_some(()))
+        Ok((http_status(broker.http, "/topics/unknown").await? == 404).then_some(()))
     })
     .await
 }
