@@ -41,6 +41,7 @@ mod consume_command;
 mod consumer_group_scale;
 mod consumer_groups;
 mod copies;
+mod copy_limits;
 mod copy_progress;
 mod corruption;
 mod cross_protocol;
