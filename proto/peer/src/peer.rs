@@ -344,6 +344,9 @@ pub struct Heartbeat {
     pub disk_total_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub disk_free_bytes: u64,
+    /// Voters of the sender are copying their logs, so leadership should not return to it yet.
+    #[prost(bool, tag = "6")]
+    pub catching_up: bool,
 }
 /// Asks for a `Receipt` on the same connection. The builds of metadata.version 10 and later respond.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

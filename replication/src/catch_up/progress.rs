@@ -46,6 +46,7 @@ pub enum CopyOutlook {
 pub struct Backlog {
     pub bytes: u64,
     pub waits_for_space: bool,
+    pub is_voter: bool,
     copied_bytes: u64,
     /// The sum of `bytes` and `copied_bytes` at an earlier time.
     earlier: Option<(Instant, u64)>,
@@ -77,6 +78,12 @@ impl Backlogs {
 
     pub fn remove(&mut self, group: GroupId) {
         self.by_group.remove(&group);
+    }
+
+    pub fn has_copying_voter(&self) -> bool {
+        self.by_group
+            .values()
+            .any(|backlog| backlog.is_voter && !backlog.waits_for_space)
     }
 
     fn last_sample(&self) -> Option<Instant> {
@@ -140,6 +147,8 @@ impl Backlogs {
         let moving = || all().filter(|backlog| !backlog.waits_for_space);
         let growth: f64 = moving().map(|backlog| backlog.growth_per_second).sum();
         let bytes: u64 = moving().map(|backlog| backlog.bytes).sum();
+        let has_unknown_size =
+            moving().any(|backlog| backlog.earlier.is_none() && backlog.copied_bytes > 0);
         let is_throttled = is_within(self.throttled_at, PERIOD_MIN, now);
         progress.bytes_per_second = rate as u64;
         progress.outlook =
@@ -147,7 +156,11 @@ impl Backlogs {
                 CopyOutlook::DiskFull
             } else if !is_throttled && !is_within(self.last_sample(), STALLED_AFTER, now) {
                 CopyOutlook::Stalled
-            } else if now - since < PERIOD_MIN || bytes == 0 || rate.max(growth) < 1.0 {
+            } else if now - since < PERIOD_MIN
+                || bytes == 0
+                || has_unknown_size
+                || rate.max(growth) < 1.0
+            {
                 CopyOutlook::Unknown
             } else if rate - growth >= 1.0 {
                 CopyOutlook::Finishes(Duration::from_secs(
@@ -201,6 +214,10 @@ mod tests {
         assert_eq!(backlogs.progress(now).outlook, CopyOutlook::LoadTooHigh);
         backlogs.throttled_at = Some(now);
         assert_eq!(backlogs.progress(now).outlook, CopyOutlook::ThrottleTooLow);
+        // An older build sends batches, but no size.
+        backlogs.record(GroupId(3), 100, None, now);
+        assert_eq!(backlogs.progress(now).outlook, CopyOutlook::Unknown);
+        backlogs.remove(GroupId(3));
         backlogs.remove(GroupId(1));
         backlogs.of(GroupId(2), now).waits_for_space = true;
         assert_eq!(backlogs.progress(now).outlook, CopyOutlook::DiskFull);

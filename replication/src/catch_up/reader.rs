@@ -60,11 +60,9 @@ impl Recipient {
                 .space_check
                 .get()
                 .is_none_or(|fits| fits(&need));
-        self.scheduler
-            .backlogs
-            .lock()
-            .of(group, Instant::now())
-            .waits_for_space = !fits;
+        let mut backlogs = self.scheduler.backlogs.lock();
+        let backlog = backlogs.of(group, Instant::now());
+        (backlog.waits_for_space, backlog.is_voter) = (!fits, !need.is_learner);
         fits.then_some(Rank {
             urgency,
             remaining_bytes,

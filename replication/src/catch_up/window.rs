@@ -9,6 +9,9 @@ use std::time::Duration;
 
 /// The time that a read may take beyond its round trip.
 const QUEUE_TIME: Duration = Duration::from_millis(100);
+/// A window below this size may take up to twice that time. Busy processors and disks delay even a lone
+/// read, which a smaller window would not change.
+const SMALL_WINDOW_BYTES: usize = 4 << 20;
 const READ_BYTES_MIN: usize = 128 << 10;
 pub const WINDOW_BYTES_MAX: usize = 16 << 20;
 
@@ -45,7 +48,8 @@ impl Window {
             true => bytes,
             false => self.batch_bytes - self.batch_bytes / 16,
         };
-        let target = self.round_trip.unwrap_or_default() * 3 / 2 + QUEUE_TIME;
+        let patience = (2.0 - self.bytes as f64 / SMALL_WINDOW_BYTES as f64).max(1.0);
+        let target = self.round_trip.unwrap_or_default() * 3 / 2 + QUEUE_TIME.mul_f64(patience);
         let gain = (1.0 - took.div_duration_f64(target)).max(-0.5);
         let adjusted = self
             .bytes
@@ -74,7 +78,7 @@ mod tests {
                     window.record_read(window.read_bytes(), Duration::from_secs_f64(took));
                 }
                 let queued = window.bytes() as f64 / rate - round_trip;
-                prop_assert!((0.02..0.2).contains(&queued), "{queued} s");
+                prop_assert!((0.02..0.26).contains(&queued), "{queued} s");
             }
             for _ in 0..200 {
                 window.record_read(window.read_bytes(), Duration::from_secs(1));

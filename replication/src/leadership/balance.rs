@@ -36,7 +36,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// Leadership moves back only after the brokers and their paths have been stable for `rebalance`:
 /// consumer groups move with their coordinators, and should not move again before they have
-/// settled.
+/// settled. It does not move back to a broker whose line and disk are busy with catching up.
 pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
     let mut live_brokers: HashSet<BrokerId> = HashSet::new();
     let mut stable_since = Instant::now();
@@ -76,6 +76,12 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
         }
         let stable = rebalance.is_some_and(|stable| now.duration_since(stable_since) >= stable);
         changed |= stable != std::mem::replace(&mut was_stable, stable);
+        let peers = shared.transport.peers();
+        let catching_up = peers
+            .iter()
+            .filter(|peer| peer.is_alive() && peer.is_catching_up());
+        let catching_up: Vec<BrokerId> = catching_up.map(|peer| peer.id).collect();
+        changed |= !catching_up.is_empty();
         // In a stable cluster, avoid scanning thousands of groups every second.
         idle_rounds = if changed || !lagging.is_empty() || !shared.transfers.lock().is_empty() {
             0
@@ -108,6 +114,7 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
                 None => group.replicas().first().copied().filter(|preferred| {
                     stable
                         && *preferred != me
+                        && !catching_up.contains(preferred)
                         && shared.fitness(*preferred, &group) == Fitness::Fit
                         && shared.transport.is_available(*preferred)
                         && group.is_ready_leader()
@@ -204,7 +211,10 @@ fn request_commit_indexes(shared: &NodeShared, lagging: &mut HashMap<GroupId, (u
     let mut still_lagging = HashMap::new();
     let follows = |group: &RaftGroup| group.leader().0.is_some_and(|leader| leader != me);
     let followers = shared.filter_groups(follows);
-    for group in followers.iter().filter(|group| lags(shared, group)) {
+    for group in followers
+        .iter()
+        .filter(|group| lags(shared, group) && !group.is_copying())
+    {
         let applied = group.machine.applied_index();
         let before = lagging
             .get(&group.id)

@@ -106,6 +106,7 @@ fn refresh_connectivity(shared: &NodeShared) {
 /// its disk.
 pub async fn send_heartbeats(shared: &NodeShared) {
     let disk = shared.disks.of(shared.transport.identity.broker);
+    let catching_up = shared.copy_scheduler.backlogs.lock().has_copying_voter();
     for peer in shared.transport.peers() {
         // An older build would keep returning leadership, but not to a broker that is stopping.
         let ignores_fault = disk.fault.is_some()
@@ -113,6 +114,7 @@ pub async fn send_heartbeats(shared: &NodeShared) {
         peer.send_heartbeat(wire::Heartbeat {
             sent_at_us: shared.transport.now_ms() * 1000,
             stopping: shared.is_stopping() || ignores_fault,
+            catching_up,
             ..disk.to_wire()
         });
         // Let this peer's writer task run first. With two runnable tasks the runtime would wake

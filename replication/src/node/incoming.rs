@@ -42,6 +42,7 @@ impl Handler for Incoming {
             Body::Heartbeat(heartbeat) => {
                 if let Some(peer) = shared.transport.peer(from) {
                     peer.set_stopping(heartbeat.stopping);
+                    peer.set_catching_up(heartbeat.catching_up);
                     shared.disks.set(from, DiskReport::from_wire(&heartbeat));
                 }
             }

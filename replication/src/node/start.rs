@@ -105,7 +105,7 @@ impl Node {
             broker: config.broker,
             transport: transport.clone(),
             leaders,
-            copy_scheduler: Scheduler::new(config.follower_memory_bytes / 2),
+            copy_scheduler: shared.copy_scheduler.clone(),
             propose_timeout: Duration::from_millis(config.propose_timeout_ms),
             workers: Workers::start(&transport.host).map_err(|error| {
                 ReplicationError::Rejected(format!("cannot start the disk threads: {error}"))

@@ -12,6 +12,7 @@ pub(crate) mod load;
 pub mod log_purge;
 pub(crate) mod rebuild_marker;
 
+use crate::catch_up::Scheduler;
 use crate::connectivity::{Condition, Fitness};
 use crate::group::RaftGroup;
 use crate::group::leaders::LeaderTable;
@@ -66,6 +67,7 @@ pub struct NodeShared {
     /// Brokers that the metadata marks as in maintenance.
     pub maintenance: watch::Sender<BTreeSet<BrokerId>>,
     pub disks: Disks,
+    pub copy_scheduler: Arc<Scheduler>,
     pub rebuild: Rebuild,
     /// The RPC handler, set once the broker is constructed.
     pub rpc_handler: OnceLock<Arc<dyn RpcHandler>>,
@@ -89,6 +91,7 @@ impl NodeShared {
             partitions: RwLock::default(),
             recovered: Mutex::new(recovered),
             log_bytes: Arc::default(),
+            copy_scheduler: Scheduler::new(transport.follower_memory_bytes() / 2),
             speculative_writes: Arc::new(speculative_writes),
             journal_load: JournalLoad::default(),
             elections: AtomicU64::new(0),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tidelog_proto_peer::peer::{Fragment, Message, message::Body};
 
 /// Every other group waits while a frame is written.
-const FRAME_TIME: Duration = Duration::from_millis(80);
+const FRAME_TIME: Duration = Duration::from_millis(60);
 const FRAME_BYTES_MIN: usize = 32 << 10;
 
 /// The limit for the next frame, after one of `bytes` was written under `limit`.
@@ -86,7 +86,7 @@ mod tests {
             let took = |bytes| Duration::from_secs_f64(bytes as f64 / rate);
             (0..50).fold(from, |limit, _| next_frame_bytes(limit, limit, took(limit)))
         };
-        assert!((199_000..201_000).contains(&settled(ENVELOPE_BYTES, 2.5e6)));
+        assert!((149_000..151_000).contains(&settled(ENVELOPE_BYTES, 2.5e6)));
         assert_eq!(settled(FRAME_BYTES_MIN, 1e8), ENVELOPE_BYTES);
         assert_eq!(
             next_frame_bytes(ENVELOPE_BYTES, 100, 9 * FRAME_TIME),

@@ -145,6 +145,8 @@ impl Outbox {
     pub fn carry_appends(&self, window_bytes: usize, may_split: bool) {
         let mut queue = self.queue.lock();
         (queue.appends, queue.may_split) = (AppendWindow::new(window_bytes), may_split);
+        // The line counts as slow until it has carried large frames quickly.
+        queue.envelope_bytes = ENVELOPE_BYTES / 16;
     }
 
     /// Queues a message regardless of the window. Returns false if the stream is closed.

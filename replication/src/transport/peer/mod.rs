@@ -120,6 +120,8 @@ pub struct Peer {
     is_refusing: AtomicBool,
     /// The peer has announced that it is shutting down.
     stopping: AtomicBool,
+    /// The peer has announced that some of its voters are copying their logs.
+    is_catching_up: AtomicBool,
     closed: AtomicBool,
     /// Newest `metadata.version` that the peer supports, from its last hello; 0 before the first.
     metadata_version: AtomicU32,
@@ -145,6 +147,7 @@ impl Peer {
             stalls: AtomicU64::new(0),
             is_refusing: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
+            is_catching_up: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             metadata_version: AtomicU32::new(0),
             interrupt: Notify::new(),
@@ -220,6 +223,14 @@ impl Peer {
 
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.is_catching_up.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_catching_up(&self, is_catching_up: bool) {
+        self.is_catching_up.store(is_catching_up, Ordering::Relaxed);
     }
 
     pub(crate) fn set_stopping(&self, stopping: bool) {

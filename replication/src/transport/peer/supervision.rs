@@ -16,7 +16,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A path that delivers this much in one sample loses packets only because it is full, for example behind
 /// a policer. It would be as full for any other leader.
 const CONGESTED_BYTES: u64 = 1 << 20;
-const UNSENT_BYTES_MIN: u64 = 256 << 10;
+const UNSENT_BYTES_MIN: u64 = 128 << 10;
 
 /// One outgoing connection. Dropping it closes the connection.
 pub(super) struct Channel {
