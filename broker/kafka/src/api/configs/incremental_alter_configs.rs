@@ -191,7 +191,10 @@ pub async fn apply(
                     ),
                 ));
             }
-            if let Some(Some(_)) = changes.get(BALANCE_PAUSE) {
+            // An older build must not keep an operator from ending the pause.
+            if let Some(Some(value)) = changes.get(BALANCE_PAUSE)
+                && (broker.is_some() || value != "false")
+            {
                 controller::placement::check_pause(&context.broker.cluster.metadata.load(), broker)
                     .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))?;
             }

@@ -20,6 +20,7 @@ mod spread;
 use super::load::Loads;
 use super::survey::Survey;
 use disks::{Disks, Space};
+use returns::Returns;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use tidelog_broker_metadata::metadata::home::MoveKind;
 use tidelog_broker_metadata::metadata::placement::{DiskLimit, LeaderRacks};
@@ -294,6 +295,7 @@ impl<'a> Planner<'a> {
         let capacity = self.copies_max;
         if goals.relieve {
             self.relocate_rebuilds();
+            self.return_replicas(Returns::FromFullDisks, capacity);
         }
         if !goals.spread {
             self.copies_max = self.copies_max.min(UNREQUESTED_COPIES_MAX);
@@ -303,7 +305,7 @@ impl<'a> Planner<'a> {
         }
         // Returns may run as many copies as the drain did, unless relief is waiting for its turn.
         if !self.plan.has_more {
-            self.return_replicas(capacity);
+            self.return_replicas(Returns::Due, capacity);
         }
         if goals.spread && self.plan.has_more {
             // The spread would give away the share that a returning replica needs.
@@ -432,7 +434,13 @@ impl<'a> Planner<'a> {
             self.copies += 1;
         }
         let replaced = |broker: &BrokerId| if *broker == from { to } else { *broker };
-        let target = part.target.iter().map(replaced).collect();
+        let mut target: Vec<BrokerId> = part.target.iter().map(replaced).collect();
+        if let Some(home) = &part.meta.home
+            && home.displaced(&target).is_empty()
+        {
+            // A replica may have returned in another one's position.
+            target.sort_by_key(|broker| home.replicas.iter().position(|id| *id == broker.0));
+        }
         self.set_target(at, target, reason);
     }
 

@@ -1,35 +1,48 @@
 //! Returns the replicas that a drain or a relief has displaced, once the cause has ended.
 
 use super::{Planner, Reason, ReplicaMove, Space, State};
+use std::collections::BTreeSet;
 use tidelog_replication::BrokerId;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Returns {
+    /// Drained replicas on full disks. They do not wait, because relief would otherwise fill their
+    /// brokers with other replicas.
+    FromFullDisks,
+    /// The replicas of the brokers that have recovered.
+    Due,
+}
+
 impl Planner<'_> {
-    /// Plans returns until `copies_max` copies are in progress.
-    pub(super) fn return_replicas(&mut self, copies_max: usize) {
+    /// Plans returns until `copies_max` copies are in progress. A broker whose returns have to wait for
+    /// their turn gets no other replicas meanwhile.
+    pub(super) fn return_replicas(&mut self, selection: Returns, copies_max: usize) {
+        let mut deferred = BTreeSet::new();
         for at in 0..self.partitions.len() {
             for to in self.partitions[at].meta.displaced() {
-                let Some(back) = self.return_to(at, to) else {
+                let Some(back) = self.return_to(at, to, selection) else {
                     continue;
                 };
                 if !self.may_take(&self.partitions[at], to) {
                     // The broker is still removing its old replica.
-                    self.plan.has_more = true;
+                    deferred.insert(to);
                 } else if self.space(back) == Space::Lacking {
                     self.wait_for_space(at, &[to]);
                 } else if self.partitions[at].state == State::Idle && self.copies >= copies_max {
-                    self.plan.has_more = true;
+                    deferred.insert(to);
                 } else {
                     self.replace(back, Reason::Return);
                 }
             }
         }
+        self.plan.has_more |= !deferred.is_empty();
+        self.receivers.retain(|broker| !deferred.contains(broker));
     }
 
     /// The move that gives `to` its replica back, if that is due and crowds no rack.
-    fn return_to(&self, at: usize, to: BrokerId) -> Option<ReplicaMove> {
+    fn return_to(&self, at: usize, to: BrokerId, selection: Returns) -> Option<ReplicaMove> {
         let part = &self.partitions[at];
         let home = part.meta.home.as_ref()?;
-        let peak_bytes = *self.cluster.goals.recovered.get(&to)?;
         let was_relieved = home.relieved.contains(&to.0);
         let mut sources = home.substitutes(to, &part.target);
         match part.state {
@@ -48,8 +61,18 @@ impl Planner<'_> {
         sources.retain(|from| added_mates(*from) <= 0 && self.keeps_pin(part, *from, to));
         let from = sources.into_iter().min_by_key(|from| added_mates(*from))?;
         let back = ReplicaMove { at, from, to };
-        let has_cause_ended = !was_relieved || self.stays_relieved(back, peak_bytes);
-        (part.reason.is_none() && self.receivers.contains(&to) && has_cause_ended).then_some(back)
+        let is_selected = match selection {
+            Returns::FromFullDisks => {
+                !was_relieved
+                    && self.cluster.full.contains(&from)
+                    && !self.disks.is_shared(from, to)
+            }
+            Returns::Due => {
+                let peak_bytes = *self.cluster.goals.recovered.get(&to)?;
+                !was_relieved || self.stays_relieved(back, peak_bytes)
+            }
+        };
+        (part.reason.is_none() && self.receivers.contains(&to) && is_selected).then_some(back)
     }
 
     /// Whether the disk would be at its goal with the replica even at its recent peak. A disk whose use

@@ -83,6 +83,16 @@ fn a_spread_waits_for_a_replica_that_is_about_to_return() {
     assert!(planned.moves.is_empty() && !planned.is_balanced);
 }
 
+#[test]
+fn a_disk_that_a_drain_has_filled_is_relieved_by_the_return() {
+    let mut of = image(&[None; 4], &[ids(&[1, 2, 3]), ids(&[4]), ids(&[4])]);
+    settle(&mut of, &[1], 32);
+    let mut cluster = with_dead(&of, &[]);
+    cluster.survey = survey(&of, &[200, 100, 520], &[1000; 4]);
+    (cluster.full, cluster.goals.relieve) = (set(&[4]), true);
+    assert_eq!(targets(&plan(&cluster, 32)), [(0, vec![1, 2, 3])]);
+}
+
 proptest! {
     /// Nine brokers are in three racks, and each partition begins with a replica in each rack.
     #[test]
@@ -98,7 +108,7 @@ proptest! {
         }
         settle(&mut of, &[], capacity);
         for (meta, before) in partitions(&of).iter().zip(&sets) {
-            prop_assert_eq!(BTreeSet::from_iter(&meta.replicas), BTreeSet::from_iter(before));
+            prop_assert_eq!(&meta.replicas, before);
             prop_assert!(meta.home.is_none());
         }
     }
