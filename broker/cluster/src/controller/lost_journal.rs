@@ -5,6 +5,7 @@
 
 use super::changes::propose;
 use crate::cluster::Cluster;
+use crate::data_dir::set_aside::LOST;
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io;
@@ -15,7 +16,6 @@ use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_replication::GroupId;
 
 const PARTITIONS: &str = "partitions";
-const LOST: &str = "lost";
 
 /// Marks the replicas as lost that `image` does not show as such yet, and returns their groups. They
 /// must not be opened. `image` must be current.

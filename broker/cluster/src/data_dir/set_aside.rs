@@ -17,6 +17,8 @@ use uuid::Uuid;
 pub(super) const ORDER: &str = "set-aside.json";
 const PREFIX: &str = "older-copy-";
 const CORRUPT_JOURNAL_PREFIX: &str = "journal.damaged-";
+/// The directory for the segments of sole replicas that were lost with a journal.
+pub const LOST: &str = "lost";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Order {

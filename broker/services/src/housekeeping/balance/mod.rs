@@ -59,7 +59,7 @@ pub struct Balancer {
     rates: Mutex<WriteRates>,
     /// [`survey::file_system_of`] the data directory.
     file_system: String,
-    /// The directories that were set aside, which only a start does.
+    /// The older copies and corrupt journals, which only a start sets aside.
     set_aside: Vec<String>,
     gate: Arc<SpaceGate>,
     unrelieved_disks: AtomicU64,
