@@ -20,9 +20,13 @@ use crate::run::{APPENDED, key_of};
 
 /// The pause after a round of writes.
 const INTERVAL: Duration = Duration::from_secs(4);
+/// The pause after a round of large records, in which the brokers take their checkpoints.
+const FILL_INTERVAL: Duration = Duration::from_secs(1);
+/// The journal with its spare files.
+const USUAL_JOURNAL_BYTES: u64 = 6 << 20;
 const PROGRESS_INTERVAL_MS: u64 = 30_000;
 const DEAD_TIMEOUT_MS: u64 = 20_000;
-/// The time in which the brokers begin to copy.
+/// The time in which the brokers begin to copy, or notice a full disk.
 const REACTION_MS: u64 = 8_000;
 /// A repair has finished when this many observations in a row show no work.
 const QUIET_CHECKS: u32 = 3;
@@ -170,11 +174,18 @@ impl<'a> Life<'a> {
     async fn fill(&mut self) -> Result<()> {
         let target_permille = (self.shape.fill_percent - GROWTH_PERCENT) * 10;
         loop {
-            let brokers = self.site.states().await?.into_values();
-            let fullest = brokers
-                .map(|broker| broker.used_bytes * 1_000 / broker.disk_bytes)
-                .max();
-            let left_permille = target_permille.saturating_sub(fullest.unwrap_or(0));
+            let mut fullest_permille = 0;
+            for (id, broker) in self.site.states().await? {
+                // A burst enlarges the journal only until the next checkpoint.
+                let extra_bytes = self
+                    .site
+                    .journal_bytes(id)
+                    .saturating_sub(USUAL_JOURNAL_BYTES);
+                let lasting_bytes = broker.used_bytes.saturating_sub(extra_bytes);
+                fullest_permille =
+                    u64::max(fullest_permille, lasting_bytes * 1_000 / broker.disk_bytes);
+            }
+            let left_permille = target_permille.saturating_sub(fullest_permille);
             if left_permille < 10 {
                 self.log("the disks are filled");
                 return Ok(());
@@ -182,6 +193,7 @@ impl<'a> Life<'a> {
             if !self.write((left_permille / 2).min(30)).await {
                 self.await_writes().await.context("fill the disks")?;
             }
+            sleep(FILL_INTERVAL).await;
         }
     }
 
@@ -189,7 +201,9 @@ impl<'a> Life<'a> {
     async fn grow(&mut self) -> Result<()> {
         for _ in 0..2 * GROWTH_PERCENT {
             self.write(5).await;
+            sleep(FILL_INTERVAL).await;
         }
+        self.keep_writing(REACTION_MS).await;
         self.await_writes()
             .await
             .context("after the cluster's reaction")

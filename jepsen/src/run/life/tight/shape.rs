@@ -91,6 +91,8 @@ impl Shape {
         victims.retain(|id| match incident {
             Incident::DeadRack => rack_of(*id) == rack_of(victim),
             Incident::NewBroker => *id == brokers,
+            // The last rack is never larger than another, so its brokers have the most data.
+            Incident::Backlog if brokers % 3 > 0 => *id == 3,
             _ => *id == victim,
         });
         let can_pause = !matches!(incident, Incident::EmptyDisk | Incident::NewBroker);

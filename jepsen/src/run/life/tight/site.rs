@@ -135,6 +135,14 @@ impl Site {
         fs::remove_dir_all(&self.broker(id).directories.data).context("empty a disk")
     }
 
+    pub fn journal_bytes(&self, id: i32) -> u64 {
+        let files = fs::read_dir(self.broker(id).directories.journal());
+        let files = files.into_iter().flatten().flatten();
+        files
+            .map(|file| file.metadata().map_or(0, |found| found.len()))
+            .sum()
+    }
+
     pub fn slow_down(&mut self, shape: &Shape) -> Result<()> {
         let ids = Vec::from_iter(1..=shape.brokers);
         self.wire
