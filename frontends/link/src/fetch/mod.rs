@@ -337,14 +337,16 @@ impl Fetcher {
         };
         let mut size = ResponseSize::default();
         for ((id, _), result) in tickets.iter().zip(results) {
-            if let Ok(Fetched { records, .. }) = result
-                && !records.is_empty()
-            {
+            let (Ok(fetched), Some(follower)) = (result, self.followers.get_mut(id)) else {
+                continue;
+            };
+            let records = &fetched.records;
+            if !records.is_empty() {
                 size.add(records.len(), batches::truncated_bytes(records));
                 self.turn += 1;
-                if let Some(follower) = self.followers.get_mut(id) {
-                    follower.served_turn = self.turn;
-                }
+                follower.served_turn = self.turn;
+            } else if follower.is_behind(fetched.end) {
+                size.add_omitted();
             }
         }
         let window = self.windows.entry(broker).or_default();

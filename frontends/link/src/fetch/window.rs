@@ -13,9 +13,8 @@ const BYTES_MIN: usize = 256 << 10;
 const BYTES_MAX: usize = 16 << 20;
 /// The window grows to at most this multiple of a response, whose rate may be that of a burst.
 const GROWTH_MAX: usize = 4;
-/// The bounds of one partition's share.
+/// The smallest share of one partition.
 const PARTITION_BYTES_MIN: usize = 2 << 20;
-const PARTITION_BYTES_MAX: usize = 8 << 20;
 /// Apache Kafka fills a response with the start of a batch, which is fetched again. The window is at
 /// least this multiple of those bytes.
 const TRUNCATED_FACTOR: usize = 10;
@@ -27,8 +26,8 @@ const THROTTLED_FETCHES: u64 = 4;
 pub struct ResponseSize {
     pub bytes: usize,
     truncated_bytes: usize,
-    /// The partitions that may have been limited by their share.
-    large_partitions: usize,
+    /// The partitions that may have been limited by their share, or by the size of the response.
+    backlogs: usize,
 }
 
 impl ResponseSize {
@@ -36,21 +35,26 @@ impl ResponseSize {
     pub fn add(&mut self, bytes: usize, truncated_bytes: usize) {
         self.bytes += bytes;
         self.truncated_bytes += truncated_bytes;
-        self.large_partitions += usize::from(bytes > PARTITION_BYTES_MIN / 2);
+        self.backlogs += usize::from(bytes > PARTITION_BYTES_MIN / 2);
+    }
+
+    /// Adds a partition that has records for which the response had no space.
+    pub fn add_omitted(&mut self) {
+        self.backlogs += 1;
     }
 }
 
 #[derive(Debug)]
 pub struct Window {
     bytes: usize,
-    large_partitions: usize,
+    backlogs: usize,
 }
 
 impl Default for Window {
     fn default() -> Window {
         Window {
             bytes: BYTES_MIN,
-            large_partitions: 0,
+            backlogs: 0,
         }
     }
 }
@@ -62,12 +66,10 @@ impl Window {
             0 => self.bytes,
             rate => (rate / THROTTLED_FETCHES).clamp(1, self.bytes as u64) as usize,
         };
-        let share = bytes / self.large_partitions.max(1);
+        let share = bytes / self.backlogs.max(1);
         FetchLimits {
             response_bytes: bytes as i32,
-            partition_bytes: share
-                .clamp(PARTITION_BYTES_MIN, PARTITION_BYTES_MAX)
-                .min(bytes) as i32,
+            partition_bytes: share.max(PARTITION_BYTES_MIN).min(bytes) as i32,
         }
     }
 
@@ -81,7 +83,7 @@ impl Window {
         };
         let bytes = bytes.max(response.truncated_bytes * TRUNCATED_FACTOR);
         self.bytes = bytes.clamp(BYTES_MIN, BYTES_MAX);
-        self.large_partitions = response.large_partitions;
+        self.backlogs = response.backlogs;
     }
 }
 
@@ -110,8 +112,17 @@ mod tests {
         let mut window = Window::default();
         settle(&mut window, 1, 125e6, 0.06);
         window.record(ResponseSize::default(), Duration::from_millis(560));
-        assert_eq!(window.limits(0).partition_bytes, 8 << 20);
+        assert_eq!(window.limits(0).partition_bytes, 16 << 20);
         assert_eq!(window.limits(4_000).response_bytes, 1_000);
+    }
+
+    #[test]
+    fn partitions_with_a_backlog_share_the_window() {
+        let (mut window, mut size) = (Window::default(), ResponseSize::default());
+        size.add(BYTES_MAX, 0);
+        (0..3).for_each(|_| size.add_omitted());
+        window.record(size, RESPONSE_TIME);
+        assert_eq!(window.limits(0).partition_bytes, 4 << 20);
     }
 
     #[test]

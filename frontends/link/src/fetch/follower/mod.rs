@@ -143,6 +143,11 @@ impl Follower {
         matches!(self.phase, Phase::Copying { .. })
     }
 
+    /// Whether a source that ends at `end` has records that were not fetched yet.
+    pub fn is_behind(&self, end: i64) -> bool {
+        matches!(self.phase, Phase::Copying { tail, .. } if tail.end < end)
+    }
+
     pub fn set_leader(&mut self, leader: Option<Leader>) {
         // While fetches succeed, only a newer leader matters: the metadata may be stale.
         let is_newer = leader.map(|l| l.epoch) > self.leader.map(|l| l.epoch);
