@@ -494,9 +494,15 @@ impl PendingFrame {
         if connection.exclusive.is_some() {
             return self.frame_within(limit).await;
         }
-        let cause = || Error::Connection {
-            address: connection.inner.address.clone(),
-            reason: overdue_reason(api),
+        let began = Instant::now();
+        let cause = || {
+            // Earlier bytes may be all that a broker has sent before it hung.
+            let recently = began + began.elapsed() / 2;
+            let is_arriving = *connection.inner.waiting.received_at.lock() > Some(recently);
+            Error::Connection {
+                address: connection.inner.address.clone(),
+                reason: overdue_reason(api, is_arriving),
+            }
         };
         let waits = &connection.inner.waits;
         waits.watch(self.frame_within(limit), cause).await
@@ -528,12 +534,13 @@ impl PendingFrame {
 }
 
 /// Describes an overdue request for the wait hook.
-fn overdue_reason(api: i16) -> String {
+fn overdue_reason(api: i16, is_arriving: bool) -> String {
     match ApiKey::try_from(api) {
         // These responses arrive only after all members have sent their requests.
         Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => {
             "the group is waiting for its members".to_owned()
         }
+        _ if is_arriving => "responses are arriving slowly".to_owned(),
         _ => format!("no response to {} yet", api_name(&api)),
     }
 }
@@ -554,7 +561,8 @@ mod tests {
         for sent in [RESPONSE_BYTES, RESPONSE_BYTES - 1] {
             let (client, mut broker) = tokio::io::duplex(1024);
             let (reader, writer) = tokio::io::split(client);
-            let config = ClientConfig::new("mock:9000");
+            let hook = RecordingHook::after(LIMIT * 2);
+            let config = ClientConfig::new("mock:9000").with_wait_hook(hook.clone());
             let connection = Connection::start("mock:9000".into(), reader, writer, &config);
             let trickle = async {
                 broker.write_u32(RESPONSE_BYTES).await.unwrap();
@@ -566,6 +574,7 @@ mod tests {
             let request = FetchRequest::default();
             let (response, ()) = tokio::join!(connection.send(4, &request, LIMIT), trickle);
             assert_eq!(response.is_ok(), sent == RESPONSE_BYTES, "{response:?}");
+            assert!(hook.causes.lock()[0].ends_with("arriving slowly"));
         }
     }
 
