@@ -26,6 +26,8 @@ const BATCH_BYTES: usize = 512 * 1024;
 const IN_FLIGHT_MAX: usize = 32;
 /// Delay before a failed shard is reloaded.
 const RELOAD_DELAY: Duration = Duration::from_millis(50);
+/// A broker that is cut off would fail its next write too, so it waits up to this many times as long.
+const SHEDDING_DELAYS_MAX: usize = 100;
 
 /// Runs forever, unless the shard panics.
 pub(super) async fn run<S: Shard>(
@@ -64,7 +66,12 @@ pub(super) async fn run<S: Shard>(
             slot.not_leading();
         }
         // A failed write often comes just before this broker learns of a new leader.
-        tokio::time::sleep(RELOAD_DELAY).await;
+        for _ in 0..SHEDDING_DELAYS_MAX {
+            tokio::time::sleep(RELOAD_DELAY).await;
+            if coordinator.cluster.shedding().is_none() || !is_leader(partition, epoch) {
+                break;
+            }
+        }
     }
 }
 
