@@ -8,11 +8,13 @@ use crate::registry::NodeShared;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer as wire;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
 /// After this long without a write, the peers learn of the next one at once. Under load, they learn of
 /// the journal's end with each message.
 const IDLE_JOURNAL_MS: u64 = 1_000;
+/// Late probes cause a verification of all paths at most this often, because an overload makes many late.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 /// The builds that support this `metadata.version` know the write faults of their peers.
 const FIRST_VERSION_WITH_WRITE_FAULTS: u32 = 9;
 
@@ -25,6 +27,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>) {
     let mut last_ms = shared.transport.now_ms();
     let timelines = &shared.transport.timelines;
     let (mut journal_end, mut written_ms) = (0, last_ms);
+    let mut verified = None;
     let mut next_tick = shared.transport.next_tick(timing.heartbeat);
     loop {
         let is_tick = tokio::select! {
@@ -44,7 +47,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>) {
         let now_ms = shared.transport.now_ms();
         let counted = Duration::from_millis(now_ms - last_ms).min(counted_max);
         send_heartbeats(&shared).await;
-        check_peers(&shared, counted);
+        check_peers(&shared, counted, &mut verified);
         refresh_connectivity(&shared);
         last_ms = now_ms;
         next_tick = shared.transport.next_tick(timing.heartbeat);
@@ -56,10 +59,12 @@ pub async fn heartbeats(shared: Arc<NodeShared>) {
     }
 }
 
-/// `counted` is the time since the last check during which this process was running.
-fn check_peers(shared: &NodeShared, counted: Duration) {
+/// `counted` is the time since the last check during which this process was running. `verified` is when
+/// all paths were last verified.
+fn check_peers(shared: &NodeShared, counted: Duration, verified: &mut Option<Instant>) {
     let (peers, suspicion) = (shared.transport.peers(), shared.transport.timing.suspicion);
-    let mut has_overdue_probe = false;
+    let is_due = verified.is_none_or(|at| at.elapsed() >= VERIFY_INTERVAL);
+    let mut must_verify = false;
     for peer in &peers {
         if peer.check_liveness(counted, suspicion) {
             let symptom = match peer.is_heard() {
@@ -74,11 +79,13 @@ fn check_peers(shared: &NodeShared, counted: Duration) {
                 "the {kind} connection to broker {} has stalled, and is replaced",
                 peer.id
             );
+            must_verify = true;
         }
-        has_overdue_probe |= peer.take_overdue_probe();
+        must_verify |= peer.take_overdue_probe() && is_due;
     }
     // The fault may be at this broker.
-    if has_overdue_probe {
+    if must_verify {
+        *verified = Some(Instant::now());
         peers.iter().for_each(|peer| peer.verify_path());
     }
 }
