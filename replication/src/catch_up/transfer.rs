@@ -108,7 +108,7 @@ impl<'a> Transfer<'a> {
         let source = self.sources[0];
         let mut reader = Reader::new(self.recipient, source, self.log.log_end_offset()..end);
         loop {
-            let (reply, _permit) = match reader.next().await {
+            let (reply, permit) = match reader.next().await {
                 Ok(Some(next)) => next,
                 ended => return Ok(ended.map(drop)),
             };
@@ -119,6 +119,9 @@ impl<'a> Transfer<'a> {
                 && gone_below > offset
                 && offset > self.log.log_start_offset();
             self.consistent_with = state;
+            if !permit.is_throttled {
+                self.log.prioritize_copies();
+            }
             let appended = self.try_on_disk(move |log| append(log, &reply, end));
             match reader.while_requesting(appended).await? {
                 Ok(()) => self.failures = 0,

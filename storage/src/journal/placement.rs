@@ -52,6 +52,8 @@ pub struct Observation {
     pub segments: SegmentVolume,
     /// Whether the processors limit the broker, so that saving bytes would gain nothing.
     pub lacks_processors: bool,
+    /// Whether a voter catches up with the bandwidth that the live load leaves.
+    pub may_limit_copy: bool,
 }
 
 /// The backlog from which the batches of `group` go to its segment, given the journal's
@@ -137,7 +139,12 @@ impl Placement {
         self.used += (used - self.used) * weight;
         let is_lagging = matches!(volume.segments, SegmentVolume::Lagging);
         let is_short = |bandwidth| self.is_short(bandwidth, volume.segments);
-        if is_lagging || !volume.lacks_processors && volume.bandwidth.is_some_and(is_short) {
+        let limits_copy = volume.may_limit_copy
+            && self.used > volume.bandwidth.unwrap_or(0.0) * LACKS_OPERATIONS_BELOW;
+        if is_lagging
+            || limits_copy
+            || !volume.lacks_processors && volume.bandwidth.is_some_and(is_short)
+        {
             self.last_short = Some(now);
         }
         let was_short = self.last_short.is_some_and(|at| now - at < SHORT_FOR);
@@ -196,6 +203,7 @@ mod tests {
                 transferred_bytes: 0,
                 segments,
                 lacks_processors: false,
+                may_limit_copy: false,
             };
             let placement = Placement::new(now, 0);
             Timeline {
@@ -230,6 +238,14 @@ mod tests {
         assert_eq!(journal.run(20, 20), Some(6));
         assert!(journal.run(10, 15).is_some(), "the decision has hysteresis");
         assert_eq!(journal.run(8, 8), None);
+    }
+
+    #[test]
+    fn batches_are_written_once_while_a_copy_fills_the_volume() {
+        let mut journal = Timeline::new(Shared);
+        assert_eq!(journal.run(5, 24), None);
+        journal.volume.may_limit_copy = true;
+        assert_eq!([journal.run(5, 24), journal.run(5, 11)], [Some(6), None]);
     }
 
     #[test]

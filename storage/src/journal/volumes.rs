@@ -104,6 +104,7 @@ impl Volumes {
                 (true, true) => SegmentVolume::Lagging,
             },
             lacks_processors,
+            may_limit_copy: self.journal.may_limit_copy(now),
         }
     }
 

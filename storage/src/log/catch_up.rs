@@ -209,6 +209,12 @@ impl PartitionLog {
         self.append_copy(bytes, Some(until))
     }
 
+    /// Lets the copies use nearly all of the volume for a moment, at the cost of the latency of commits. A
+    /// voter calls it before each write, because its broker leads little until it has caught up.
+    pub fn prioritize_copies(&self) {
+        self.volume.record_copy();
+    }
+
     fn append_copy(&self, bytes: &[u8], sparse_until: Option<Offset>) -> Result<(), StorageError> {
         self.check_open()?;
         let mut rest = bytes;
@@ -270,7 +276,6 @@ impl PartitionLog {
         let active = self.segments.read().last().cloned();
         let due = active.and_then(|s| s.due_write_back(self.volume, bytes.len() as u64));
         if let Some((file, dirty)) = due {
-            self.volume.record_copy();
             write_back_in_background(self.volume, &file, dirty);
         }
         Ok(())

@@ -212,7 +212,13 @@ impl Volume {
         (state.overload).record(window.length, is_at_limit, transfer.ended);
     }
 
-    /// Records that the copy of a replica writes to this volume, which raises the pacer's budget.
+    /// Whether a voter is being copied to this volume, and the volume may be what limits it.
+    pub fn may_limit_copy(&self, now: Instant) -> bool {
+        let state = self.state.lock();
+        state.pacer.has_copy(now) && (self.is_slow() || state.speed.bandwidth(now).is_some())
+    }
+
+    /// Records that the copy of a voter writes to this volume, which raises the pacer's budget.
     pub fn record_copy(&self) {
         self.state.lock().pacer.last_copy = Some(Instant::now());
     }

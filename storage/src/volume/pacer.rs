@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// The share of the bandwidth that paced work fills up to.
 const BUDGET_SHARE: f64 = 0.8;
-/// The same while the volume receives the copy of a replica. The copy gains on its leader only with
+/// The same while the volume receives the copy of a voter. The copy gains on its leader only with
 /// what the live load leaves, so unused bandwidth prolongs it out of proportion.
 const COPY_BUDGET_SHARE: f64 = 0.95;
 /// The share of the bandwidth that any work gets, however busy the volume is.
@@ -52,6 +52,11 @@ pub struct Pacer {
 }
 
 impl Pacer {
+    pub fn has_copy(&self, now: Instant) -> bool {
+        self.last_copy
+            .is_some_and(|at| now.saturating_duration_since(at) < ACTIVE_FOR)
+    }
+
     /// Whether more urgent work than `priority` has used the volume recently.
     pub fn is_contended(&self, priority: Priority, now: Instant) -> bool {
         let mut more_urgent = self.last_active[..priority as usize].iter().flatten();
@@ -74,9 +79,9 @@ impl Pacer {
         let at_share = |share: f64| Duration::from_secs_f64(bytes as f64 / (bandwidth * share));
         let earliest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
         let from = self.paid_until.unwrap_or(earliest);
-        let budget = match self.last_copy {
-            Some(at) if now.saturating_duration_since(at) < ACTIVE_FOR => COPY_BUDGET_SHARE,
-            _ => BUDGET_SHARE,
+        let budget = match self.has_copy(now) {
+            true => COPY_BUDGET_SHARE,
+            false => BUDGET_SHARE,
         };
         self.paid_until = Some(from.clamp(earliest, now + DEBT_MAX) + at_share(budget));
         let needed = match priority {
