@@ -80,10 +80,13 @@ impl Backlogs {
         self.by_group.remove(&group);
     }
 
-    pub fn has_copying_voter(&self) -> bool {
-        self.by_group
-            .values()
-            .any(|backlog| backlog.is_voter && !backlog.waits_for_space)
+    /// Stalled copies use neither the line nor the disk, and do not count.
+    pub fn has_copying_voter(&self, now: Instant) -> bool {
+        is_within(self.last_sample(), STALLED_AFTER, now)
+            && self
+                .by_group
+                .values()
+                .any(|backlog| backlog.is_voter && !backlog.waits_for_space)
     }
 
     fn last_sample(&self) -> Option<Instant> {
@@ -206,6 +209,18 @@ mod tests {
             backlogs.progress(now + STALLED_AFTER).outlook,
             CopyOutlook::Stalled
         );
+    }
+
+    #[test]
+    fn only_a_voter_that_makes_progress_keeps_leadership_away() {
+        let (mut backlogs, now) = after_copying(0);
+        assert!(!backlogs.has_copying_voter(now));
+        backlogs.of(GroupId(2), now).is_voter = true;
+        assert!(
+            backlogs.has_copying_voter(now) && !backlogs.has_copying_voter(now + STALLED_AFTER)
+        );
+        backlogs.of(GroupId(2), now).waits_for_space = true;
+        assert!(!backlogs.has_copying_voter(now));
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl Drop for Recipient {
 
 impl Recipient {
     /// `None` while the disk has no room for the copy.
-    fn rank(&self, remaining_bytes: u64) -> Option<Rank> {
+    fn rank(&self, remaining_bytes: u64, needs_space: bool) -> Option<Rank> {
         let (group, urgency) = (self.group, (self.urgency)());
         let need = CopyNeed {
             group,
@@ -54,7 +54,8 @@ impl Recipient {
             is_learner: urgency == Urgency::Learner,
             is_rebuild: self.is_rebuild,
         };
-        let fits = urgency == Urgency::Majority
+        let fits = !needs_space
+            || urgency == Urgency::Majority
             || self
                 .scheduler
                 .space_check
@@ -83,6 +84,8 @@ pub struct Reader<'a> {
     in_flight: VecDeque<(Request, Permit)>,
     /// The expected size of the replies that have not been received.
     requested_bytes: usize,
+    /// False if the batches replace those that the replica has.
+    pub needs_space: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -100,6 +103,7 @@ impl<'a> Reader<'a> {
             ticket: None,
             in_flight: VecDeque::new(),
             requested_bytes: 0,
+            needs_space: true,
         }
     }
 
@@ -162,9 +166,10 @@ impl<'a> Reader<'a> {
     /// `None` while the disk has no room for the copy.
     fn ticket(&mut self) -> Option<&mut Ticket> {
         if self.ticket.is_none() {
-            let rank = self
-                .recipient
-                .rank(self.extent.map_or(0, |extent| extent.log_bytes))?;
+            let rank = self.recipient.rank(
+                self.extent.map_or(0, |extent| extent.log_bytes),
+                self.needs_space,
+            )?;
             let wanted_bytes = self.unrequested_bytes().max(1);
             self.ticket = Some(
                 self.recipient

@@ -220,6 +220,7 @@ impl<'a> Transfer<'a> {
                 continue;
             };
             let mut reader = Reader::new(self.recipient, source, offsets);
+            reader.needs_space = false;
             while let Some((reply, _permit)) = reader.next().await? {
                 states.push(reply.gone_below);
                 let add = move || refresh.add(&reply.batches).map(|()| refresh);

@@ -4,6 +4,8 @@ use super::RaftGroup;
 use super::state_machine::{Machine, Manifest, stopped};
 use crate::catch_up::{Recipient, Transfer, Urgency, retry_while_disk_full};
 use crate::ids::BrokerId;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use tidelog_storage::log::PartitionLog;
@@ -15,7 +17,7 @@ impl RaftGroup {
     /// # Errors
     /// Fails if the replica is stopped or its log cannot be written.
     pub(super) async fn copy_and_install(
-        &self,
+        self: &Arc<Self>,
         leader: BrokerId,
         manifest: &Manifest,
     ) -> io::Result<()> {
@@ -37,13 +39,16 @@ impl RaftGroup {
         self.install(manifest).await
     }
 
-    fn recipient(&self, manifest: &Manifest) -> Recipient {
+    fn recipient(self: &Arc<Self>, manifest: &Manifest) -> Recipient {
         let (group, context, members) = (
             self.id,
             self.context.clone(),
             manifest.membership.members.clone(),
         );
         let is_voter = members.is_voter(context.broker);
+        // The voters may change while this replica waits. Only voters are ever in sync.
+        let seen_in_sync = Mutex::new(BTreeSet::from([context.broker]));
+        let owner = Arc::downgrade(self);
         let urgency = move || {
             let in_sync = context.leaders.in_sync(group);
             let can_commit = |id| {
@@ -51,7 +56,19 @@ impl RaftGroup {
                     && context.transport.is_alive(id)
                     && in_sync.as_ref().is_none_or(|all| all.contains(&id))
             };
-            match (is_voter, members.majority(can_commit)) {
+            let replicas = owner
+                .upgrade()
+                .map(|group| group.replicas())
+                .unwrap_or_default();
+            let mut seen = seen_in_sync.lock();
+            seen.extend(in_sync.as_deref().unwrap_or_default());
+            let voters = replicas
+                .iter()
+                .copied()
+                .filter(|id| members.is_voter(*id) || seen.contains(id));
+            let has_majority =
+                2 * voters.clone().filter(|id| can_commit(*id)).count() > voters.count();
+            match (is_voter, has_majority && members.majority(can_commit)) {
                 (true, false) => Urgency::Majority,
                 (true, true) => Urgency::Voter,
                 (false, _) => Urgency::Learner,

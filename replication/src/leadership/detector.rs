@@ -113,7 +113,11 @@ fn refresh_connectivity(shared: &NodeShared) {
 /// its disk.
 pub async fn send_heartbeats(shared: &NodeShared) {
     let disk = shared.disks.of(shared.transport.identity.broker);
-    let catching_up = shared.copy_scheduler.backlogs.lock().has_copying_voter();
+    let catching_up = shared
+        .copy_scheduler
+        .backlogs
+        .lock()
+        .has_copying_voter(Instant::now());
     for peer in shared.transport.peers() {
         // An older build would keep returning leadership, but not to a broker that is stopping.
         let ignores_fault = disk.fault.is_some()

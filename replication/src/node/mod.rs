@@ -38,10 +38,11 @@ mod start;
 mod status;
 mod write_faults;
 
-use crate::catch_up::{CopyProgress, SpaceCheck};
+use crate::catch_up::{CopyOutlook, CopyProgress, SpaceCheck};
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
 use crate::registry::NodeShared;
+use crate::registry::disks::WriteFault;
 use crate::tasks::{CancelOnDrop, Tasks};
 pub use metrics::{NodeMetrics, RebuildProgress};
 pub(crate) use replicas::{malformed, start_group, take_recovered};
@@ -169,11 +170,17 @@ impl Node {
 
     /// The state of the copies to this broker.
     pub fn copy_progress(&self) -> CopyProgress {
-        self.context
+        let mut progress = self
+            .context
             .copy_scheduler
             .backlogs
             .lock()
-            .progress(tokio::time::Instant::now())
+            .progress(tokio::time::Instant::now());
+        // The sources are not to blame, and the disk is reported by itself.
+        if self.write_fault(self.broker()) == Some(WriteFault::SyncsHang) {
+            progress.outlook = CopyOutlook::Unknown;
+        }
+        progress
     }
 
     /// Sets the check that precedes each read of a copy, unless a majority needs that replica. Only the first

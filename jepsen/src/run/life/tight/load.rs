@@ -21,7 +21,7 @@ const BATCH_BYTES: u64 = 100;
 /// The directory and the small files of a replica.
 const EMPTY_REPLICA_BYTES: u64 = 32 << 10;
 
-/// What has been written.
+/// The records that have been written.
 pub struct Load {
     /// The value at each acknowledged offset, by partition.
     acknowledged: Vec<BTreeMap<i64, Value>>,
