@@ -197,6 +197,34 @@ async fn a_rebuild_beside_an_older_copy_waits_names_it_and_moves_elsewhere() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full balancing"]
+async fn a_rebuild_that_a_majority_needs_uses_the_margin_but_not_the_reserve() -> Result<()> {
+    let Some((disks, mut cluster)) = start([160; 4]).await? else {
+        return Ok(());
+    };
+    set(&cluster, "balance.pause=true")?;
+    // With two replicas, a majority needs both.
+    create_on(&cluster, BULK, vec![vec![1, 3]; 2]).await?;
+    for value in 0..240 {
+        write_bulk(&cluster, 0, value).await?;
+    }
+    kill(&mut cluster, 3).await?;
+    fs::remove_dir_all(disks[2].data_dir())?;
+    disks[2].fill_except(40 * MIB)?;
+    cluster.start_one(3)?;
+    ensure!(await_finding(&cluster, "space").await?["brokers"] == json!([3]));
+    write_bulk(&cluster, 1, 0).await?;
+
+    // The 60 MiB then fit, but without the margin.
+    kill(&mut cluster, 3).await?;
+    disks[2].free()?;
+    disks[2].fill_except(74 * MIB)?;
+    cluster.restart(3).await?;
+    write_bulk(&cluster, 0, 240).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full balancing"]
 async fn relief_moves_only_what_helps_and_returns_what_no_operator_has_placed() -> Result<()> {
     let Some((disks, cluster)) = start([160; 4]).await? else {
         return Ok(());

@@ -53,9 +53,9 @@ impl Recipient {
             remaining_bytes,
             is_learner: urgency == Urgency::Learner,
             is_rebuild: self.is_rebuild,
+            is_urgent: urgency == Urgency::Majority,
         };
         let fits = !needs_space
-            || urgency == Urgency::Majority
             || self
                 .scheduler
                 .space_check

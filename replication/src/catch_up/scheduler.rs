@@ -49,6 +49,8 @@ pub struct CopyNeed {
     pub is_learner: bool,
     /// The replica is a voter that has lost its data.
     pub is_rebuild: bool,
+    /// The partition commits nothing without this replica.
+    pub is_urgent: bool,
 }
 
 /// Returns whether a copy may continue. It must not block.

@@ -183,8 +183,7 @@ impl Node {
         progress
     }
 
-    /// Sets the check that precedes each read of a copy, unless a majority needs that replica. Only the first
-    /// call has an effect.
+    /// Sets the check that precedes each read of a copy. Only the first call has an effect.
     pub fn set_space_check(&self, fits: SpaceCheck) {
         let _ = self.context.copy_scheduler.space_check.set(fits);
     }

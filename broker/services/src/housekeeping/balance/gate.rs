@@ -94,6 +94,8 @@ impl Claims {
 #[derive(Debug, Default)]
 struct State {
     claims: Claims,
+    /// The rebuilds that a majority needs, which do not wait for the other copies.
+    urgent_claims: Claims,
     /// Whether a copy has asked since the next two fields were refreshed.
     is_in_use: bool,
     replica_bytes: u64,
@@ -126,22 +128,25 @@ impl SpaceGate {
         let limit = DiskLimit(cluster.settings().broker.balance_disk_max_percent);
         let mut state = self.0.lock();
         state.is_in_use = true;
+        let reserve_bytes = cluster.config.fixed.disk_reserve_bytes;
+        // A source of an older build reports no size, and its copy must still stop at the capacity.
+        let (bytes, now) = (need.remaining_bytes.max(1), Instant::now());
+        if need.is_urgent {
+            // A full disk would restore no writes, and would stop those of the complete replicas.
+            let spare_bytes = free_bytes.saturating_sub(reserve_bytes);
+            return state
+                .urgent_claims
+                .admit(need.group, bytes, spare_bytes, now);
+        }
         let limit = match need.is_rebuild {
             true => limit,
             false if state.automatic.contains(&need.group) => limit_in_progress(limit),
             false => return true,
         };
         let usable_bytes = state.replica_bytes.saturating_add(free_bytes);
-        let capacity =
-            replica_capacity(usable_bytes, cluster.config.fixed.disk_reserve_bytes, limit);
+        let capacity = replica_capacity(usable_bytes, reserve_bytes, limit);
         let spare_bytes = capacity.saturating_sub(state.replica_bytes);
-        state.claims.admit(
-            need.group,
-            // A source of an older build reports no size, and its copy must still stop at the capacity.
-            need.remaining_bytes.max(1),
-            spare_bytes,
-            Instant::now(),
-        )
+        state.claims.admit(need.group, bytes, spare_bytes, now)
     }
 
     /// Updates the inputs that need a scan of all partitions. Does nothing while no copy runs.
@@ -168,7 +173,10 @@ impl SpaceGate {
 
     /// The replicas whose copies have been waiting for space for a while.
     pub fn waiting(&self) -> HashSet<GroupId> {
-        self.0.lock().claims.waiting(Instant::now())
+        let (mut state, now) = (self.0.lock(), Instant::now());
+        let mut waiting = state.claims.waiting(now);
+        waiting.extend(state.urgent_claims.waiting(now));
+        waiting
     }
 }
 
