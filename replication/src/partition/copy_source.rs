@@ -22,6 +22,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const QUEUED_BYTES_MAX: usize = 2 * WINDOW_BYTES_MAX;
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
+/// After a read, compaction keeps tombstones for this long, or for the second period at the end of a range.
+const TOMBSTONE_HOLD: Duration = Duration::from_secs(60);
+const LAST_TOMBSTONE_HOLD: Duration = Duration::from_secs(5);
+
 /// The offset at which a read will end. The sender is dropped if the read fails.
 type ReadEnd = oneshot::Receiver<i64>;
 
@@ -72,9 +76,17 @@ impl Partition {
                 };
                 read.from_offset = offset;
             }
-            let reply = timeout(READ_TIMEOUT, self.read_for_copy(read, &to)).await;
+            let reply = timeout(READ_TIMEOUT, self.clone().read_for_copy(read, &to)).await;
             let reply = reply.unwrap_or_else(|_| failure("the read did not complete in time"));
             let end = reply.error.is_empty().then_some(reply.next_offset);
+            if let Some(end) = end {
+                let is_last = end >= read.end_offset;
+                self.log.hold_tombstones(if is_last {
+                    LAST_TOMBSTONE_HOLD
+                } else {
+                    TOMBSTONE_HOLD
+                });
+            }
             to.send(Body::ReadLogReply(reply));
             let _ = end.map(|end| ended.send(end));
         });

@@ -272,7 +272,9 @@ impl PartitionLog {
         {
             self.end.store(first.base_offset, Ordering::Release);
         }
+        let pending = self.track_write();
         self.append_with_offsets(&batches)?;
+        drop(pending);
         let active = self.segments.read().last().cloned();
         let due = active.and_then(|s| s.due_write_back(self.volume, bytes.len() as u64));
         if let Some((file, dirty)) = due {

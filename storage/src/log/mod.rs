@@ -178,6 +178,8 @@ pub struct PartitionLog {
     settled: AtomicU64,
     /// No other lock is taken while it is held.
     ages: Mutex<Ages>,
+    /// Compaction keeps expired tombstones and markers until then.
+    tombstones_held_until: Mutex<Option<std::time::Instant>>,
     /// Compaction progress.
     compaction: Mutex<CompactionState>,
     /// Held while `compaction` is changed and saved, so that its readers do not wait for the disk.
@@ -291,6 +293,7 @@ impl PartitionLog {
             recent: RecentBatches::default(),
             dropped_below: AtomicI64::new(0),
             settled: AtomicU64::new(0),
+            tombstones_held_until: Mutex::default(),
             ages: Mutex::new(Ages::read(dir)),
             compaction: Mutex::new(compaction),
             saving_compaction: Mutex::new(()),

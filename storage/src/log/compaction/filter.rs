@@ -34,6 +34,8 @@ pub struct Filter<'a> {
     pub limit: Offset,
     pub now_ms: i64,
     pub delete_retention_ms: i64,
+    /// No tombstone or marker expires in this round.
+    pub holds_tombstones: bool,
     /// The delete horizons below this offset have passed, whatever their time.
     pub passed_below: Option<Offset>,
     pub producers: &'a HashMap<ProducerId, LastProducerBatch>,
@@ -91,9 +93,10 @@ impl Filter<'_> {
         needed: bool,
     ) -> Result<Retained, BatchError> {
         let has_passed = Some(header.last_offset()) < self.passed_below;
-        let expired = header
-            .delete_horizon_ms()
-            .is_some_and(|horizon| has_passed || horizon <= self.now_ms);
+        let expired = !self.holds_tombstones
+            && header
+                .delete_horizon_ms()
+                .is_some_and(|horizon| has_passed || horizon <= self.now_ms);
         let discard = discardable && (!header.is_control() || expired);
         if discard {
             if header.is_control() {

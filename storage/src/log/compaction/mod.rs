@@ -40,6 +40,7 @@ use offset_map::OffsetMap;
 use reader::BatchReader;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use transactions::Transactions;
 
 /// Resources and limits for one call of [`PartitionLog::compact`].
@@ -170,10 +171,22 @@ impl PartitionLog {
         }
     }
 
+    /// Makes compaction keep expired tombstones and markers for `period`. A replica that copies this log
+    /// would otherwise have to read all of it again after each removal, and might never finish.
+    pub fn hold_tombstones(&self, period: Duration) {
+        *self.tombstones_held_until.lock() = Some(Instant::now() + period);
+    }
+
+    fn holds_tombstones(&self) -> bool {
+        *self.tombstones_held_until.lock() > Some(Instant::now())
+    }
+
     /// Whether a tombstone or a marker is due for removal.
     fn has_passed_horizon(&self, config: &LogConfig, state: &CompactionState, now_ms: i64) -> bool {
         let counted = (self.ages.lock()).horizons_passed_below(config.delete_retention_ms);
-        counted.is_some() || state.horizon_ms.is_some_and(|horizon| horizon <= now_ms)
+        let has_passed =
+            counted.is_some() || state.horizon_ms.is_some_and(|horizon| horizon <= now_ms);
+        has_passed && !self.holds_tombstones()
     }
 
     /// Runs one round. Returns whether it was the last round needed, or `None` if it was aborted.
@@ -194,7 +207,10 @@ impl PartitionLog {
         let producers = self.last_producer_batches();
         let state = *self.compaction.lock();
         let passed_below = (self.ages.lock()).horizons_passed_below(config.delete_retention_ms);
+        let holds_tombstones = self.holds_tombstones();
+        let passed_below = passed_below.filter(|_| !holds_tombstones);
         let mut filter = Filter {
+            holds_tombstones,
             passed_below,
             map: &map,
             limit,

@@ -152,6 +152,15 @@ fn tombstones_expire_after_delete_retention_without_new_records() {
     assert!(!due(10_000 + RETENTION_MS - 1));
     compact_at(&log, 10_000 + RETENTION_MS - 1, 1 << 20);
     assert_eq!(tombstones(&log), 10);
+    // While a replica copies the log, compaction continues without removing them.
+    log.hold_tombstones(std::time::Duration::from_secs(3_600));
+    assert!(!due(10_000 + RETENTION_MS));
+    for i in 0..20 {
+        append(&log, &update(100, Some(i), 3_000), 1);
+    }
+    assert_eq!(compact_at(&log, 10_000 + RETENTION_MS, 1 << 20).rounds, 1);
+    assert_eq!((tombstones(&log), log.gone_below()), (10, 0));
+    log.hold_tombstones(std::time::Duration::ZERO);
     // The horizon survives a restart.
     let checkpoint = flush(&log);
     drop(log);
