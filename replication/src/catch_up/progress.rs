@@ -9,6 +9,10 @@ use tokio::time::Instant;
 const RATE_PERIOD: Duration = Duration::from_secs(15);
 /// The shortest time from which a rate or a growth is derived.
 const PERIOD_MIN: Duration = Duration::from_secs(4);
+/// A growth is the average over up to this time, because retention removes whole segments.
+const GROWTH_PERIOD: Duration = Duration::from_secs(120);
+/// A copy that gains less than this share of its rate has no expected time.
+const GAIN_SHARE_MIN: f64 = 0.05;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
@@ -50,7 +54,7 @@ pub struct Backlog {
     copied_bytes: u64,
     /// The sum of `bytes` and `copied_bytes` at an earlier time.
     earlier: Option<(Instant, u64)>,
-    growth_per_second: f64,
+    growth_per_second: Option<f64>,
 }
 
 #[derive(Debug, Default)]
@@ -109,7 +113,9 @@ impl Backlogs {
             let (since, earlier) = *backlog.earlier.get_or_insert((now, total));
             if now - since >= PERIOD_MIN {
                 backlog.growth_per_second =
-                    total.saturating_sub(earlier) as f64 / (now - since).as_secs_f64();
+                    Some(total.saturating_sub(earlier) as f64 / (now - since).as_secs_f64());
+            }
+            if now - since >= GROWTH_PERIOD {
                 backlog.earlier = Some((now, total));
             }
         }
@@ -148,10 +154,14 @@ impl Backlogs {
         let rate =
             (self.copied_bytes - before) as f64 / (now - since).max(SAMPLE_INTERVAL).as_secs_f64();
         let moving = || all().filter(|backlog| !backlog.waits_for_space);
-        let growth: f64 = moving().map(|backlog| backlog.growth_per_second).sum();
+        let growth: f64 = moving()
+            .filter_map(|backlog| backlog.growth_per_second)
+            .sum();
         let bytes: u64 = moving().map(|backlog| backlog.bytes).sum();
         let has_unknown_size =
             moving().any(|backlog| backlog.earlier.is_none() && backlog.copied_bytes > 0);
+        let measured = moving().filter(|backlog| backlog.growth_per_second.is_some());
+        let measured_bytes: u64 = measured.map(|backlog| backlog.bytes).sum();
         let is_throttled = is_within(self.throttled_at, PERIOD_MIN, now);
         progress.bytes_per_second = rate as u64;
         progress.outlook =
@@ -160,12 +170,12 @@ impl Backlogs {
             } else if !is_throttled && !is_within(self.last_sample(), STALLED_AFTER, now) {
                 CopyOutlook::Stalled
             } else if now - since < PERIOD_MIN
-                || bytes == 0
+                || 2 * measured_bytes <= bytes
                 || has_unknown_size
                 || rate.max(growth) < 1.0
             {
                 CopyOutlook::Unknown
-            } else if rate - growth >= 1.0 {
+            } else if rate - growth > rate * GAIN_SHARE_MIN {
                 CopyOutlook::Finishes(Duration::from_secs(
                     (bytes as f64 / (rate - growth)).ceil() as u64
                 ))
@@ -221,6 +231,14 @@ mod tests {
         );
         backlogs.of(GroupId(2), now).waits_for_space = true;
         assert!(!backlogs.has_copying_voter(now));
+    }
+
+    #[test]
+    fn a_new_round_has_no_expected_time_until_its_growth_is_known() {
+        let (mut backlogs, now) = after_copying(0);
+        backlogs.remove(GroupId(1));
+        backlogs.record(GroupId(1), 0, Some(3_000), now);
+        assert_eq!(backlogs.progress(now).outlook, CopyOutlook::Unknown);
     }
 
     #[test]
