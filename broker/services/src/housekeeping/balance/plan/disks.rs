@@ -99,7 +99,9 @@ impl Disks {
                 kept.insert((*broker, meta.group));
                 let is_copied =
                     adding.contains(broker) || image.replacements.is_rebuilding(*broker);
-                if is_copied && !survey.waiting.contains(&(*broker, meta.group)) {
+                // A manual move never waits, although the automatic one that it replaces may still be listed.
+                let is_manual = adding.contains(broker) && !meta.is_moving_automatically();
+                if is_manual || is_copied && !survey.waiting.contains(&(*broker, meta.group)) {
                     self.add_incoming(*broker, survey.missing_on(*broker, meta.group));
                 }
             }

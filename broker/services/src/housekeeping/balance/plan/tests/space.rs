@@ -56,6 +56,8 @@ fn a_move_that_does_not_fit_is_reported_if_manual_and_cancelled_if_automatic() {
     cluster.survey = survey(&of, &[90], &[1000, 100]);
     let manual = plan(&cluster, 32);
     assert!(manual.moves.is_empty() && manual.overfilled == set(&[2]));
+    cluster.survey.waiting.insert((BrokerId(2), GroupId(0)));
+    assert_eq!(plan(&cluster, 32).overfilled, set(&[2]));
     change_topic(&mut of, |topic| {
         let running = topic.partitions[0].reassignment.as_mut();
         running.expect("a reassignment").is_automatic = true;
