@@ -320,8 +320,12 @@ async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
     cluster.restart(1).await?;
     disk.fill()?;
     topics::create(&cluster, TOPIC, 1, 1).await?;
-    let (status, notes) = http_get(http, "/readyz").await?;
-    ensure!(status == 200 && notes.contains("journal volume"), "{notes}");
+    // The broker samples the free space in the background.
+    wait::until("the lack of space is noted", RECOVERY_TIMEOUT, async || {
+        let (status, notes) = http_get(http, "/readyz").await?;
+        Ok((status == 200 && notes.contains("journal volume")).then_some(()))
+    })
+    .await?;
     let (_, metrics) = http_get(http, "/metrics").await?;
     ensure!(metrics.contains("tidelog_journal_volume_total_bytes 16777216"));
 
