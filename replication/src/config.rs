@@ -43,6 +43,8 @@ pub struct NodeConfig {
     /// With `None`, this broker never helps to form one.
     pub formation_delay_ms: Option<u64>,
     pub journal_file_bytes: u64,
+    /// The memory for the entries that a start replays, which bounds the pause between two checkpoints.
+    pub replay_memory_bytes: usize,
     pub journal_direct_io: bool,
     /// Once this many bytes of a partition are waiting for the disk, its batches are written only
     /// to the segment and the journal references them. 0 disables this. With `None`, the state of

@@ -105,6 +105,11 @@ pub fn queued_bytes(config: &BrokerConfig, budget: &Budget) -> usize {
     (config.fixed.queued_max_request_bytes).min(budget.limit_bytes() / QUEUED_FRACTION)
 }
 
+/// The memory for the entries that a start replays after a crash.
+pub fn replay_bytes() -> usize {
+    8 * follower_bytes()
+}
+
 /// The memory for the entries that lagging followers need.
 pub fn follower_bytes() -> usize {
     let memory = process_limit_bytes()

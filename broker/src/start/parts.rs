@@ -292,6 +292,7 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
             .cluster_formation_enable
             .then_some(fixed.cluster_formation_delay_ms),
         journal_file_bytes: fixed.journal_file_bytes,
+        replay_memory_bytes: budget::replay_bytes(),
         follower_memory_bytes: budget::follower_bytes(),
         journal_direct_io: fixed.journal_direct_io,
         journal_reference_bytes: config

@@ -123,6 +123,7 @@ async fn open_journal(
         dir: journal_dir(config),
         data_dir: Some(config.data_dir.clone()),
         file_bytes: config.journal_file_bytes,
+        replay_bytes_max: config.replay_memory_bytes as u64,
         direct_io: config.journal_direct_io,
         ..JournalConfig::default()
     };

@@ -236,6 +236,7 @@ impl Member {
             peer_address: seeds[id as usize - 1].address.clone(),
             seeds: seeds.to_vec(),
             journal_file_bytes: 64 << 20,
+            replay_memory_bytes: 0,
             follower_memory_bytes: 32 << 20,
             journal_direct_io: false,
             formation_delay_ms: Some(0),

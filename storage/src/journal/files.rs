@@ -2,7 +2,7 @@
 
 use super::format::{BLOCK, FileHeader};
 use super::recovery::{Position, SUFFIX};
-use super::{FILES_PER_CHECKPOINT_MAX, JournalConfig};
+use super::{FILES_PER_CHECKPOINT, JournalConfig};
 use crate::defect::Defect;
 use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
@@ -14,8 +14,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Maximum recycled files kept for reuse: as many as one checkpoint releases.
-const SPARES_MAX: usize = FILES_PER_CHECKPOINT_MAX as usize;
+/// The recycled files that are kept for reuse, unless the last checkpoint has released more.
+const SPARES_KEPT: usize = FILES_PER_CHECKPOINT as usize;
 /// Size of the smallest file.
 const FILE_BYTES_MIN: u64 = 16 * BLOCK as u64;
 const ZEROS: usize = 256 * 1024;
@@ -170,7 +170,7 @@ impl FileSet {
         let number = |p: &PathBuf| p.file_stem()?.to_str()?.parse::<u64>().ok();
         let last = state.spares.iter().filter_map(number).max();
         state.next_spare = last.map_or(0, |n| n + 1);
-        let kept = state.spares.len().min(SPARES_MAX);
+        let kept = state.spares.len().min(SPARES_KEPT);
         for spare in state.spares.split_off(kept) {
             let _ = deferred_delete::remove_file(&spare);
         }
@@ -182,12 +182,15 @@ impl FileSet {
         self.count().saturating_sub(1)
     }
 
-    /// Whether a checkpoint is worthwhile, given the target interval in bytes. Never without a file
-    /// to release, as when the previous checkpoint already released the file that triggered this
-    /// one.
-    pub fn is_checkpoint_worthwhile(&self, interval_bytes: u64) -> bool {
-        let full = self.full_count();
-        full > 0 && (full >= FILES_PER_CHECKPOINT_MAX || full * self.file_bytes >= interval_bytes)
+    pub fn file_bytes(&self) -> u64 {
+        self.file_bytes
+    }
+
+    /// The free space of the volume and the journal's own files. Blocks on the disk.
+    pub fn usable_bytes(&self) -> u64 {
+        let free = rustix::fs::statvfs(&self.dir).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
+        let state = self.state.lock();
+        free + (state.used.len() + state.spares.len()) as u64 * self.file_bytes
     }
 
     pub fn count(&self) -> u64 {
@@ -356,7 +359,7 @@ impl FileSet {
     }
 
     /// Releases all files before `sequence`: keeps some as spares and deletes the rest.
-    pub fn recycle(&self, sequence: u64) -> io::Result<()> {
+    pub fn recycle(&self, sequence: u64, spares_max: u64) -> io::Result<()> {
         let old = {
             let mut state = self.state.lock();
             let released = state.used.partition_point(|(s, _)| *s < sequence);
@@ -366,6 +369,7 @@ impl FileSet {
             );
             state.used.drain(..released).collect::<Vec<_>>()
         };
+        let kept = old.len().min(spares_max as usize).max(SPARES_KEPT);
         for (_, path) in old {
             let size = std::fs::metadata(&path).map(|m| m.len()).unwrap_or(0);
             let (spares, number) = {
@@ -373,9 +377,11 @@ impl FileSet {
                 state.next_spare += 1;
                 (state.spares.len(), state.next_spare - 1)
             };
-            if spares < SPARES_MAX && size == self.file_bytes {
+            if spares < kept && size == self.file_bytes {
                 let spare = self.dir.join(format!("{number}.spare"));
                 std::fs::rename(&path, &spare)?;
+                // No new header may be written while the file can still return under its old name.
+                sync_dir(&self.dir)?;
                 self.state.lock().spares.push(spare);
             } else {
                 deferred_delete::remove_file(&path)?;
@@ -531,7 +537,7 @@ mod tests {
         first.file.write_all_at(records.as_slice(), 0).unwrap();
         std::fs::read(&first.path).unwrap();
         let second = files.next(0).unwrap();
-        files.recycle(second.sequence).unwrap();
+        files.recycle(second.sequence, 1).unwrap();
 
         files.prepare().unwrap();
         let prepared = files.open_prepared().unwrap().expect("fresh blocks");

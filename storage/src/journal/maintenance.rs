@@ -1,74 +1,152 @@
-//! The work of the thread `journal-files`: it prepares the next file, checkpoints, and recycles.
+//! The work of two threads. `journal-files` prepares the next file, and `checkpoint` checkpoints all
+//! groups and recycles the older files.
 
 use super::files::Aligned;
-use super::{Checkpointer, FileRequests, Journal};
+use super::schedule::{Demand, Due, Need};
+use super::{Checkpointer, FILES_PER_CHECKPOINT, Journal, Shared};
 use crate::volume::{Priority, StepSize};
 use std::io;
 use std::time::Instant;
 
+/// The files of a pause between two checkpoints take at most this fraction of the journal's space.
+const SPACE_FRACTION: u64 = 4;
 /// The most zeros in one write.
 const ZEROS_BYTES_MAX: u64 = 256 * 1024;
 /// The pause between two writes of zeros, as a multiple of one write's duration. It applies until
 /// the volume's bandwidth is known, and the volume paces the writes itself.
 const ZERO_FILL_PAUSE_FACTOR: u32 = 4;
 
-/// The checkpoint thread: prepares files in advance, and checkpoints when enough are full.
-pub fn run_checkpoint_thread(journal: &Journal, checkpointer: &dyn Checkpointer) {
-    let shared = &journal.shared;
-    loop {
-        let requests = {
-            let mut pending = shared.file_requests.lock();
-            while !pending.checkpoint && !pending.prepare && !pending.closed {
-                shared.file_requests_changed.wait(&mut pending);
+/// The pending requests for both threads.
+#[derive(Default)]
+pub struct Requests {
+    /// A checkpoint may be due.
+    checkpoint: Option<Need>,
+    pub prepare: bool,
+    has_preparation_failed: bool,
+    pub closed: bool,
+}
+
+impl Shared {
+    pub(super) fn request(&self, change: impl FnOnce(&mut Requests)) {
+        change(&mut self.requests.lock());
+        self.requests_changed.notify_all();
+    }
+
+    pub(super) fn request_checkpoint(&self, need: Need) {
+        self.request(|requests| requests.checkpoint = requests.checkpoint.max(Some(need)));
+    }
+
+    /// Waits for a request or for the `deadline`. Returns false once the journal is closed.
+    fn wait_for(
+        &self,
+        is_requested: impl Fn(&Requests) -> bool,
+        deadline: Option<Instant>,
+    ) -> bool {
+        let mut requests = self.requests.lock();
+        let is_idle = |requests: &mut Requests| !requests.closed && !is_requested(requests);
+        match deadline {
+            Some(at) => {
+                _ = self
+                    .requests_changed
+                    .wait_while_until(&mut requests, is_idle, at)
             }
-            if pending.closed {
-                return;
-            }
-            std::mem::take(&mut *pending)
-        };
-        if !maintain_files(journal, checkpointer, &requests) {
-            return;
+            None => self.requests_changed.wait_while(&mut requests, is_idle),
         }
+        !requests.closed
     }
 }
 
-/// Handles one round of requests: prepares a file and, if worthwhile, checkpoints and recycles the
-/// older files. Returns false once the journal is closed.
-pub fn maintain_files(
-    journal: &Journal,
-    checkpointer: &dyn Checkpointer,
-    requests: &FileRequests,
-) -> bool {
-    let shared = &journal.shared;
-    // Queued entries are not applied yet, so a checkpoint would include some of them, and rewrite
-    // those already written.
-    let interval_bytes = checkpointer
-        .checkpoint_interval_bytes()
-        .max(4 * journal.queued_bytes());
-    let frees_space = shared.files.is_short_of_space() && shared.files.full_count() > 0;
-    let mut due = requests.checkpoint
-        && (frees_space || shared.files.is_checkpoint_worthwhile(interval_bytes));
-    if requests.prepare
-        && let Err(error) = prepare_next(journal)
+pub fn run_file_thread(journal: &Journal) {
+    let is_requested = |requests: &Requests| requests.prepare;
+    while journal.shared.wait_for(is_requested, None) {
+        maintain_files(journal);
+    }
+}
+
+pub fn run_checkpoint_thread(journal: &Journal, checkpointer: &dyn Checkpointer) {
+    let mut deadline = None;
+    while journal
+        .shared
+        .wait_for(|requests| requests.checkpoint.is_some(), deadline)
     {
+        deadline = checkpoint_if_due(journal, checkpointer);
+    }
+}
+
+/// Does the requested work of both threads.
+pub fn step(journal: &Journal, checkpointer: &dyn Checkpointer) {
+    maintain_files(journal);
+    if journal.shared.requests.lock().checkpoint.is_some() {
+        checkpoint_if_due(journal, checkpointer);
+    }
+}
+
+fn maintain_files(journal: &Journal) {
+    let shared = &journal.shared;
+    let is_requested = std::mem::take(&mut shared.requests.lock().prepare);
+    if is_requested && let Err(error) = prepare_next(journal) {
         // The writer creates the file itself when it needs one, and waits for disk space.
         tracing::warn!("cannot prepare a journal file: {error}");
+        shared.requests.lock().has_preparation_failed = true;
         // Checkpoint now, while the active file has space. Once it is full and there is no other,
         // no checkpoint could complete.
-        due |= shared.files.full_count() > 0;
+        shared.request_checkpoint(Need::ShortOfSpace);
     }
-    if due {
-        let active = shared.files.active();
-        let complete = checkpointer.checkpoint(journal);
-        // If the journal was closed in the meantime, checkpoints may be missing, so keep all files.
-        if !journal.checkpoint_barrier() {
-            return false;
-        }
-        if complete && let Err(error) = shared.files.recycle(active) {
-            tracing::warn!("cannot recycle journal files: {error}");
-        }
+}
+
+/// Returns the time at which a postponed checkpoint is due.
+fn checkpoint_if_due(journal: &Journal, checkpointer: &dyn Checkpointer) -> Option<Instant> {
+    let (shared, files) = (&journal.shared, &journal.shared.files);
+    let mut need = shared.requests.lock().checkpoint.take().unwrap_or_default();
+    if files.is_short_of_space() {
+        need = need.max(Need::ShortOfSpace);
     }
-    true
+    let demand = Demand {
+        need,
+        full_files: files.full_count(),
+        // Queued entries are not applied yet, so a checkpoint would include some of them, and rewrite
+        // those already written.
+        interval_bytes: checkpointer
+            .checkpoint_interval_bytes()
+            .max(4 * journal.queued_bytes()),
+    };
+    let bytes_max = shared
+        .config
+        .replay_bytes_max
+        .min(files.usable_bytes() / SPACE_FRACTION);
+    let files_max = (bytes_max / files.file_bytes()).max(FILES_PER_CHECKPOINT);
+    shared.schedule.lock().files_max = files_max;
+    let due = shared.schedule.lock().due(demand, Instant::now());
+    match due {
+        Due::Now => checkpoint(journal, checkpointer, files_max),
+        Due::At(end) => return Some(end),
+        Due::AfterMoreWork => {}
+    }
+    None
+}
+
+fn checkpoint(journal: &Journal, checkpointer: &dyn Checkpointer, spares_max: u64) {
+    let shared = &journal.shared;
+    let (began, active) = (Instant::now(), shared.files.active());
+    shared.schedule.lock().begin();
+    let has_all_groups = checkpointer.checkpoint(journal);
+    // If the journal was closed in the meantime, checkpoints may be missing, so keep all files.
+    let is_complete = journal.checkpoint_barrier() && has_all_groups;
+    if is_complete && let Err(error) = shared.files.recycle(active, spares_max) {
+        tracing::warn!("cannot recycle journal files: {error}");
+    }
+    shared.schedule.lock().end(is_complete);
+    // The simulation must not depend on the real clock.
+    if journal.stepper.is_none() {
+        shared.schedule.lock().pause(began, Instant::now());
+    }
+    if is_complete {
+        shared.request(|requests| {
+            // The released files may have ended a shortage, and otherwise it is reported again.
+            requests.checkpoint = requests.checkpoint.min(Some(Need::Routine));
+            requests.prepare |= std::mem::take(&mut requests.has_preparation_failed);
+        });
+    }
 }
 
 /// Creates the next file, and writes zeros to its fresh blocks until the writer takes it.
@@ -81,7 +159,7 @@ fn prepare_next(journal: &Journal) -> io::Result<()> {
     let volume = shared.volumes.journal;
     let bytes = volume.step_bytes().min(ZEROS_BYTES_MAX);
     let zeros = Aligned::copy_of(&vec![0; bytes as usize]);
-    while shared.wants_zeros() && !shared.file_requests.lock().closed {
+    while shared.wants_zeros() && !shared.requests.lock().closed {
         volume.wait_for_turn(Priority::Background, StepSize::of_one_file(bytes));
         let began = Instant::now();
         if !volume.measure(bytes, || shared.files.write_zeros(&file, &zeros))? {

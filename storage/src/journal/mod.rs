@@ -8,7 +8,8 @@
 //! state durable outside the journal, and the older files are recycled.
 //!
 //! `format` defines the bytes and `recovery` reads them back. `files` creates and recycles files,
-//! and `maintenance` decides when. `writer` is the writer thread and `backlog` its queue.
+//! `schedule` decides when, and `maintenance` has the threads for that.
+//! `writer` is the writer thread and `backlog` its queue.
 //! `segment_sync` syncs the segments that records reference. `volumes` measures the disks, from
 //! which `placement` decides which batches go to segments only. `stepped` runs the journal without
 //! threads for the simulation.
@@ -23,6 +24,7 @@ mod placement;
 mod processor_wait;
 mod recovery;
 mod references;
+mod schedule;
 mod segment_sync;
 mod stepped;
 mod volumes;
@@ -37,8 +39,10 @@ use crate::error::{Shortage, StorageError};
 use crate::ids::GroupId;
 use bytes::Bytes;
 use files::FileSet;
+use maintenance::Requests;
 use metrics::Counters;
 use parking_lot::{Condvar, Mutex};
+use schedule::{Need, Schedule};
 use segment_sync::SegmentSyncs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -50,8 +54,8 @@ use writer::Writer;
 
 /// Maximum files that a startup should have to replay.
 const FILES_TO_REPLAY: u64 = 2;
-/// Maximum full files between two checkpoints.
-const FILES_PER_CHECKPOINT_MAX: u64 = 4;
+/// The full files that make a checkpoint due, however many groups there are.
+const FILES_PER_CHECKPOINT: u64 = 4;
 /// Deferred submissions are written once they reach this size, even if nothing waits for them.
 const DEFERRED_BYTES_MAX: u64 = 64 * 1024;
 
@@ -69,6 +73,9 @@ pub struct JournalConfig {
     pub direct_io: bool,
     /// Maximum record bytes per sync, except for a single larger record.
     pub max_batch_bytes: usize,
+    /// The bytes that may accumulate during the pause between two checkpoints, all of which a start
+    /// after a crash loads into memory. Four files are always allowed.
+    pub replay_bytes_max: u64,
 }
 
 impl Default for JournalConfig {
@@ -79,6 +86,7 @@ impl Default for JournalConfig {
             file_bytes: 64 * 1024 * 1024,
             direct_io: true,
             max_batch_bytes: 4 * 1024 * 1024,
+            replay_bytes_max: 0,
         }
     }
 }
@@ -240,7 +248,7 @@ pub trait Checkpointer: Send + Sync {
     fn checkpoint(&self, journal: &Journal) -> bool;
 
     /// Target bytes between two checkpoints, so that a checkpoint costs little compared with those
-    /// writes. The journal checkpoints after one to four full files.
+    /// writes. The journal counts it as one to four full files.
     fn checkpoint_interval_bytes(&self) -> u64;
 }
 
@@ -306,9 +314,9 @@ struct Shared {
     /// Most bytes of the active file's records are in segments.
     is_mostly_references: AtomicBool,
     counters: Counters,
-    /// Pending requests for the checkpoint thread.
-    file_requests: Mutex<FileRequests>,
-    file_requests_changed: Condvar,
+    requests: Mutex<Requests>,
+    requests_changed: Condvar,
+    schedule: Mutex<Schedule>,
     /// Sequence number of the file with which this run began.
     first_file: u64,
     /// Number of the last batch that is durable, as are all before it.
@@ -341,13 +349,6 @@ impl Shared {
             self.filled.notify_one();
         }
     }
-}
-
-#[derive(Default)]
-struct FileRequests {
-    checkpoint: bool,
-    prepare: bool,
-    closed: bool,
 }
 
 /// A handle to the journal, shared by its clones.
@@ -475,25 +476,30 @@ impl Journal {
         self.shared.is_out_of_space.load(Ordering::Relaxed)
     }
 
-    /// Starts the thread that checkpoints when files fill up and recycles the older ones. The
+    /// Starts the threads that prepare files, checkpoint when they fill up, and recycle them. The
     /// checkpointer must already know every recovered group.
     pub fn start_checkpoints(&self, checkpointer: Arc<dyn Checkpointer>) {
         // Each startup begins a new file, so recycle those left by many short runs.
         let files = &self.shared.files;
-        let due = files.count() > FILES_TO_REPLAY || files.is_short_of_space();
-        self.shared.file_requests.lock().checkpoint |= due;
+        if files.count() > FILES_TO_REPLAY || files.is_short_of_space() {
+            self.shared.request_checkpoint(Need::Routine);
+        }
         if let Some(stepper) = &self.stepper {
             stepper.set_checkpointer(&checkpointer);
             return;
         }
-        let journal = self.clone();
-        let thread = crate::threads::spawn("journal-files", move || {
-            maintenance::run_checkpoint_thread(&journal, &*checkpointer)
+        self.spawn("journal-files", maintenance::run_file_thread);
+        self.spawn("checkpoint", move |journal| {
+            maintenance::run_checkpoint_thread(journal, &*checkpointer)
         });
-        match thread {
+    }
+
+    fn spawn(&self, name: &'static str, work: impl FnOnce(&Journal) + Send + 'static) {
+        let journal = self.clone();
+        match crate::threads::spawn(name, move || work(&journal)) {
             Ok(thread) => self.threads.lock().push(thread),
             Err(error) => {
-                tracing::error!("cannot start the checkpoint thread: {error}");
+                tracing::error!("cannot start the thread {name}: {error}");
                 std::process::abort();
             }
         }
@@ -590,8 +596,7 @@ impl Journal {
         if let Some(stepper) = &self.stepper {
             stepper.write_all();
         }
-        self.shared.file_requests.lock().closed = true;
-        self.shared.file_requests_changed.notify_one();
+        self.shared.request(|requests| requests.closed = true);
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             let _ = thread.join();
@@ -615,17 +620,21 @@ fn open(
         queue: Mutex::default(),
         filled: Condvar::new(),
         segment_syncs: SegmentSyncs::default(),
+        schedule: Mutex::new(Schedule::new(files.file_bytes())),
         files,
         counters: Counters::default(),
-        file_requests: Mutex::default(),
-        file_requests_changed: Condvar::new(),
+        requests: Mutex::default(),
+        requests_changed: Condvar::new(),
         first_file: active.sequence,
         durable_batch: AtomicU64::new(position.last_batch),
         recovered_batch: position.last_batch,
         is_out_of_space: AtomicBool::new(false),
     });
     let mut writer = Writer::new(shared.clone(), active, position.next_batch);
+    // These records count as a checkpoint, because another one would only write them again.
+    shared.schedule.lock().begin();
     inline_referenced_entries(&shared, &mut writer, submissions)?;
+    shared.schedule.lock().end(true);
     Ok((shared, writer, recovered))
 }
 

@@ -85,10 +85,9 @@ impl JournalStepper {
 
     /// Prepares a file, checkpoints and recycles files, as far as each is due.
     pub fn maintain_files(&self, journal: &Journal) {
-        let requests = std::mem::take(&mut *self.0.shared.file_requests.lock());
         let checkpointer = self.0.state.lock().checkpointer.clone();
         if let Some(checkpointer) = checkpointer.and_then(|c| c.upgrade()) {
-            maintenance::maintain_files(journal, &*checkpointer, &requests);
+            maintenance::step(journal, &*checkpointer);
         }
     }
 

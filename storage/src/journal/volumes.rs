@@ -15,10 +15,8 @@ const ZEROS_LOAD_MAX: f64 = 0.17;
 
 /// A separate data volume is assumed to have the journal's latency, but at least this.
 const DATA_LATENCY_MIN: Duration = Duration::from_millis(1);
-/// A separate data volume lags if its write-back is this far behind, or if the journal has more
-/// files in use than this, because checkpoints take too long.
+/// A separate data volume lags if its write-back is this far behind, or if checkpoints lag.
 const WRITE_BACK_LAG_MAX: Duration = Duration::from_secs(1);
-const FILES_MAX: u64 = super::FILES_PER_CHECKPOINT_MAX + 2;
 
 /// The volumes of the journal and of the segments, which may be the same.
 pub struct Volumes {
@@ -61,8 +59,13 @@ impl Volumes {
         self.has_room_for_zeros.load(Ordering::Relaxed)
     }
 
-    /// Records a write of the calling thread. `files` counts the journal's files in use.
-    pub fn record_write(&self, write: Transfer, durable: Durable, files: impl FnOnce() -> u64) {
+    /// Records a write of the calling thread.
+    pub fn record_write(
+        &self,
+        write: Transfer,
+        durable: Durable,
+        checkpoints_lag: impl FnOnce() -> bool,
+    ) {
         self.journal.count_written(write.bytes);
         let Some(placement) = &self.placement else {
             return;
@@ -77,7 +80,7 @@ impl Volumes {
         let mut placement = placement.lock();
         let mut segments = SegmentVolume::Shared;
         let observe = || {
-            let observation = self.observe(write.ended, files());
+            let observation = self.observe(write.ended, checkpoints_lag());
             segments = observation.segments;
             observation
         };
@@ -86,7 +89,7 @@ impl Volumes {
         }
     }
 
-    fn observe(&self, now: Instant, files: u64) -> Observation {
+    fn observe(&self, now: Instant, checkpoints_lag: bool) -> Observation {
         let mut wait = self.processor_wait.lock();
         if let Some(total) = processor_wait::total_of_this_thread() {
             wait.record(now, total);
@@ -94,7 +97,7 @@ impl Volumes {
         let lacks_processors = wait.is_limiting();
         self.journal.set_lacks_processors(lacks_processors);
         self.data.set_lacks_processors(lacks_processors);
-        let is_lagging = files > FILES_MAX || self.data.write_back_lag() > WRITE_BACK_LAG_MAX;
+        let is_lagging = checkpoints_lag || self.data.write_back_lag() > WRITE_BACK_LAG_MAX;
         Observation {
             bandwidth: self.journal.bandwidth(now),
             transferred_bytes: self.journal.transferred_bytes(),

@@ -5,6 +5,7 @@ use super::backlog::Backlog;
 use super::files::{ActiveFile, Aligned};
 use super::format::{BATCH_HEADER, BLOCK, JournalBatchHeader, blocks, write_record};
 use super::placement::Durable;
+use super::schedule::Need;
 use super::{Record, Shared, Submission};
 use crate::defect::Defect;
 use crate::error::is_resource_shortage;
@@ -127,6 +128,7 @@ impl Writer {
         if batch.is_empty() {
             if self.disk_full_waits.is_multiple_of(20) {
                 tracing::warn!("disk full: the journal is waiting for free space");
+                self.shared.request_checkpoint(Need::OutOfSpace);
             }
             self.disk_full_waits += 1;
             std::thread::sleep(FULL_RETRY);
@@ -242,6 +244,12 @@ impl Writer {
         let referenced = written.map(Record::referenced_bytes).sum::<u64>();
         self.referenced_bytes += referenced;
         self.shared.counters.add_referenced(referenced);
+        let checkpoints = batch.iter().filter(|s| s.is_checkpoint());
+        let checkpoint_bytes = checkpoints.map(|s| s.bytes as u64).sum();
+        self.shared
+            .schedule
+            .lock()
+            .record(total as u64 + referenced, checkpoint_bytes);
         let write = Transfer {
             bytes: total as u64 + zeros_ahead,
             began: started,
@@ -254,7 +262,7 @@ impl Writer {
                 journal_bytes: total as u64,
                 referenced_bytes: referenced,
             },
-            || self.shared.files.count(),
+            || self.shared.schedule.lock().is_lagging(),
         );
         let is_mostly_references = self.referenced_bytes > self.active.position;
         (self.shared.is_mostly_references).store(is_mostly_references, Ordering::Relaxed);
@@ -263,8 +271,7 @@ impl Writer {
             && self.active.position + self.referenced_bytes > self.active.bytes / 4
         {
             self.is_next_file_requested = true;
-            self.shared.file_requests.lock().prepare = true;
-            self.shared.file_requests_changed.notify_one();
+            self.shared.request(|requests| requests.prepare = true);
         }
     }
 
@@ -319,8 +326,7 @@ impl Writer {
         self.disk_full_waits = 0;
         self.referenced_bytes = 0;
         self.is_next_file_requested = false;
-        self.shared.file_requests.lock().checkpoint = true;
-        self.shared.file_requests_changed.notify_one();
+        self.shared.request_checkpoint(Need::Routine);
         true
     }
 }

@@ -12,7 +12,7 @@ mod references;
 use super::format::{BATCH_HEADER, BLOCK, blocks, record_bytes};
 use super::recovery::{self, Position, list};
 use super::{
-    Checkpointer, EntryRecord, FILES_PER_CHECKPOINT_MAX, Journal, JournalConfig, Record, Recovered,
+    Checkpointer, EntryRecord, FILES_PER_CHECKPOINT, Journal, JournalConfig, Record, Recovered,
     RecoveredGroup,
 };
 use crate::error::StorageError;
@@ -42,6 +42,7 @@ fn config(dir: &Path) -> JournalConfig {
         file_bytes: FILE_BYTES,
         direct_io: false,
         max_batch_bytes: 16 * 1024,
+        replay_bytes_max: 0,
     }
 }
 

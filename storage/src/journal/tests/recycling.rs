@@ -6,7 +6,7 @@ use parking_lot::Condvar;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Maximum files of an idle journal: the active file, the next one, and the spares.
-const FILES_MAX: usize = 2 + FILES_PER_CHECKPOINT_MAX as usize;
+const FILES_MAX: usize = 2 + FILES_PER_CHECKPOINT as usize;
 
 /// Stands in for the Raft groups, whose state and submissions share one lock.
 #[derive(Default)]
@@ -19,6 +19,8 @@ struct Broker {
     /// While set, checkpoints report that they skipped a group.
     incomplete: AtomicBool,
     interval_bytes: AtomicU64,
+    /// The size of each group's state, beyond eight bytes.
+    state_bytes: AtomicU64,
     checkpoints: AtomicU64,
 }
 
@@ -76,7 +78,9 @@ impl Checkpointer for Broker {
             };
             // All but the last two entries are applied.
             let covered = group.entries.len().saturating_sub(2);
-            let records = checkpoint_of(id, group, covered, &covered.to_le_bytes());
+            let mut state = covered.to_le_bytes().to_vec();
+            state.resize(8 + self.state_bytes.load(Ordering::Acquire) as usize, 7);
+            let records = checkpoint_of(id, group, covered, &state);
             for record in &records {
                 apply(&mut groups, record);
             }
@@ -303,7 +307,7 @@ fn checkpoints_follow_the_requested_interval() {
     for (interval_bytes, full) in [
         (0, 1),
         (FILE_BYTES + 1, 2),
-        (u64::MAX, FILES_PER_CHECKPOINT_MAX),
+        (u64::MAX, FILES_PER_CHECKPOINT),
     ] {
         let dir = scratch();
         let (journal, broker) = start(dir.path());
@@ -355,4 +359,48 @@ fn a_checkpoint_comes_early_when_the_disk_is_full() {
     let (recovered, _) = recover(&dir).expect("the files are readable");
     assert_eq!(recovered.corruption, None);
     assert_eq!(ends(&recovered.groups), ends(&broker.expected()));
+}
+
+#[test]
+fn a_checkpoint_that_fills_files_does_not_cause_another_one() {
+    let dir = scratch();
+    let (journal, stepper, _) =
+        Journal::open_without_threads(config(dir.path()), || {}).expect("the journal opens");
+    let broker = Arc::new(Broker::default());
+    broker.state_bytes.store(FILE_BYTES / 2, Ordering::Release);
+    journal.start_checkpoints(broker.clone());
+    for i in 0..20 {
+        broker.append(&journal, i % 10, 1500);
+        journal.sync_barrier();
+    }
+    for _ in 0..5 {
+        stepper.maintain_files(&journal);
+    }
+    assert!(journal.metrics().files > FILES_PER_CHECKPOINT);
+    assert_eq!(broker.checkpoints.load(Ordering::Acquire), 1);
+}
+
+#[test]
+fn files_are_prepared_while_a_checkpoint_runs() {
+    let dir = scratch();
+    let (journal, broker) = start(dir.path());
+    broker.set_paused(true);
+    let append = || {
+        broker.append(&journal, 1, 1500);
+        journal.sync_barrier();
+    };
+    while !broker.waiting.load(Ordering::Acquire) {
+        append();
+    }
+    let files = journal.metrics().files;
+    while journal.metrics().files == files {
+        append();
+    }
+    // These fill a quarter of the new file.
+    (0..4).for_each(|_| append());
+    until("the next file is prepared", || {
+        journal.shared.files.has_next()
+    });
+    broker.set_paused(false);
+    journal.close();
 }

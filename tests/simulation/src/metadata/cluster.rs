@@ -92,6 +92,7 @@ impl Cluster {
             peer_address: peer_address(broker),
             seeds: (1..=BROKERS).map(seed).collect(),
             journal_file_bytes: 512 << 10,
+            replay_memory_bytes: 0,
             follower_memory_bytes: 256 << 10,
             journal_direct_io: false,
             formation_delay_ms: Some(0),

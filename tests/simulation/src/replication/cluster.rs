@@ -125,6 +125,7 @@ impl Cluster {
                 .collect(),
             // Small, so that journal files are rolled and released within a run.
             journal_file_bytes: 512 << 10,
+            replay_memory_bytes: 0,
             follower_memory_bytes: 256 << 10,
             journal_direct_io: false,
             formation_delay_ms: Some(0),
