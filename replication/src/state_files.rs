@@ -11,6 +11,7 @@ pub const JOURNAL: &str = "journal";
 /// The former or the next `journal`, while the journal moves to another volume.
 pub const OTHER_JOURNAL: &str = "journal.other";
 pub const REBUILD_MARKER: &str = "journal.rebuild";
+pub const CHECKPOINTS: &str = tidelog_storage::journal::CHECKPOINTS_DIR;
 pub const PARTITIONS: &str = "partitions";
 pub const RECOVERY_ORDER: &str = "force-recover.json";
 pub const RECOVERIES: &str = "recoveries.json";
@@ -21,8 +22,9 @@ pub const IDENTITY: &str = "broker.json";
 
 /// The state of a broker, without files such as certificates and the audit log. The identity is last,
 /// because it shows whose files are left.
-pub const ALL: [&str; 10] = [
+pub const ALL: [&str; 11] = [
     JOURNAL,
+    CHECKPOINTS,
     OTHER_JOURNAL,
     REBUILD_MARKER,
     PARTITIONS,

@@ -17,6 +17,8 @@ pub enum Defect {
     ReferenceWithoutFlush,
     /// `checkpoint-without-flush`: a checkpoint does not sync the segments that it covers.
     CheckpointWithoutFlush,
+    /// `state-without-flush`: a checkpoint refers to a state file that was not synced.
+    StateWithoutFlush,
     /// `apply-before-commit`: the leader commits entries that only it has, by counting sent entries
     /// as acknowledged.
     ApplyBeforeCommit,
@@ -40,6 +42,7 @@ impl Defect {
             Defect::JournalWithoutFlush => "journal-without-flush",
             Defect::ReferenceWithoutFlush => "reference-without-flush",
             Defect::CheckpointWithoutFlush => "checkpoint-without-flush",
+            Defect::StateWithoutFlush => "state-without-flush",
             Defect::ApplyBeforeCommit => "apply-before-commit",
             Defect::NoDedupe => "no-dedupe",
             Defect::LastStableOffset => "last-stable-offset",

@@ -108,6 +108,7 @@ fn group(record: &Record) -> u64 {
         | Record::Vote { group, .. }
         | Record::Truncate { group, .. }
         | Record::Checkpoint { group, .. }
+        | Record::StateFile { group, .. }
         | Record::Committed { group, .. }
         | Record::Remove { group } => group.0,
     }
@@ -140,6 +141,11 @@ fn as_text(record: &Record) -> String {
             let applied = applied.map_or("nothing".to_owned(), |(index, _)| index.to_string());
             format!("checkpoint  applied {applied}  state bytes {}", state.len())
         }
+        Record::StateFile { group, reference } => format!(
+            "state in {} up to {}",
+            reference.path(*group).display(),
+            reference.end
+        ),
         Record::Committed { index, term, .. } => format!("committed {index}  term {term}"),
         Record::Remove { .. } => "removed".to_owned(),
     }
@@ -164,6 +170,9 @@ fn as_json(record: &Record) -> Value {
         Record::Checkpoint { applied, state, .. } => json!({
             "group": group, "type": "checkpoint", "applied": applied.map(|(index, _)| index),
             "state_bytes": state.len(),
+        }),
+        Record::StateFile { group, reference } => json!({
+            "group": group.0, "type": "state_file", "file": reference.path(*group), "end": reference.end,
         }),
         Record::Committed { index, term, .. } => {
             json!({"group": group, "type": "committed", "index": index, "term": term})

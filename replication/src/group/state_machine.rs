@@ -1,6 +1,6 @@
 //! Applies committed entries to a partition log or to the metadata.
 
-use super::log_store::GroupLog;
+use super::log_store::{GroupLog, StoredState};
 use crate::config::MetadataMachine;
 use crate::raft::SnapshotMeta;
 use crate::raft::configuration::GroupMembership;
@@ -15,7 +15,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tidelog_proto_peer::peer;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, RemoteChange, ShareChange};
+use tidelog_storage::log::{
+    AppendBatch, AppendOutcome, LogOutline, PartitionLog, RemoteChange, ShareChange,
+};
 use tokio::sync::Notify;
 
 const GROUP_STATE_VERSION: u32 = 1;
@@ -54,6 +56,14 @@ struct Applied {
     membership: GroupMembership,
 }
 
+/// Two checkpoints with the same key have the same state.
+#[derive(PartialEq)]
+struct StateKey {
+    applied: Option<LogId>,
+    /// `None` for the metadata, and for a partition during a copy.
+    outline: Option<LogOutline>,
+}
+
 /// A group's applied state, shared by the state machine, the checkpointer and readers.
 pub struct GroupMachine {
     pub machine: Machine,
@@ -66,8 +76,8 @@ pub struct GroupMachine {
     applied_term: AtomicU64,
     pub waiters: Waiters,
     /// Serializes checkpoints. The journal's threads, the log cleaners and snapshot installation
-    /// can all start one, and they write the same files.
-    checkpointing: Mutex<()>,
+    /// can all start one, and they write the same files. It holds the key of the last one.
+    checkpointing: Mutex<Option<StateKey>>,
     stopping: AtomicBool,
     stopped: Notify,
 }
@@ -89,7 +99,7 @@ impl GroupMachine {
             }),
             changing: Mutex::new(()),
             waiters: Waiters::default(),
-            checkpointing: Mutex::new(()),
+            checkpointing: Mutex::new(None),
             stopping: AtomicBool::new(false),
             stopped: Notify::new(),
         })
@@ -155,13 +165,19 @@ impl GroupMachine {
     /// Makes the applied state durable and journals it as the group's checkpoint. Blocks on the
     /// disk.
     pub fn checkpoint(&self, log: &GroupLog) -> Result<(), StorageError> {
-        let _guard = self.checkpointing.lock();
+        let mut last = self.checkpointing.lock();
         if let Machine::Partition(partition) = &self.machine {
             partition.remove_unreferenced()?;
         }
         loop {
-            let (applied, state) = self.flush(log)?;
-            if log.checkpoint(applied, state) {
+            let file = log.state_file();
+            let (key, state) = self.flush(log, file.and(last.as_ref()))?;
+            let state = match file.filter(|_| state.is_empty()) {
+                Some(unchanged) => StoredState::File(unchanged),
+                None => log.store(state, last.as_ref() != Some(&key))?,
+            };
+            if log.checkpoint(key.applied, state) {
+                *last = Some(key);
                 return Ok(());
             }
         }
@@ -175,36 +191,50 @@ impl GroupMachine {
         journal: impl FnOnce(Option<LogId>, Bytes),
     ) -> Result<(), StorageError> {
         let _guard = self.checkpointing.lock();
-        let (applied, state) = self.flush(log)?;
-        journal(applied, state);
+        let (key, state) = self.flush(log, None)?;
+        journal(key.applied, state);
         if let Machine::Partition(partition) = &self.machine {
             partition.close();
         }
         Ok(())
     }
 
-    /// Makes the applied state durable, and returns its last entry and its form in a checkpoint.
-    fn flush(&self, log: &GroupLog) -> Result<(Option<LogId>, Bytes), StorageError> {
-        let (applied, membership, ticket) = {
+    /// Makes the applied state durable, and returns its key and its form in a checkpoint. That form is
+    /// empty if the state is the `stored` one.
+    fn flush(
+        &self,
+        log: &GroupLog,
+        stored: Option<&StateKey>,
+    ) -> Result<(StateKey, Bytes), StorageError> {
+        let (key, membership, ticket) = {
             let _changing = self.changing.lock();
-            let ticket = match &self.machine {
-                Machine::Partition(partition) => Ok(partition.begin_flush()?),
-                Machine::Metadata(machine) => Err(machine.lock().snapshot()),
-            };
             let applied = self.applied_log_id();
+            let stored = stored.filter(|stored| stored.applied == applied);
+            let (ticket, outline) = match &self.machine {
+                Machine::Partition(partition) => {
+                    let (ticket, outline) =
+                        partition.begin_flush_since(stored.and_then(|key| key.outline.as_ref()))?;
+                    (Ok(ticket), outline)
+                }
+                Machine::Metadata(_) if stored.is_some() => (Err(Bytes::new()), None),
+                Machine::Metadata(machine) => (Err(machine.lock().snapshot()), None),
+            };
             log.pin(applied.map(|id| id.index));
-            (applied, self.membership(), ticket)
+            (StateKey { applied, outline }, self.membership(), ticket)
         };
         let machine = match ticket {
             Ok(ticket) => Bytes::from(ticket.finish()?),
             Err(metadata) => metadata,
         };
+        if machine.is_empty() && stored == Some(&key) {
+            return Ok((key, machine));
+        }
         let state = peer::GroupState {
             version: GROUP_STATE_VERSION,
             membership: Some(stored_membership_to_proto(&membership)),
             machine,
         };
-        Ok((applied, Bytes::from(state.encode_to_vec())))
+        Ok((key, Bytes::from(state.encode_to_vec())))
     }
 
     /// A snapshot of the applied state, for a replica that needs purged entries; `None` if nothing

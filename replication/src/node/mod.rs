@@ -217,6 +217,12 @@ impl Node {
         speculative_writes.allowed.store(allowed, Ordering::Relaxed);
     }
 
+    /// Lets checkpoints keep large state in files. Every build that may be started on this data must
+    /// support them.
+    pub fn allow_state_files(&self) {
+        self.shared.journal.allow_state_files();
+    }
+
     /// The fraction of recent time spent writing the journal, from 0 to 1.
     pub fn journal_load(&self) -> f64 {
         let written_us = self.shared.journal.metrics().sync_total_us;

@@ -227,10 +227,12 @@ impl Node {
         } else {
             // Under the lock: a checkpoint that leaves the group out must come after its removal.
             let mut recovered = self.shared.recovered.lock();
-            if recovered.remove(&group).is_some() {
+            if let Some(removed) = recovered.remove(&group) {
                 self.shared.journal.submit(
                     vec![tidelog_storage::journal::Record::Remove { group }],
-                    None,
+                    removed
+                        .state_file
+                        .map(|file| self.shared.journal.discarding(group, file)),
                 );
             }
         }

@@ -127,7 +127,23 @@ pub fn begin(
             volume.reset_progress().map_err(io::Error::other)?;
         }
         std::fs::rename(&journal, &moved_to)?;
-        File::open(parent)?.sync_all()
+        File::open(parent)?.sync_all()?;
+        // The new journal would delete the files that the corrupt one references.
+        let checkpoints = data_dir.join(state_files::CHECKPOINTS);
+        if checkpoints.exists() {
+            let kept = match volume {
+                Some(_) => damaged_path(&checkpoints),
+                None => moved_to.join(state_files::CHECKPOINTS),
+            };
+            // A rebuild must not fail because the journal is a link to another file system.
+            if let Err(error) = std::fs::rename(&checkpoints, kept) {
+                tracing::warn!(
+                    "cannot keep {} with the corrupt journal: {error}",
+                    checkpoints.display()
+                );
+            }
+        }
+        File::open(data_dir)?.sync_all()
     };
     move_aside().map_err(|e| {
         ReplicationError::Rejected(format!("cannot move the corrupt journal aside: {e}"))
@@ -255,7 +271,8 @@ mod tests {
             let phase = rebuild.phase(PARTITION, ME, &members, &log);
             assert_eq!(phase, Phase::Joining(log_id(3, 17)));
             assert_eq!(log.vote(), Some(vote));
-            assert!(log.checkpoint(None, bytes::Bytes::new()) && log.sync());
+            let state = crate::group::log_store::StoredState::Inline(bytes::Bytes::new());
+            assert!(log.checkpoint(None, state) && log.sync());
             journal.close();
         }
     }

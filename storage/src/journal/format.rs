@@ -5,7 +5,7 @@
 //! started, so stale bytes in a recycled file are never mistaken for current ones, whatever clients
 //! put in them. Batch numbers continue across files, so a missing batch leaves a gap.
 
-use super::{EntryRecord, EntryReference, Record};
+use super::{EntryRecord, EntryReference, Record, StateReference};
 use crate::batch::UNCHECKED_BYTES;
 use crate::ids::GroupId;
 use bytes::Bytes;
@@ -28,6 +28,7 @@ const TAG_CHECKPOINT: u8 = 4;
 const TAG_REMOVE: u8 = 5;
 const TAG_COMMITTED: u8 = 6;
 const TAG_REFERENCE: u8 = 7;
+const TAG_STATE_FILE: u8 = 8;
 
 /// Rounds up to whole blocks.
 pub fn blocks(len: usize) -> usize {
@@ -149,6 +150,7 @@ pub fn record_bytes(record: &Record) -> usize {
         Record::Checkpoint { vote, state, .. } => {
             5 + vote.as_ref().map_or(0, Bytes::len) + 17 + 4 + state.len()
         }
+        Record::StateFile { .. } => 20,
         Record::Committed { .. } => 16,
         Record::Remove { .. } => 0,
     }
@@ -200,6 +202,12 @@ pub fn write_record(record: &Record, out: &mut Vec<u8>) {
             out.extend_from_slice(&index.to_le_bytes());
             out.extend_from_slice(&term.to_le_bytes());
             put_bytes(state, out);
+        }
+        Record::StateFile { group, reference } => {
+            head(TAG_STATE_FILE, group, out);
+            out.extend_from_slice(&reference.file.to_le_bytes());
+            out.extend_from_slice(&reference.end.to_le_bytes());
+            out.extend_from_slice(&reference.crc.to_le_bytes());
         }
         Record::Committed { group, index, term } => {
             head(TAG_COMMITTED, group, out);
@@ -259,7 +267,7 @@ impl<'a> RecordReader<'a> {
 
     pub fn next_record(&mut self) -> Result<Record, DecodeError> {
         match self.bytes.first() {
-            Some(&tag) if !(TAG_ENTRY..=TAG_REFERENCE).contains(&tag) => {
+            Some(&tag) if !(TAG_ENTRY..=TAG_STATE_FILE).contains(&tag) => {
                 Err(DecodeError::Unknown(tag))
             }
             _ => self.known_record().ok_or(DecodeError::Malformed),
@@ -303,6 +311,14 @@ impl<'a> RecordReader<'a> {
                     state: self.owned()?,
                 }
             }
+            TAG_STATE_FILE => Record::StateFile {
+                group,
+                reference: StateReference {
+                    file: self.u64()?,
+                    end: self.u64()?,
+                    crc: u32::from_le_bytes(self.take(4)?.try_into().ok()?),
+                },
+            },
             TAG_COMMITTED => Record::Committed {
                 group,
                 index: self.u64()?,

@@ -6,6 +6,7 @@ use super::schedule::{Demand, Due, Need};
 use super::{Checkpointer, FILES_PER_CHECKPOINT, Journal, Shared};
 use crate::volume::{Priority, StepSize};
 use std::io;
+use std::path::PathBuf;
 use std::time::Instant;
 
 /// The files of a pause between two checkpoints take at most this fraction of the journal's space.
@@ -23,6 +24,8 @@ pub struct Requests {
     checkpoint: Option<Need>,
     pub prepare: bool,
     has_preparation_failed: bool,
+    /// The state files that no checkpoint references any more.
+    pub obsolete: Vec<PathBuf>,
     pub closed: bool,
 }
 
@@ -57,7 +60,7 @@ impl Shared {
 }
 
 pub fn run_file_thread(journal: &Journal) {
-    let is_requested = |requests: &Requests| requests.prepare;
+    let is_requested = |requests: &Requests| requests.prepare || !requests.obsolete.is_empty();
     while journal.shared.wait_for(is_requested, None) {
         maintain_files(journal);
     }
@@ -83,6 +86,11 @@ pub fn step(journal: &Journal, checkpointer: &dyn Checkpointer) {
 
 fn maintain_files(journal: &Journal) {
     let shared = &journal.shared;
+    let obsolete = std::mem::take(&mut shared.requests.lock().obsolete);
+    for path in obsolete {
+        // The next start finds a file that is left.
+        let _ = crate::deferred_delete::remove_file(&path);
+    }
     let is_requested = std::mem::take(&mut shared.requests.lock().prepare);
     if is_requested && let Err(error) = prepare_next(journal) {
         // The writer creates the file itself when it needs one, and waits for disk space.

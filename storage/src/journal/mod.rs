@@ -12,7 +12,7 @@
 //! `writer` is the writer thread and `backlog` its queue.
 //! `segment_sync` syncs the segments that records reference. `volumes` measures the disks, from
 //! which `placement` decides which batches go to segments only. `stepped` runs the journal without
-//! threads for the simulation.
+//! threads for the simulation. `state_file` keeps large state outside the journal.
 
 mod backlog;
 mod files;
@@ -22,28 +22,31 @@ mod maintenance;
 mod metrics;
 mod placement;
 mod processor_wait;
+mod record;
 mod recovery;
 mod references;
 mod schedule;
 mod segment_sync;
+mod state_file;
 mod stepped;
 mod volumes;
 mod writer;
 
 pub use metrics::{JournalMetrics, SyncDelays};
+pub use record::{EntryRecord, EntryReference, Record};
 pub use recovery::{JournalCorruption, Progress, Recovered, RecoveredGroup, read_journal_bytes};
+pub use state_file::{CHECKPOINTS_DIR, StateReference};
 pub use stepped::JournalStepper;
 
-use crate::batch::{LENGTH_PREFIX_BYTES, UNCHECKED_BYTES};
 use crate::error::{Shortage, StorageError};
 use crate::ids::GroupId;
-use bytes::Bytes;
 use files::FileSet;
 use maintenance::Requests;
 use metrics::Counters;
 use parking_lot::{Condvar, Mutex};
 use schedule::{Need, Schedule};
 use segment_sync::SegmentSyncs;
+use state_file::StateFiles;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,6 +55,7 @@ use std::thread::JoinHandle;
 use volumes::Volumes;
 use writer::Writer;
 
+const FILE_BYTES_DEFAULT: u64 = 64 * 1024 * 1024;
 /// Maximum files that a startup should have to replay.
 const FILES_TO_REPLAY: u64 = 2;
 /// The full files that make a checkpoint due, however many groups there are.
@@ -83,7 +87,7 @@ impl Default for JournalConfig {
         JournalConfig {
             dir: PathBuf::new(),
             data_dir: None,
-            file_bytes: 64 * 1024 * 1024,
+            file_bytes: FILE_BYTES_DEFAULT,
             direct_io: true,
             max_batch_bytes: 4 * 1024 * 1024,
             replay_bytes_max: 0,
@@ -95,119 +99,6 @@ impl JournalConfig {
     fn data_dir(&self) -> &Path {
         let data_dir = self.data_dir.as_deref().or(self.dir.parent());
         data_dir.unwrap_or(&self.dir)
-    }
-}
-
-/// One Raft log entry. `kind` and `body` are opaque to the journal.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EntryRecord {
-    pub index: u64,
-    pub term: u64,
-    pub kind: u8,
-    pub body: Bytes,
-}
-
-/// One Raft log entry whose body, a record batch, is stored in a segment.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EntryReference {
-    pub index: u64,
-    pub term: u64,
-    pub kind: u8,
-    /// Path of the segment file, relative to the data directory ([`Journal::data_dir`]).
-    pub segment: Arc<str>,
-    /// Byte position of the batch in the file.
-    pub position: u64,
-    /// The first bytes of the batch as it was received, up to and including its checksum. The copy
-    /// in the segment has its predicted offset and leader epoch there, which the checksum does not
-    /// cover.
-    pub head: [u8; UNCHECKED_BYTES],
-}
-
-impl EntryReference {
-    /// Bytes of the batch.
-    pub fn body_bytes(&self) -> u64 {
-        let length = [self.head[8], self.head[9], self.head[10], self.head[11]];
-        LENGTH_PREFIX_BYTES as u64 + u64::from(u32::from_be_bytes(length))
-    }
-}
-
-/// One change to one Raft group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Record {
-    Entry {
-        group: GroupId,
-        entry: EntryRecord,
-    },
-    /// Like [`Record::Entry`], with the body in a segment.
-    Reference {
-        group: GroupId,
-        entry: EntryReference,
-    },
-    Vote {
-        group: GroupId,
-        vote: Bytes,
-    },
-    /// Removes the entries after index `after`, or all of them with `None`.
-    Truncate {
-        group: GroupId,
-        after: Option<u64>,
-    },
-    /// The group's full state. Replay discards the group's earlier records; the entries after
-    /// `applied` follow in the same submission. `applied` is `(index, term)`.
-    Checkpoint {
-        group: GroupId,
-        vote: Option<Bytes>,
-        applied: Option<(u64, u64)>,
-        state: Bytes,
-    },
-    /// A hint of the group's commit index.
-    Committed {
-        group: GroupId,
-        index: u64,
-        term: u64,
-    },
-    /// The group is deleted.
-    Remove {
-        group: GroupId,
-    },
-}
-
-impl Record {
-    fn group(&self) -> GroupId {
-        match self {
-            Record::Entry { group, .. }
-            | Record::Reference { group, .. }
-            | Record::Vote { group, .. }
-            | Record::Truncate { group, .. }
-            | Record::Checkpoint { group, .. }
-            | Record::Committed { group, .. }
-            | Record::Remove { group } => *group,
-        }
-    }
-
-    /// The entry's index, if this record is an entry.
-    fn entry_index(&self) -> Option<u64> {
-        match self {
-            Record::Entry { entry, .. } => Some(entry.index),
-            Record::Reference { entry, .. } => Some(entry.index),
-            _ => None,
-        }
-    }
-
-    /// The byte range of the referenced batch in its segment.
-    fn referenced_range(&self) -> Option<Range<u64>> {
-        match self {
-            Record::Reference { entry, .. } => {
-                Some(entry.position..entry.position + entry.body_bytes())
-            }
-            _ => None,
-        }
-    }
-
-    /// Segment bytes that recovery must read for this record.
-    fn referenced_bytes(&self) -> u64 {
-        self.referenced_range()
-            .map_or(0, |range| range.end - range.start)
     }
 }
 
@@ -310,6 +201,7 @@ struct Shared {
     filled: Condvar,
     segment_syncs: SegmentSyncs,
     files: FileSet,
+    state_files: StateFiles,
     volumes: Volumes,
     /// Most bytes of the active file's records are in segments.
     is_mostly_references: AtomicBool,
@@ -613,7 +505,9 @@ fn open(
     let submissions = entries_in_segments(&recovered);
     let needed = submissions.iter().map(|s| s.bytes as u64).sum();
     let (files, active) = FileSet::open(&config, &position, needed)?;
+    let (state_files, unused) = StateFiles::open(config.data_dir(), &recovered)?;
     let shared = Arc::new(Shared {
+        state_files,
         volumes: Volumes::new(&config.dir, config.data_dir(), is_measured)?,
         is_mostly_references: AtomicBool::new(false),
         config,
@@ -630,6 +524,8 @@ fn open(
         recovered_batch: position.last_batch,
         is_out_of_space: AtomicBool::new(false),
     });
+    // Nothing is deleted before `start_checkpoints`, because the broker may still refuse this journal.
+    shared.requests.lock().obsolete = unused;
     let mut writer = Writer::new(shared.clone(), active, position.next_batch);
     // These records count as a checkpoint, because another one would only write them again.
     shared.schedule.lock().begin();

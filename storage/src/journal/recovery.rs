@@ -9,7 +9,7 @@
 use super::format::{
     BATCH_HEADER, BLOCK, DecodeError, FileHeader, JournalBatchHeader, RecordReader, blocks,
 };
-use super::{EntryRecord, EntryReference, Record, references};
+use super::{EntryRecord, EntryReference, Record, StateReference, references, state_file};
 use crate::error::StorageError;
 use crate::ids::GroupId;
 use bytes::Bytes;
@@ -26,6 +26,8 @@ pub struct RecoveredGroup {
     pub applied: Option<(u64, u64)>,
     /// State of the last checkpoint.
     pub state: Option<Bytes>,
+    /// The file from which `state` was read, unless the journal has it.
+    pub state_file: Option<StateReference>,
     /// Contiguous entries after `applied`.
     pub entries: Vec<EntryRecord>,
     /// `(index, term)` known to be committed.
@@ -56,8 +58,16 @@ impl RecoveredGroup {
             group,
             vote: self.vote.clone(),
             applied: self.applied,
-            state: self.state.clone().unwrap_or_default(),
+            state: self
+                .state
+                .clone()
+                .filter(|_| self.state_file.is_none())
+                .unwrap_or_default(),
         }];
+        records.extend(
+            self.state_file
+                .map(|reference| Record::StateFile { group, reference }),
+        );
         let entries = self.entries.iter().cloned();
         records.extend(entries.map(|entry| Record::Entry { group, entry }));
         records
@@ -175,12 +185,13 @@ pub fn recover(dir: &Path, data_dir: &Path) -> Result<(Recovered, Position), Sto
     Ok((recovered, position))
 }
 
-/// Loads the entry bodies that are stored in segments, unless corruption was already found.
+/// Loads the entry bodies in segments and the states in files, unless corruption was already found.
 pub fn read_bodies(data_dir: &Path, recovered: &mut Recovered, references: References) {
     if recovered.corruption.is_some() {
         return;
     }
-    match references::read(data_dir, &mut recovered.groups, references) {
+    let states = state_file::read_all(data_dir, recovered);
+    match states.and_then(|()| references::read(data_dir, &mut recovered.groups, references)) {
         Ok(groups) => recovered.groups_with_references = groups,
         Err(corruption) => recovered.corruption = Some(corruption),
     }
@@ -514,9 +525,14 @@ impl Replay {
                     vote,
                     applied,
                     state: Some(state),
+                    state_file: None,
                     entries: Vec::new(),
                     committed: group.committed.max(applied),
                 };
+                Ok(())
+            }
+            Record::StateFile { group, reference } => {
+                self.groups.entry(group).or_default().state_file = Some(reference);
                 Ok(())
             }
             Record::Committed { group, index, term } => {

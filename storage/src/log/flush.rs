@@ -4,8 +4,10 @@ use super::checkpoint::{LogState, SegmentLength};
 use super::dir_guard::DirGuard;
 use super::epochs::LeaderEpochs;
 use super::files::{self, DirSync};
+use super::producers::Producers;
 use super::remote::Unwritten;
 use super::segment::Segment;
+use super::shares::Shares;
 use super::write::Caching;
 use super::{PartitionLog, Writer};
 use crate::error::StorageError;
@@ -15,11 +17,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// The state of a log without its producers and share groups, which are large, and which only applied
+/// entries change.
+#[derive(PartialEq)]
+pub struct LogOutline(Vec<u8>);
+
 /// A point in the log that [`FlushTicket::finish`] makes durable. Taking a ticket is cheap enough
 /// to do under the lock that orders applies. Finishing it waits for the disk.
 #[must_use]
 pub struct FlushTicket {
-    state: LogState,
+    state: Option<LogState>,
     segments: Vec<Arc<Segment>>,
     active: Option<Arc<Segment>>,
     caching: Caching,
@@ -42,6 +49,19 @@ impl PartitionLog {
     /// # Errors
     /// Returns [`StorageError::Closed`] if the log is deleted.
     pub fn begin_flush(&self) -> Result<FlushTicket, StorageError> {
+        Ok(self.begin_flush_since(None)?.0)
+    }
+
+    /// Like [`PartitionLog::begin_flush`], and also returns the outline, except during a catch-up. If
+    /// it equals `stored`, the ticket's state is empty. The caller must have applied no entry since it
+    /// got `stored`.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Closed`] if the log is deleted.
+    pub fn begin_flush_since(
+        &self,
+        stored: Option<&LogOutline>,
+    ) -> Result<(FlushTicket, Option<LogOutline>), StorageError> {
         self.check_open()?;
         let writer = self.writer.lock();
         let caching = self.caching_for_full_sync();
@@ -49,12 +69,25 @@ impl PartitionLog {
         let active = self.segments.read().last().cloned();
         // A partial catch-up has no applied index, so a checkpoint records the state from before
         // it.
-        let state = writer
-            .before_catch_up
-            .clone()
-            .unwrap_or_else(|| self.state(&writer, active.as_deref()));
+        let (state, outline) = match &writer.before_catch_up {
+            Some(before) => (Some(before.clone()), None),
+            None => {
+                let outline = self.state_with(
+                    &writer,
+                    active.as_deref(),
+                    &Producers::default(),
+                    &Shares::default(),
+                );
+                let outline = LogOutline(outline.encode_to_vec());
+                let is_new = stored != Some(&outline);
+                (
+                    is_new.then(|| self.state(&writer, active.as_deref())),
+                    Some(outline),
+                )
+            }
+        };
         let segments = self.segments.read();
-        Ok(FlushTicket {
+        let ticket = FlushTicket {
             state,
             segments: segments
                 .iter()
@@ -74,13 +107,24 @@ impl PartitionLog {
             topic_id: self.topic_id,
             dir_guard: self.dir_guard.clone(),
             dir_sync: self.dir_sync.clone(),
-        })
+        };
+        Ok((ticket, outline))
     }
 }
 
 impl PartitionLog {
     /// The current state of the log, whose last segment is `active`.
     pub(super) fn state(&self, writer: &Writer, active: Option<&Segment>) -> LogState {
+        self.state_with(writer, active, &writer.producers, &writer.shares)
+    }
+
+    fn state_with(
+        &self,
+        writer: &Writer,
+        active: Option<&Segment>,
+        producers: &Producers,
+        shares: &Shares,
+    ) -> LogState {
         let end = self.log_end_offset();
         let remote_file = self.remote.read().file.position();
         let segments = self.segments.read_recursive();
@@ -96,8 +140,8 @@ impl PartitionLog {
             end,
             active.map_or((end, 0), |s| (s.base_offset, s.bytes())),
             &writer.epochs,
-            &writer.producers,
-            &writer.shares,
+            producers,
+            shares,
         );
         LogState {
             segment_lengths,
@@ -123,7 +167,10 @@ impl FlushTicket {
             dirty.store(true, Ordering::Release);
         }
         finished?;
-        Ok(self.state.encode_to_vec())
+        Ok(self
+            .state
+            .map(|state| state.encode_to_vec())
+            .unwrap_or_default())
     }
 
     fn sync(&self) -> Result<(), StorageError> {

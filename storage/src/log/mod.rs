@@ -30,7 +30,7 @@ mod config;
 mod copy_buffer;
 mod dir_guard;
 mod epochs;
-mod files;
+pub(crate) mod files;
 mod flush;
 mod index;
 pub mod inspect;
@@ -73,7 +73,7 @@ pub use compaction::{
     Throttle,
 };
 pub use config::LogConfig;
-pub use flush::FlushTicket;
+pub use flush::{FlushTicket, LogOutline};
 pub use index::INDEX_STEP_MAX;
 pub use local_start::LocalSegment;
 pub use lookup::TimestampedOffset;

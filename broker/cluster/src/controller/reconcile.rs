@@ -13,7 +13,7 @@ use tidelog_broker_metadata::config::table::DynamicValues;
 use tidelog_broker_metadata::metadata::deleted::Deleted;
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use tidelog_broker_metadata::metadata::topics::Topics;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_REFERENCES;
+use tidelog_broker_metadata::metadata::version::{FIRST_WITH_REFERENCES, FIRST_WITH_STATE_FILES};
 use tidelog_proto_recovery::Stage;
 use tidelog_replication::{BrokerId, GroupId, PartitionSpec};
 use tokio::time::Instant;
@@ -169,6 +169,9 @@ fn update_peers(cluster: &Cluster, image: &MetadataImage) {
         .require_metadata_version(image.metadata_version());
     let references = image.metadata_version() >= FIRST_WITH_REFERENCES;
     cluster.node.allow_references(references);
+    if image.metadata_version() >= FIRST_WITH_STATE_FILES {
+        cluster.node.allow_state_files();
+    }
     cluster.node.set_maintenance(image.in_maintenance());
     let brokers = image.brokers.iter();
     let distant = brokers.filter(|(_, broker)| {

@@ -7,6 +7,9 @@
 //! the segment and the journal stores only references (`append`), which halves the bytes written.
 
 mod append;
+mod checkpoint;
+
+pub use checkpoint::StoredState;
 
 use super::log_bytes::LogBytes;
 use super::speculative_writes::{BacklogHistory, SpeculativeWrites};
@@ -21,7 +24,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_storage::ids::GroupId;
-use tidelog_storage::journal::{Completion, EntryReference, Journal, Record, RecoveredGroup};
+use tidelog_storage::journal::{
+    Completion, EntryReference, Journal, Record, RecoveredGroup, StateReference,
+};
 use tidelog_storage::log::PartitionLog;
 
 /// Maximum entry bytes in one message to a follower.
@@ -48,6 +53,8 @@ struct Entries {
     /// index.
     references: VecDeque<EntryReference>,
     staged: Staged,
+    /// The reference in the last checkpoint that was submitted.
+    state_file: Option<StateReference>,
 }
 
 /// Shared by the group, its state machine and the checkpointer.
@@ -120,6 +127,7 @@ impl GroupLog {
             entries.applied = recovered.applied.map_or(0, |(index, _)| index);
             entries.vote = recovered.vote.as_deref().map(vote_from_bytes).transpose()?;
             entries.floor = recovered.vote.as_deref().and_then(floor_from_bytes);
+            entries.state_file = recovered.state_file;
             for record in recovered.entries {
                 let entry = entry_from_parts(record.index, record.term, record.kind, record.body)?;
                 entries.bytes += entry_bytes(&entry);
@@ -160,60 +168,6 @@ impl GroupLog {
         {}
     }
 
-    /// Keeps every entry after `applied` in memory until [`GroupLog::checkpoint`] has run.
-    pub fn pin(&self, applied: Option<u64>) {
-        self.entries.lock().pinned_after = Some(applied.unwrap_or(0));
-    }
-
-    /// Journals the group's full state: the vote, `state` as of `applied`, and the later entries.
-    /// Holds the log's lock, so that the journal order matches the order of changes. Returns false
-    /// if a snapshot has meanwhile replaced the entries after `applied`; the caller must then
-    /// capture the state again. The checkpoint is written with the next journal write, or by
-    /// [`GroupLog::sync`].
-    pub fn checkpoint(&self, applied: Option<LogId>, state: Bytes) -> bool {
-        let mut entries = self.lock_journaled();
-        entries.pinned_after = None;
-        if entries.closed {
-            return true;
-        }
-        let applied_index = applied.map(|id| id.index);
-        let after = |e: &&RaftEntry| applied_index.is_none_or(|a| e.log_id.index > a);
-        let mut kept = entries.queue.iter().filter(after);
-        let mut next = applied_index.map_or(0, |a| a + 1);
-        let first_kept = kept
-            .clone()
-            .next()
-            .map(|e| e.log_id.index)
-            .or(entries.purged.map(|p| p.index + 1));
-        let gapless =
-            kept.all(|e| std::mem::replace(&mut next, e.log_id.index + 1) == e.log_id.index);
-        if !gapless || first_kept.is_some_and(|first| first > next) {
-            return false;
-        }
-        let mut records = vec![Record::Checkpoint {
-            group: self.group,
-            vote: entries.vote.map(|vote| entries.vote_record(&vote)),
-            applied: applied.as_ref().map(position),
-            state,
-        }];
-        records.extend(
-            entries
-                .queue
-                .iter()
-                .filter(after)
-                .map(|e| entries.record_of(self.group, e)),
-        );
-        let settled = self.partition.clone().zip(applied_index);
-        let settle = settled.map(|(partition, applied)| -> Completion {
-            Box::new(move || partition.mark_checkpointed(applied))
-        });
-        self.journal.submit_deferred(records, settle);
-        if let Some(upto) = entries.deferred_purge.take() {
-            self.drop_through(&mut entries, upto);
-        }
-        true
-    }
-
     /// Blocks until everything journaled so far is durable. Returns false if the journal was closed
     /// first.
     #[must_use]
@@ -225,40 +179,6 @@ impl GroupLog {
     /// Whether the group is removed.
     pub fn is_closed(&self) -> bool {
         self.entries.lock().closed
-    }
-
-    /// Journals the removal of the group.
-    pub fn remove(&self) {
-        let mut entries = self.lock_journaled();
-        entries.closed = true;
-        self.total_bytes.sub(entries.bytes);
-        entries.queue.clear();
-        entries.bytes = 0;
-        self.journal
-            .submit(vec![Record::Remove { group: self.group }], None);
-    }
-
-    /// Journals the group's full state for the last time, and returns it as a restart would find it.
-    /// `state` is that of the last applied entry.
-    pub fn close(&self, applied: Option<LogId>, state: Bytes) -> RecoveredGroup {
-        let mut entries = self.lock_journaled();
-        let unapplied = entries
-            .queue
-            .iter()
-            .filter(|e| e.log_id.index >= end_of(applied));
-        let closed = RecoveredGroup {
-            vote: entries.vote.map(|vote| entries.vote_record(&vote)),
-            applied: applied.as_ref().map(position),
-            state: Some(state),
-            entries: unapplied.map(entry_to_record).collect(),
-            committed: None,
-        };
-        self.journal.submit(closed.records(self.group), None);
-        entries.closed = true;
-        self.total_bytes.sub(entries.bytes);
-        entries.queue.clear();
-        entries.bytes = 0;
-        closed
     }
 
     /// The ids of the entries after `applied`.
@@ -544,7 +464,7 @@ mod tests {
         let log = log_of(&opened, None);
         log.append((0..6).map(entry).collect(), Box::new(|| {}));
         log.set_applied(3);
-        assert!(log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
+        assert!(log.checkpoint(Some(log_id(1, 3)), StoredState::Inline("old".into())));
         assert!(log.sync());
         opened.close();
         let (opened, recovered) = journal(dir.path());
@@ -555,10 +475,10 @@ mod tests {
 
         let log = log_of(&opened, Some(recovered));
         log.set_applied(20);
-        assert!(log.checkpoint(Some(log_id(1, 20)), bytes::Bytes::from_static(b"new")));
+        assert!(log.checkpoint(Some(log_id(1, 20)), StoredState::Inline("new".into())));
         log.purge(log_id(1, 20));
         // A state from before the snapshot is rejected.
-        assert!(!log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
+        assert!(!log.checkpoint(Some(log_id(1, 3)), StoredState::Inline("old".into())));
         assert!(log.sync());
         opened.close();
         let (_, recovered) = journal(dir.path());

@@ -337,7 +337,7 @@ fn data_from_a_newer_build_is_rejected_and_left_unchanged() {
 
     let mut other_record = written.bytes.clone();
     let first = &written.batches[0];
-    other_record[first.start + BATCH_HEADER] = 8;
+    other_record[first.start + BATCH_HEADER] = 99;
     let payload = crc32fast::hash(&other_record[first.start + BATCH_HEADER..first.end]);
     let head = first.start..first.start + BATCH_HEADER;
     other_record[head.start + 32..head.start + 36].copy_from_slice(&payload.to_le_bytes());
@@ -346,7 +346,7 @@ fn data_from_a_newer_build_is_rejected_and_left_unchanged() {
 
     for (bytes, what) in [
         (other_file, "journal version 2"),
-        (other_record, "record kind 8"),
+        (other_record, "record kind 99"),
     ] {
         std::fs::write(&path, &bytes).expect("written");
         for _ in 0..2 {

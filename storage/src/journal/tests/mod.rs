@@ -8,6 +8,7 @@ mod inspect;
 mod model;
 mod recycling;
 mod references;
+mod state_files;
 
 use super::format::{BATCH_HEADER, BLOCK, blocks, record_bytes};
 use super::recovery::{self, Position, list};
@@ -87,7 +88,9 @@ fn write(journal: &Journal, records: Vec<Record>) {
 fn apply(groups: &mut Groups, record: &Record) {
     match record.clone() {
         Record::Entry { group, entry } => groups.entry(group).or_default().entries.push(entry),
-        Record::Reference { .. } => unreachable!("only the reference tests write references"),
+        Record::Reference { .. } | Record::StateFile { .. } => {
+            unreachable!("the tests with references have their own models")
+        }
         Record::Vote { group, vote } => groups.entry(group).or_default().vote = Some(vote),
         Record::Truncate { group, after } => {
             let entries = &mut groups.entry(group).or_default().entries;
