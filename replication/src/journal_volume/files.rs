@@ -75,7 +75,8 @@ pub fn write_atomically(path: &Path, bytes: &[u8], data_dir: &Path) -> Result<()
 /// Gives `to` the contents of `from`, without copying them within one file system.
 pub fn link_or_copy(from: &Path, to: &Path, data_dir: &Path) -> Result<(), JournalDirError> {
     step(to, || {
-        match std::fs::hard_link(from, to) {
+        // A file that the journal has moved to the data volume is a symbolic link.
+        match std::fs::hard_link(from.canonicalize()?, to) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 std::fs::copy(from, to)?;
             }

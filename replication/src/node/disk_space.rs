@@ -122,6 +122,27 @@ impl DiskSpace {
 }
 
 impl Node {
+    /// Whether the journal is waiting for free space, on whichever volume it is.
+    pub fn is_journal_out_of_space(&self) -> bool {
+        self.shared.journal.is_out_of_space()
+    }
+
+    /// Whether some replica has neither led nor followed a leader since the start.
+    pub fn has_unstarted_replica(&self) -> bool {
+        self.shared.groups().iter().any(|group| {
+            group.machine.applied_term() == 0
+                && group.leader().0.is_none_or(|id| id == self.config.broker)
+        })
+    }
+
+    /// The setting that names the volume of the journal, and its value.
+    pub fn journal_location(&self) -> (&'static str, &Path) {
+        match &self.config.journal_volume {
+            Some(volume) => ("journal.dir", volume.dir()),
+            None => ("data.dir", &self.config.data_dir),
+        }
+    }
+
     /// The recent space of the data volume; `None` if its file system does not report it.
     pub fn data_volume_space(&self) -> Option<DiskUse> {
         self.disk.space()

@@ -241,14 +241,20 @@ impl Backlog {
         batch
     }
 
+    /// Whether a checkpoint is among the distributed submissions.
+    pub fn has_checkpoints(&self) -> bool {
+        let mut fronts = self.groups.values().filter_map(|w| w.submissions.front());
+        fronts.any(|(_, next)| next.is_checkpoint())
+    }
+
     /// Takes the completions of the barriers that are satisfied.
     pub fn take_passed_barriers(&mut self) -> Vec<Completion> {
         if self.barriers.is_empty() {
             return Vec::new();
         }
         let fronts = self.groups.values().filter_map(|w| w.submissions.front());
-        let oldest = fronts.clone().map(|(number, _)| *number).min();
-        let has_checkpoints = fronts.clone().any(|(_, next)| next.is_checkpoint());
+        let oldest = fronts.map(|(number, _)| *number).min();
+        let has_checkpoints = self.has_checkpoints();
         let passes = |barrier: &mut Barrier| match barrier.checkpoints_only {
             true => !has_checkpoints,
             false => oldest.is_none_or(|oldest| barrier.number < oldest),

@@ -1,6 +1,7 @@
 //! Creates, prepares and recycles the journal's files.
 
 use super::format::{BLOCK, FileHeader};
+use super::overflow::Overflow;
 use super::recovery::{Position, SUFFIX};
 use super::{FILES_PER_CHECKPOINT, JournalConfig};
 use crate::defect::Defect;
@@ -64,8 +65,10 @@ pub struct PreparedFile {
 
 #[derive(Default)]
 struct State {
-    /// Files in use, oldest first, the active one last.
+    /// Files in use, oldest first. Only empty ones may follow the active file.
     used: Vec<(u64, PathBuf)>,
+    /// Sequence number of the file being written; 0 until the first is created.
+    active: u64,
     prepared: Option<ActiveFile>,
     spares: Vec<PathBuf>,
     next_sequence: u64,
@@ -82,6 +85,8 @@ pub struct FileSet {
     /// Held while a file is created. A writer that needs a file waits for the one in progress,
     /// because sequence numbers must increase in write order.
     create_lock: Mutex<()>,
+    /// Held while full files are moved or released.
+    overflow: Mutex<Overflow>,
     /// Never held during disk I/O, because every batch and every fetch takes it.
     state: Mutex<State>,
 }
@@ -98,6 +103,7 @@ impl FileSet {
             file_bytes: config.file_bytes.max(FILE_BYTES_MIN),
             direct_io: config.direct_io,
             create_lock: Mutex::default(),
+            overflow: Mutex::new(Overflow::new(&config.dir, config.data_dir())),
             state: Mutex::new(State {
                 used: position.files.clone(),
                 next_sequence: position.next_file,
@@ -108,10 +114,7 @@ impl FileSet {
         let active = set
             .create_first(position, needed)
             .map_err(|e| StorageError::from_io(&set.dir, e))?;
-        set.state
-            .lock()
-            .used
-            .push((active.sequence, active.path.clone()));
+        set.activate(&active);
         Ok((set, active))
     }
 
@@ -130,6 +133,14 @@ impl FileSet {
                 file.sync_all()?;
             }
         }
+        // A corrupt journal stays as it is.
+        let has_own_volume = self.overflow.lock().has_other_volume();
+        if has_own_volume
+            && !position.used_bytes.is_empty()
+            && let Ok(file) = self.create_with_overflow(0)
+        {
+            return Ok(file);
+        }
         let file = self.create_small(needed)?;
         self.state.lock().is_short_of_space = true;
         tracing::warn!(
@@ -137,6 +148,31 @@ impl FileSet {
             file.bytes
         );
         Ok(file)
+    }
+
+    /// Creates a file, and moves as many full ones to the data volume as that needs.
+    fn create_with_overflow(&self, needed: u64) -> io::Result<ActiveFile> {
+        loop {
+            let error = match self.create(needed) {
+                Err(error) if Shortage::of(&error) == Some(Shortage::DiskSpace) => error,
+                created => return created,
+            };
+            // A batch that is larger than a file cannot use a spare.
+            let spare = self.state.lock().spares.pop();
+            if let Some(spare) = spare {
+                std::fs::remove_file(spare)?;
+                continue;
+            }
+            let overflow = self.overflow.lock();
+            let active = self.active();
+            let used = self.state.lock().used.clone();
+            let oldest = used
+                .iter()
+                .find(|(sequence, path)| *sequence != active && !path.is_symlink());
+            if !oldest.is_some_and(|(_, path)| overflow.take(path)) {
+                return Err(error);
+            }
+        }
     }
 
     /// Whether the journal had to start with a small file, and has not had a full-size one since.
@@ -154,14 +190,19 @@ impl FileSet {
         self.create_of(bytes.next_multiple_of(BLOCK as u64))
     }
 
+    fn is_reusable(&self, path: &Path) -> bool {
+        path.symlink_metadata()
+            .is_ok_and(|file| file.is_file() && file.len() == self.file_bytes)
+    }
+
     fn adopt_spares(&self) -> Result<(), StorageError> {
         let mut state = self.state.lock();
         for entry in std::fs::read_dir(&self.dir).map_err(|e| StorageError::io(&self.dir, e))? {
             let path = entry.map_err(|e| StorageError::io(&self.dir, e))?.path();
             match path.extension().and_then(|e| e.to_str()) {
-                Some("spare") => state.spares.push(path),
-                // Left by a crash during file creation.
-                Some("new") => {
+                Some("spare") if self.is_reusable(&path) => state.spares.push(path),
+                // A crash during the creation of a file leaves a new one.
+                Some("new" | "spare") => {
                     let _ = std::fs::remove_file(path);
                 }
                 _ => {}
@@ -179,7 +220,10 @@ impl FileSet {
 
     /// Number of full files, which a checkpoint would release.
     pub fn full_count(&self) -> u64 {
-        self.count().saturating_sub(1)
+        let state = self.state.lock();
+        state
+            .used
+            .partition_point(|(sequence, _)| *sequence < state.active) as u64
     }
 
     pub fn file_bytes(&self) -> u64 {
@@ -198,8 +242,9 @@ impl FileSet {
     }
 
     /// The next file: the prepared one if it is large enough, otherwise a new one. `needed` is the
-    /// size of the batch that did not fit in the current file.
-    pub fn next(&self, needed: u64) -> io::Result<ActiveFile> {
+    /// size of the batch that did not fit in the current file. With `may_overflow`, full files make way
+    /// for it.
+    pub fn next(&self, needed: u64, may_overflow: bool) -> io::Result<ActiveFile> {
         let _guard = self.create_lock.lock();
         let prepared = self.state.lock().prepared.take();
         let next = match prepared {
@@ -209,21 +254,28 @@ impl FileSet {
                     // The file stays in the sequence, empty.
                     self.state.lock().used.push((small.sequence, small.path));
                 }
-                self.create_or_small(needed)?
+                self.create_or_small(needed, may_overflow)?
             }
         };
-        self.state
-            .lock()
-            .used
-            .push((next.sequence, next.path.clone()));
+        self.activate(&next);
         Ok(next)
+    }
+
+    fn activate(&self, file: &ActiveFile) {
+        let mut state = self.state.lock();
+        state.used.push((file.sequence, file.path.clone()));
+        state.active = file.sequence;
     }
 
     /// After starting with a small file there may be no file to recycle, so small files follow
     /// until a full-size one fits. Otherwise the writer waits: it must not take the last space from
     /// segments.
-    fn create_or_small(&self, needed: u64) -> io::Result<ActiveFile> {
-        match self.create(needed) {
+    fn create_or_small(&self, needed: u64, may_overflow: bool) -> io::Result<ActiveFile> {
+        let created = match may_overflow {
+            true => self.create_with_overflow(needed),
+            false => self.create(needed),
+        };
+        match created {
             Err(error)
                 if Shortage::of(&error) == Some(Shortage::DiskSpace)
                     && self.is_short_of_space() =>
@@ -355,11 +407,12 @@ impl FileSet {
 
     /// Sequence number of the active file.
     pub fn active(&self) -> u64 {
-        self.state.lock().used.last().map_or(0, |(s, _)| *s)
+        self.state.lock().active
     }
 
     /// Releases all files before `sequence`: keeps some as spares and deletes the rest.
     pub fn recycle(&self, sequence: u64, spares_max: u64) -> io::Result<()> {
+        let overflow = self.overflow.lock();
         let old = {
             let mut state = self.state.lock();
             let released = state.used.partition_point(|(s, _)| *s < sequence);
@@ -371,13 +424,12 @@ impl FileSet {
         };
         let kept = old.len().min(spares_max as usize).max(SPARES_KEPT);
         for (_, path) in old {
-            let size = std::fs::metadata(&path).map(|m| m.len()).unwrap_or(0);
             let (spares, number) = {
                 let mut state = self.state.lock();
                 state.next_spare += 1;
                 (state.spares.len(), state.next_spare - 1)
             };
-            if spares < kept && size == self.file_bytes {
+            if spares < kept && self.is_reusable(&path) {
                 let spare = self.dir.join(format!("{number}.spare"));
                 std::fs::rename(&path, &spare)?;
                 // No new header may be written while the file can still return under its old name.
@@ -387,7 +439,8 @@ impl FileSet {
                 deferred_delete::remove_file(&path)?;
             }
         }
-        sync_dir(&self.dir)
+        sync_dir(&self.dir)?;
+        overflow.delete_unlinked()
     }
 }
 
@@ -549,7 +602,7 @@ mod tests {
         let records = Aligned::copy_of(&vec![7; 1 << 20]);
         first.file.write_all_at(records.as_slice(), 0).unwrap();
         std::fs::read(&first.path).unwrap();
-        let second = files.next(0).unwrap();
+        let second = files.next(0, false).unwrap();
         files.recycle(second.sequence, 1).unwrap();
 
         files.prepare().unwrap();
@@ -558,7 +611,7 @@ mod tests {
         let writes =
             std::iter::from_fn(|| files.write_zeros(&prepared, &zeros).unwrap().then_some(()));
         assert_eq!(writes.count(), 3);
-        assert_eq!(files.next(0).unwrap().initialized_end, 4 << 20);
+        assert_eq!(files.next(0, false).unwrap().initialized_end, 4 << 20);
         files.prepare().unwrap();
         assert!(
             !files.write_zeros(&prepared, &zeros).unwrap(),

@@ -12,7 +12,8 @@
 //! `writer` is the writer thread and `backlog` its queue.
 //! `segment_sync` syncs the segments that records reference. `volumes` measures the disks, from
 //! which `placement` decides which batches go to segments only. `stepped` runs the journal without
-//! threads for the simulation. `state_file` keeps large state outside the journal.
+//! threads for the simulation. `state_file` keeps large state outside the journal, and `overflow`
+//! relieves a full journal volume.
 
 mod backlog;
 mod files;
@@ -20,6 +21,7 @@ mod format;
 pub mod inspect;
 mod maintenance;
 mod metrics;
+mod overflow;
 mod placement;
 mod processor_wait;
 mod record;
@@ -501,6 +503,7 @@ fn open(
     is_measured: bool,
 ) -> Result<(Arc<Shared>, Writer, Recovered), StorageError> {
     std::fs::create_dir_all(&config.dir).map_err(|e| StorageError::io(&config.dir, e))?;
+    overflow::Overflow::new(&config.dir, config.data_dir()).correct_links()?;
     let (recovered, position) = recovery::recover(&config.dir, config.data_dir())?;
     let submissions = entries_in_segments(&recovered);
     let needed = submissions.iter().map(|s| s.bytes as u64).sum();

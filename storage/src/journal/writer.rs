@@ -106,7 +106,7 @@ impl Writer {
         let _pending = volume.commits.begin();
         let batch = self.backlog.take(self.shared.config.max_batch_bytes);
         let bytes = batch.iter().map(|s| s.bytes).sum();
-        let fits = bytes == 0 || self.roll_if_needed(bytes);
+        let fits = bytes == 0 || self.roll_if_needed(&batch, bytes);
         self.shared.is_out_of_space.store(!fits, Ordering::Relaxed);
         if fits {
             self.commit_batch(batch, bytes);
@@ -298,7 +298,7 @@ impl Writer {
     /// Rolls to the next file if a batch of `bytes` does not fit. While no next file exists, the
     /// last quarter of the active file is reserved for checkpoints; otherwise no file could ever be
     /// released. Returns false if the disk is full.
-    fn roll_if_needed(&mut self, bytes: usize) -> bool {
+    fn roll_if_needed(&mut self, batch: &[Submission], bytes: usize) -> bool {
         let total = blocks(BATCH_HEADER + bytes) as u64;
         let left = self.active.remaining();
         let fits_beside_checkpoints = total + self.active.bytes / 4 <= left;
@@ -309,7 +309,11 @@ impl Writer {
         if !is_spent && (fits_beside_checkpoints || total <= left && has_next) {
             return true;
         }
-        match self.shared.files.next(total) {
+        // Work beyond the budget waits for a checkpoint, which must never lack space itself.
+        let may_overflow = self.shared.schedule.lock().is_within_budget()
+            || batch.iter().any(Submission::is_checkpoint)
+            || self.backlog.has_checkpoints();
+        match self.shared.files.next(total, may_overflow) {
             Ok(file) => {
                 assert!(
                     file.sequence > self.active.sequence,

@@ -116,6 +116,7 @@ impl Health {
         );
         notes.extend(conflicts::notes(cluster));
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
+        reasons.extend(stalled_start_reason(cluster, !pending.is_empty()));
         if !pending.is_empty() {
             let line = format!(
                 "replicas are catching up: {}",
@@ -349,6 +350,21 @@ fn remote_storage_notes(cluster: &Cluster, image: &MetadataImage, detail: Detail
         format_names(&names, detail)
     );
     (!names.is_empty()).then_some(note).into_iter().collect()
+}
+
+/// Without space for the journal, replicas can neither elect leaders nor catch up.
+fn stalled_start_reason(cluster: &Cluster, is_catching_up: bool) -> Option<String> {
+    let node = &cluster.node;
+    let is_stalled = node.is_journal_out_of_space()
+        && (is_catching_up || !node.facts().is_registered || node.has_unstarted_replica());
+    let (setting, dir) = node.journal_location();
+    is_stalled.then(|| {
+        format!(
+            "the start cannot finish, because the journal has no space on the volume of {setting} \
+             ({}): free space there, or enlarge the volume",
+            dir.display()
+        )
+    })
 }
 
 /// The note for a full disk, with which the broker keeps serving.

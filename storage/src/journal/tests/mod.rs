@@ -6,6 +6,7 @@ mod deferred;
 mod disk_full;
 mod inspect;
 mod model;
+mod overflow;
 mod recycling;
 mod references;
 mod state_files;

@@ -10,8 +10,8 @@ const FILES_MAX: usize = 2 + FILES_PER_CHECKPOINT as usize;
 
 /// Stands in for the Raft groups, whose state and submissions share one lock.
 #[derive(Default)]
-struct Broker {
-    groups: Mutex<Groups>,
+pub struct Broker {
+    pub groups: Mutex<Groups>,
     /// While set, checkpoints wait before they begin.
     paused: Mutex<bool>,
     paused_changed: Condvar,
@@ -20,7 +20,7 @@ struct Broker {
     incomplete: AtomicBool,
     interval_bytes: AtomicU64,
     /// The size of each group's state, beyond eight bytes.
-    state_bytes: AtomicU64,
+    pub state_bytes: AtomicU64,
     checkpoints: AtomicU64,
 }
 
@@ -34,7 +34,7 @@ impl Broker {
     }
 
     /// Appends an entry of `bytes` to a group.
-    fn append(&self, journal: &Journal, group: u64, bytes: usize) {
+    pub fn append(&self, journal: &Journal, group: u64, bytes: usize) {
         let next = {
             let groups = self.groups.lock();
             let state = groups.get(&GroupId(group));
@@ -50,7 +50,7 @@ impl Broker {
         self.paused_changed.notify_all();
     }
 
-    fn expected(&self) -> Groups {
+    pub fn expected(&self) -> Groups {
         without_hints(&self.groups.lock())
     }
 }
@@ -117,7 +117,7 @@ fn until_recycled(journal: &Journal, dir: &Path) {
 }
 
 /// Last entry of each group, whether in a checkpoint or after it.
-fn ends(groups: &Groups) -> Vec<(GroupId, Option<u64>)> {
+pub fn ends(groups: &Groups) -> Vec<(GroupId, Option<u64>)> {
     let end = |g: &RecoveredGroup| {
         let last = g.entries.last().map(|e| e.index);
         last.or(g.applied.map(|a| a.0))
