@@ -187,6 +187,23 @@ impl SmallDisk {
         }
     }
 
+    /// A Btrfs file system of 32 MiB. Prints a message and returns `None` if it cannot be mounted.
+    pub fn btrfs() -> Option<SmallDisk> {
+        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let script = r#"truncate -s 32M "$0/disk" && mkfs.btrfs -q --mixed "$0/disk" && mount -o loop "$0/disk" "$0""#;
+        match Command::new("sh")
+            .args(["-c", script])
+            .arg(dir.path())
+            .output()
+        {
+            Ok(output) if output.status.success() => Some(SmallDisk(dir)),
+            other => {
+                eprintln!("SKIPPED: cannot mount a Btrfs file system: {other:?}");
+                None
+            }
+        }
+    }
+
     pub fn path(&self) -> &Path {
         self.0.path()
     }

@@ -1,15 +1,17 @@
 //! Creates, prepares and recycles the journal's files.
 
+use super::device::{
+    Aligned, copies_on_write, disable_copy_on_write, fill_if_unsupported, initialized_end,
+    open_for_writing,
+};
 use super::format::{BLOCK, FileHeader};
 use super::overflow::Overflow;
 use super::recovery::{Position, SUFFIX};
 use super::{FILES_PER_CHECKPOINT, JournalConfig};
-use crate::defect::Defect;
 use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
 use parking_lot::Mutex;
-use rustix::fs::{Advice, FallocateFlags, SeekFrom};
-use rustix::io::Errno;
+use rustix::fs::FallocateFlags;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -19,7 +21,6 @@ use std::path::{Path, PathBuf};
 const SPARES_KEPT: usize = FILES_PER_CHECKPOINT as usize;
 /// Size of the smallest file.
 const FILE_BYTES_MIN: u64 = 16 * BLOCK as u64;
-const ZEROS: usize = 256 * 1024;
 /// Bytes of zeros written after a small batch, to initialize the blocks for the next ones.
 const ZERO_AHEAD_BYTES: u64 = 256 * 1024;
 
@@ -110,6 +111,7 @@ impl FileSet {
                 ..State::default()
             }),
         };
+        disable_copy_on_write(&set.dir);
         set.adopt_spares()?;
         let active = set
             .create_first(position, needed)
@@ -193,6 +195,7 @@ impl FileSet {
     fn is_reusable(&self, path: &Path) -> bool {
         path.symlink_metadata()
             .is_ok_and(|file| file.is_file() && file.len() == self.file_bytes)
+            && (!copies_on_write(path) || copies_on_write(&self.dir))
     }
 
     fn adopt_spares(&self) -> Result<(), StorageError> {
@@ -444,56 +447,6 @@ impl FileSet {
     }
 }
 
-/// Opens a file for direct, synchronous writes, or for buffered writes if direct I/O is
-/// unsupported.
-fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)> {
-    let open = |flags: i32| {
-        OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .custom_flags(flags)
-            .open(path)
-    };
-    if direct_io && !Defect::AckBeforeFsync.is_on() {
-        // rustix defines its `DSYNC` as `O_SYNC`, with which each write would also commit the file
-        // system's journal, for the sake of the modification time.
-        let sync = match Defect::JournalWithoutFlush.is_on() {
-            true => 0,
-            false => libc::O_DSYNC,
-        };
-        match open(libc::O_DIRECT | sync) {
-            Ok(file) => return Ok((file, true)),
-            Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {}
-            Err(e) => return Err(e),
-        }
-    }
-    Ok((open(0)?, false))
-}
-
-/// The end of the blocks of a file that have been written before. A recycled file has fresh blocks
-/// too, if references or a restart ended it early. File systems report such blocks as holes.
-fn initialized_end(file: &File, bytes: u64) -> u64 {
-    // Cached pages count as data, and recovery may have read the whole file.
-    let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
-    let hole = rustix::fs::seek(file, SeekFrom::Hole(0)).unwrap_or(0);
-    (hole.min(bytes) / BLOCK as u64).max(1) * BLOCK as u64
-}
-
-/// Reserves `bytes` by writing zeros, if the file system does not support `fallocate`.
-fn fill_if_unsupported(allocated: Result<(), Errno>, file: &File, bytes: u64) -> io::Result<()> {
-    if !matches!(allocated, Err(Errno::OPNOTSUPP | Errno::NOSYS)) {
-        return Ok(allocated?);
-    }
-    let zeros = Aligned::copy_of(&vec![0; ZEROS]);
-    for at in (0..bytes).step_by(ZEROS) {
-        let length = (bytes - at).min(ZEROS as u64) as usize;
-        // Direct I/O writes whole blocks.
-        file.write_all_at(&zeros.as_slice()[..length.next_multiple_of(BLOCK)], at)?;
-    }
-    Ok(())
-}
-
 /// The key must be unguessable to any client that writes records.
 fn random_key() -> io::Result<u64> {
     let mut key = [0; 8];
@@ -518,42 +471,6 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// A buffer aligned to a block boundary, as direct I/O requires.
-#[derive(Default)]
-pub struct Aligned {
-    bytes: Vec<u8>,
-    start: usize,
-}
-
-impl Aligned {
-    /// Empties the buffer and reserves `len` bytes after an aligned start.
-    pub fn reset(&mut self, len: usize) -> &mut Vec<u8> {
-        self.bytes.clear();
-        self.bytes.reserve(len + BLOCK);
-        self.start = self.bytes.as_ptr().align_offset(BLOCK);
-        self.bytes.resize(self.start, 0);
-        &mut self.bytes
-    }
-
-    pub fn as_slice(&self) -> &[u8] {
-        &self.bytes[self.start..]
-    }
-
-    /// Frees the buffer if its capacity exceeds `len`.
-    pub fn shrink(&mut self, len: usize) {
-        if self.bytes.capacity() > len {
-            self.bytes = Vec::new();
-            self.start = 0;
-        }
-    }
-
-    pub fn copy_of(bytes: &[u8]) -> Aligned {
-        let mut aligned = Aligned::default();
-        aligned.reset(bytes.len()).extend_from_slice(bytes);
-        aligned
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -570,19 +487,6 @@ mod tests {
             super::super::recovery::recover(&config.dir, config.data_dir()).unwrap();
         let (_, file) = FileSet::open(&config, &position, 0).unwrap();
         assert_eq!(file.remaining(), FILE_BYTES_MIN - BLOCK as u64);
-    }
-
-    #[test]
-    fn journal_files_are_opened_with_o_dsync_and_not_o_sync() {
-        let Some(dir) = crate::test_disk::on_disk() else {
-            return;
-        };
-        let (file, synchronous) = open_for_writing(&dir.path().join("file"), true).unwrap();
-        assert!(synchronous, "the file system supports direct I/O");
-        let flags = rustix::fs::fcntl_getfl(&file).unwrap().bits() as i32;
-        // `O_SYNC` consists of the bit of `O_DSYNC` and one more.
-        assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
-        assert_ne!(flags & libc::O_DIRECT, 0);
     }
 
     #[test]
@@ -617,18 +521,6 @@ mod tests {
             !files.write_zeros(&prepared, &zeros).unwrap(),
             "the writer has that file"
         );
-    }
-
-    #[test]
-    fn zeros_are_written_where_fallocate_is_not_supported() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file");
-        let (file, _) = open_for_writing(&path, true).unwrap();
-        let full = fill_if_unsupported(Err(Errno::NOSPC), &file, 1).unwrap_err();
-        assert_eq!(full.kind(), io::ErrorKind::StorageFull);
-        let bytes = ZEROS + 3 * BLOCK;
-        fill_if_unsupported(Err(Errno::OPNOTSUPP), &file, bytes as u64).unwrap();
-        assert_eq!(std::fs::read(&path).unwrap(), vec![0; bytes]);
     }
 
     #[test]

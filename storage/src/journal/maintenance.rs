@@ -1,7 +1,7 @@
 //! The work of two threads. `journal-files` prepares the next file, and `checkpoint` checkpoints all
 //! groups and recycles the older files.
 
-use super::files::Aligned;
+use super::device::Aligned;
 use super::schedule::{Demand, Due, Need};
 use super::{Checkpointer, FILES_PER_CHECKPOINT, Journal, Shared};
 use crate::volume::{Priority, StepSize};

@@ -16,6 +16,7 @@
 //! relieves a full journal volume.
 
 mod backlog;
+mod device;
 mod files;
 mod format;
 pub mod inspect;

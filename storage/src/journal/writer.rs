@@ -2,7 +2,8 @@
 //! [`stepped`](super::stepped).
 
 use super::backlog::Backlog;
-use super::files::{ActiveFile, Aligned};
+use super::device::Aligned;
+use super::files::ActiveFile;
 use super::format::{BATCH_HEADER, BLOCK, JournalBatchHeader, blocks, write_record};
 use super::placement::Durable;
 use super::schedule::Need;

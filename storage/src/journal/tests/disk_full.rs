@@ -142,3 +142,17 @@ fn a_start_without_space_for_a_whole_file_uses_a_smaller_one() {
         }
     }
 }
+
+#[test]
+fn journal_files_on_btrfs_are_overwritten_in_place() {
+    use crate::journal::device::copies_on_write;
+    let Some(disk) = SmallDisk::btrfs() else {
+        return;
+    };
+    let spare = disk.path().join("0.spare");
+    std::fs::write(&spare, vec![1; FILE_BYTES as usize]).expect("written");
+    assert!(copies_on_write(&spare));
+    open(disk.path()).0.close();
+    let (_, active) = list(disk.path()).expect("the files").remove(0);
+    assert!(!copies_on_write(&active) && !spare.exists());
+}
