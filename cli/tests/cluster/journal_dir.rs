@@ -26,7 +26,7 @@ const STEP: u64 = 100;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
 /// Brokers with small journal files, which keep their journals in their data directories.
-async fn start_plain(brokers: BrokerId, previous: Option<u32>) -> Result<Cluster> {
+pub async fn start_plain(brokers: BrokerId, previous: Option<u32>) -> Result<Cluster> {
     Cluster::start_with(ClusterOptions {
         brokers,
         previous,

@@ -17,6 +17,7 @@ mod balance_space;
 mod bench_disk;
 mod catch_up;
 mod changed_settings;
+mod checkpoints;
 mod client;
 #[cfg(all(
     feature = "amqp",

@@ -135,8 +135,8 @@ impl FileSet {
                 file.sync_all()?;
             }
         }
-        // A corrupt journal stays as it is.
         let has_own_volume = self.overflow.lock().has_other_volume();
+        // A corrupt journal stays as it is.
         if has_own_volume
             && !position.used_bytes.is_empty()
             && let Ok(file) = self.create_with_overflow(0)
