@@ -149,7 +149,9 @@ impl Placement {
         }
         let was_short = self.last_short.is_some_and(|at| now - at < SHORT_FOR);
         self.backlog_bytes = was_short.then(|| match volume.bandwidth {
-            Some(bandwidth) if !is_lagging => self.adjusted_backlog(self.used / bandwidth),
+            Some(bandwidth) if !is_lagging && !limits_copy => {
+                self.adjusted_backlog(self.used / bandwidth)
+            }
             _ => BACKLOG_BYTES_MIN,
         });
         self.period_began = now;

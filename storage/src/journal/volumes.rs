@@ -56,7 +56,12 @@ impl Volumes {
 
     /// Whether the volume has the bandwidth to initialize the journal's fresh blocks.
     pub fn has_room_for_zeros(&self) -> bool {
-        self.has_room_for_zeros.load(Ordering::Relaxed)
+        self.has_room_for_zeros.load(Ordering::Relaxed) && !self.may_limit_copy(self.journal)
+    }
+
+    /// See [`Volume::may_limit_copy`].
+    pub fn may_limit_copy(&self, volume: &Volume) -> bool {
+        self.placement.is_some() && volume.may_limit_copy(Instant::now())
     }
 
     /// Records a write of the calling thread.

@@ -9,8 +9,11 @@ use std::time::{Duration, Instant};
 /// The share of the bandwidth that paced work fills up to.
 const BUDGET_SHARE: f64 = 0.8;
 /// The same while the volume receives the copy of a voter. The copy gains on its leader only with
-/// what the live load leaves, so unused bandwidth prolongs it out of proportion.
-const COPY_BUDGET_SHARE: f64 = 0.95;
+/// what the live load leaves, so unused bandwidth prolongs it out of proportion. The budget
+/// exceeds the estimate, so that the device always has a short queue.
+const COPY_BUDGET_SHARE: f64 = 1.15;
+/// A copy counts for this long after its last write, which bridges the gap between two replicas.
+const COPY_ACTIVE_FOR: Duration = Duration::from_secs(2);
 /// The share of the bandwidth that any work gets, however busy the volume is.
 const GUARANTEED_SHARE: f64 = 0.15;
 /// Write-back also gets this multiple of the journal's rate, with which it must keep up.
@@ -54,7 +57,7 @@ pub struct Pacer {
 impl Pacer {
     pub fn has_copy(&self, now: Instant) -> bool {
         self.last_copy
-            .is_some_and(|at| now.saturating_duration_since(at) < ACTIVE_FOR)
+            .is_some_and(|at| now.saturating_duration_since(at) < COPY_ACTIVE_FOR)
     }
 
     /// Whether more urgent work than `priority` has used the volume recently.
@@ -127,7 +130,9 @@ mod tests {
     #[test]
     fn the_budget_is_larger_only_while_a_replica_is_copied() {
         let start = Instant::now();
-        for (later, bytes_per_second) in [(Duration::ZERO, 23_750_000), (ACTIVE_FOR, 20_000_000)] {
+        for (later, bytes_per_second) in
+            [(Duration::ZERO, 28_750_000), (COPY_ACTIVE_FOR, 20_000_000)]
+        {
             let (mut pacer, now) = (Pacer::default(), start + later);
             pacer.last_copy = Some(start);
             pacer.charge(Priority::Commit, 0, Some(BANDWIDTH), now);

@@ -30,6 +30,9 @@ const IN_FLIGHT_STEPS_MAX: u64 = 10;
 const SMALL_BYTES: u64 = 32 * 1024;
 /// A sync also writes a partial page again, and blocks of the file system's journal.
 const SYNC_OVERHEAD_BYTES: u64 = 8 * 1024;
+/// Rounds gather this many times longer while a voter is copied to the volume. Fewer syncs leave more of
+/// the volume to the copy, and the other replicas usually commit without this broker.
+const COPY_GATHERING_FACTOR: u32 = 8;
 /// Soft limit on the groups waiting here. Each keeps a file open that cannot be closed to free
 /// descriptors.
 static GROUPS_MAX: LazyLock<u64> = LazyLock::new(|| {
@@ -241,6 +244,10 @@ fn run_task(shared: &Shared, task: Task) -> MutexGuard<'_, State> {
                     volume.latency(),
                     volume.likely_bandwidth(),
                 );
+                let pause = match shared.volumes.may_limit_copy(volume) {
+                    true => pause * COPY_GATHERING_FACTOR,
+                    false => pause,
+                };
                 MutexGuard::unlocked(&mut state, || std::thread::sleep(pause));
             }
             if state.schedule.is_round_ending() {
