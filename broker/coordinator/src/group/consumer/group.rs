@@ -2,12 +2,13 @@
 //! [`ConsumerGroup::apply`], with the same records that are written to the log, so that a replay
 //! builds the same state.
 
-use super::member::Member;
+use super::member::{Member, Subscription};
 use super::partitions::{Partitions, contains_partition};
 use super::records::{Change, ResolvedRegex};
 use super::visibility::Visibility;
 use crate::group::modern::membership::unknown_member;
 use crate::group::modern::state::GroupState;
+use crate::group::modern::subscribers::Subscribers;
 use crate::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_metadata::api_error::ApiError;
@@ -21,6 +22,8 @@ pub struct ConsumerGroup {
     /// See [`crate::group::modern::epoch::metadata_hash`].
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<String, Member>,
+    /// An index of `members`.
+    pub(super) subscribers: Subscribers<Subscription>,
     /// Member id by instance id.
     pub(super) static_members: BTreeMap<String, String>,
     /// The group epoch that the target assignment was computed for.
@@ -33,6 +36,9 @@ pub struct ConsumerGroup {
     /// Topic visibility of the members that have sent a heartbeat and may not be authorized to see
     /// all topics.
     pub(super) visibilities: BTreeMap<String, Visibility>,
+    /// The version of the ACLs under which the subscribers of each pattern are known to see all of
+    /// its resolved topics.
+    pub(super) authorized_version: Option<u64>,
     /// The metadata that the subscriptions were last checked against.
     pub(super) checked_index: Option<u64>,
     /// When this coordinator last computed a target assignment, on the monotonic clock.
@@ -53,10 +59,15 @@ impl ConsumerGroup {
                 if let Some(instance) = &metadata.instance_id {
                     self.static_members.insert(instance.clone(), id.clone());
                 }
-                self.members.entry(id.clone()).or_default().metadata = metadata.clone();
+                let member = self.members.entry(id.clone()).or_default();
+                self.subscribers.remove(&member.metadata.subscription(), id);
+                self.subscribers.insert(metadata.subscription(), id);
+                member.metadata = metadata.clone();
             }
             Change::Member(id, None) => {
-                self.members.remove(id);
+                if let Some(member) = self.members.remove(id) {
+                    self.subscribers.remove(&member.metadata.subscription(), id);
+                }
                 self.static_members.retain(|_, member| member != id);
                 self.timers.remove(id);
                 if self.visibilities.remove(id).is_some() {
@@ -94,6 +105,7 @@ impl ConsumerGroup {
         ConsumerGroup {
             timers: MemberTimers::default(),
             visibilities: BTreeMap::new(),
+            authorized_version: None,
             checked_index: None,
             assigned_ms: None,
             ..self.clone()
@@ -172,18 +184,31 @@ impl ConsumerGroup {
         &'a self,
         member: &'a Member,
     ) -> impl Iterator<Item = &'a String> + use<'a> {
-        let resolved = member
-            .metadata
-            .pattern()
-            .and_then(|regex| self.regexes.get(regex));
-        let by_pattern = resolved.into_iter().flat_map(|r| r.topics.iter());
+        let by_pattern = self.matches_of(member.metadata.pattern());
         member.metadata.topics.iter().chain(by_pattern)
+    }
+
+    /// Names of the topics that a pattern was resolved to.
+    pub(super) fn matches_of<'a>(
+        &'a self,
+        pattern: Option<&str>,
+    ) -> impl Iterator<Item = &'a String> + use<'a> {
+        let resolved = pattern.and_then(|regex| self.regexes.get(regex));
+        resolved.into_iter().flat_map(|r| r.topics.iter())
+    }
+
+    /// Names of the topics of each distinct subscription.
+    pub(super) fn subscribed_topics(&self) -> impl Iterator<Item = &String> {
+        let subscriptions = self.subscribers.subscriptions();
+        subscriptions.flat_map(move |it| {
+            it.topics
+                .iter()
+                .chain(self.matches_of(it.pattern.as_deref()))
+        })
     }
 
     /// Whether any member is subscribed to the topic.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members
-            .values()
-            .any(|m| self.topics_of(m).any(|t| t == topic))
+        self.subscribed_topics().any(|name| name == topic)
     }
 }

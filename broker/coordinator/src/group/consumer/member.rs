@@ -48,7 +48,21 @@ impl Default for MemberMetadata {
     }
 }
 
+/// What a member subscribes to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Subscription {
+    pub pattern: Option<String>,
+    pub topics: BTreeSet<String>,
+}
+
 impl MemberMetadata {
+    pub(super) fn subscription(&self) -> Subscription {
+        Subscription {
+            pattern: self.pattern().map(str::to_owned),
+            topics: self.topics.clone(),
+        }
+    }
+
     /// The subscription pattern, if any.
     pub fn pattern(&self) -> Option<&str> {
         self.regex.as_deref().filter(|r| !r.is_empty())

@@ -7,7 +7,7 @@ use crate::Turn;
 use crate::group::modern::epoch::metadata_hash;
 use kafka_protocol::error::ResponseError;
 use regex::Regex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::re2::{self, Names};
 use tidelog_broker_metadata::topic_name::is_internal;
@@ -33,8 +33,14 @@ pub fn compile(pattern: &str) -> Result<Regex, ApiError> {
 }
 
 /// The topics that match the pattern and that all of these members may describe. Internal topics
-/// never match, because consuming one's own commits would never end.
-fn resolve(regex: &Regex, visibilities: &[&Visibility], turn: &Turn) -> ResolvedRegex {
+/// never match, because consuming one's own commits would never end. The members are known to see
+/// the topics of `authorized`.
+fn resolve(
+    regex: &Regex,
+    visibilities: &[&Visibility],
+    authorized: Option<&ResolvedRegex>,
+    turn: &Turn,
+) -> ResolvedRegex {
     ResolvedRegex {
         topics: turn
             .image
@@ -42,9 +48,10 @@ fn resolve(regex: &Regex, visibilities: &[&Visibility], turn: &Turn) -> Resolved
             .keys()
             .filter(|name| !is_internal(name) && regex.is_match(name))
             .filter(|name| {
-                visibilities
-                    .iter()
-                    .all(|visibility| visibility.can_describe(name))
+                authorized.is_some_and(|known| known.topics.contains(*name))
+                    || visibilities
+                        .iter()
+                        .all(|visibility| visibility.can_describe(name))
             })
             .cloned()
             .collect(),
@@ -54,7 +61,7 @@ fn resolve(regex: &Regex, visibilities: &[&Visibility], turn: &Turn) -> Resolved
 }
 
 impl ConsumerGroup {
-    /// Records which topics a member may describe. If that or its subscription has changed, the
+    /// Records which topics a member may describe. If that can change what a pattern matches, the
     /// patterns must be resolved again.
     pub(super) fn update_visibility(
         &mut self,
@@ -66,20 +73,40 @@ impl ConsumerGroup {
             return;
         }
         let before = self.visibilities.insert(id.to_owned(), visibility.clone());
-        if subscription_changed || before.as_ref() != Some(visibility) {
+        if !subscription_changed && before.as_ref() == Some(visibility) {
+            return;
+        }
+        let pattern = self.members.get(id).and_then(|m| m.metadata.pattern());
+        let sees_all = self
+            .matches_of(pattern)
+            .all(|name| visibility.can_describe(name));
+        if !sees_all {
+            self.authorized_version = None;
+        }
+        // A known member may have hidden topics from the subscribers of its former pattern.
+        if !sees_all || before.is_some() {
             self.checked_index = None;
         }
+    }
+
+    /// The distinct visibilities of a pattern's subscribers.
+    fn visibilities_of(&self, pattern: &str) -> Vec<&Visibility> {
+        let members = self.members.iter();
+        let subscribers = members.filter(|(_, m)| m.metadata.pattern() == Some(pattern));
+        let (mut identities, mut distinct) = (HashSet::new(), Vec::new());
+        for visibility in subscribers.filter_map(|(id, _)| self.visibilities.get(id)) {
+            if identities.insert(visibility.identity()) {
+                distinct.push(visibility);
+            }
+        }
+        distinct
     }
 
     /// Resolves every pattern in use, and removes unused ones. A known pattern is resolved again
     /// only after a metadata change.
     pub(super) fn update_patterns(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
-        let used: BTreeSet<String> = self
-            .members
-            .values()
-            .filter_map(|m| m.metadata.pattern())
-            .map(str::to_owned)
-            .collect();
+        let subscriptions = self.subscribers.subscriptions();
+        let used: BTreeSet<String> = subscriptions.filter_map(|it| it.pattern.clone()).collect();
         let unused: Vec<String> = self
             .regexes
             .keys()
@@ -90,6 +117,11 @@ impl ConsumerGroup {
             self.change(changes, Change::Regex(regex, None));
         }
         let metadata_changed = self.checked_index != Some(turn.image.applied_index);
+        let acl_version = self.visibilities.values().find_map(Visibility::acl_version);
+        let has_same_acls = self.authorized_version == acl_version;
+        if metadata_changed {
+            self.authorized_version = acl_version;
+        }
         for pattern in used {
             let known = self.regexes.get(&pattern);
             if known.is_some() && !metadata_changed {
@@ -100,10 +132,8 @@ impl ConsumerGroup {
             let Ok(compiled) = compile(&pattern) else {
                 continue;
             };
-            let members = self.members.iter();
-            let subscribers = members.filter(|(_, m)| m.metadata.pattern() == Some(&pattern));
-            let visibilities = subscribers.filter_map(|(id, _)| self.visibilities.get(id));
-            let resolved = resolve(&compiled, &visibilities.collect::<Vec<_>>(), turn);
+            let authorized = known.filter(|_| has_same_acls);
+            let resolved = resolve(&compiled, &self.visibilities_of(&pattern), authorized, turn);
             if known.is_none_or(|k| k.topics != resolved.topics) {
                 self.change(changes, Change::Regex(pattern, Some(resolved)));
             }
@@ -117,12 +147,7 @@ impl ConsumerGroup {
         if !needed && !metadata_changed {
             return;
         }
-        let topics: BTreeSet<&String> = self
-            .members
-            .values()
-            .flat_map(|m| self.topics_of(m))
-            .collect();
-        let metadata_hash = metadata_hash(topics, &turn.image);
+        let metadata_hash = metadata_hash(self.subscribed_topics(), &turn.image);
         if needed || metadata_hash != self.metadata_hash {
             let epoch = self.epoch + 1;
             self.change(

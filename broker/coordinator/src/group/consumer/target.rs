@@ -49,25 +49,22 @@ impl ConsumerGroup {
 
     fn spec(&self, image: &MetadataImage) -> GroupSpec<'_> {
         let mut topics = BTreeMap::new();
-        let mut last: Option<(BTreeSet<&String>, Arc<BTreeSet<Uuid>>)> = None;
+        let mut subscribed: BTreeMap<&str, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
+        for (subscription, members) in self.subscribers.iter() {
+            let by_pattern = self.matches_of(subscription.pattern.as_deref());
+            let names = subscription.topics.iter().chain(by_pattern);
+            let found: Vec<_> = names.filter_map(|name| image.topic(name)).collect();
+            topics.extend(found.iter().map(|t| (t.id, t.partitions.len() as u32)));
+            let ids = Arc::new(found.iter().map(|t| t.id).collect::<BTreeSet<Uuid>>());
+            subscribed.extend(members.iter().map(|id| (id.as_str(), ids.clone())));
+        }
         let mut members = BTreeMap::new();
         for (id, member) in &self.members {
-            let names: BTreeSet<&String> = self.topics_of(member).collect();
-            // In most groups all members have the same subscription, so they share one set.
-            let ids = match &last {
-                Some((before, ids)) if *before == names => ids.clone(),
-                _ => {
-                    let found: Vec<_> = names.iter().filter_map(|n| image.topic(n)).collect();
-                    topics.extend(found.iter().map(|t| (t.id, t.partitions.len() as u32)));
-                    Arc::new(found.iter().map(|t| t.id).collect::<BTreeSet<Uuid>>())
-                }
-            };
-            last = Some((names, ids.clone()));
             members.insert(
                 id.as_str(),
                 MemberSpec {
                     instance_id: member.metadata.instance_id.as_deref(),
-                    topics: ids,
+                    topics: subscribed.remove(id.as_str()).unwrap_or_default(),
                     previous: self.target.get(id),
                 },
             );

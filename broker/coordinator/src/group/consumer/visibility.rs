@@ -6,6 +6,12 @@ use std::sync::Arc;
 use tidelog_broker_cluster::security::Authorizer;
 use tidelog_broker_metadata::acl::{Operation, Principal, ResourceType};
 
+#[cfg(test)]
+thread_local! {
+    /// The number of topics that this thread has authorized.
+    pub(super) static CHECKS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 /// The topics that a member may describe. The default allows all topics.
 #[derive(Clone, Default)]
 pub struct Visibility(Option<Member>);
@@ -30,8 +36,22 @@ impl Visibility {
         self.0.is_some()
     }
 
+    /// Members with the same identity see the same topics.
+    pub(super) fn identity(&self) -> Option<(&Principal, IpAddr)> {
+        self.0
+            .as_ref()
+            .map(|member| (&member.principal, member.address))
+    }
+
+    /// See [`Authorizer::version`].
+    pub(super) fn acl_version(&self) -> Option<u64> {
+        self.0.as_ref().map(|member| member.access.version())
+    }
+
     /// Whether the member may describe the topic.
     pub fn can_describe(&self, topic: &str) -> bool {
+        #[cfg(test)]
+        CHECKS.set(CHECKS.get() + 1);
         self.0.as_ref().is_none_or(|member| {
             let identity = (&member.principal, member.address);
             let resource = (ResourceType::Topic, topic);
@@ -46,11 +66,7 @@ impl Visibility {
 /// Equal if the principal and the address are the same.
 impl PartialEq for Visibility {
     fn eq(&self, other: &Visibility) -> bool {
-        let identity = |visibility: &Visibility| {
-            let member = visibility.0.as_ref()?;
-            Some((member.principal.clone(), member.address))
-        };
-        identity(self) == identity(other)
+        self.identity() == other.identity()
     }
 }
 

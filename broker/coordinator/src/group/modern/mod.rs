@@ -7,6 +7,7 @@
 //! | `epoch` | member epochs, fencing, and the topic hash that raises the group epoch |
 //! | `membership` | who may join, and which member owns an instance id |
 //! | `state` | the states of groups and members that revoke before they reassign |
+//! | `subscribers` | the members of each distinct subscription |
 //! | `timers` | the deadlines of members |
 //! | `records` | the layout that all records have |
 
@@ -14,6 +15,7 @@ pub mod epoch;
 pub mod membership;
 pub mod records;
 pub mod state;
+pub mod subscribers;
 pub mod timers;
 
 /// The type of a modern group, which error messages name.

@@ -6,6 +6,7 @@ use super::records::{Change, GroupMetadata};
 use super::settings::ShareGroupSettings;
 use super::topics::UsedTopics;
 use crate::group::consumer::partitions::Partitions;
+use crate::group::modern::subscribers::Subscribers;
 use crate::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,8 @@ pub struct ShareGroup {
     /// See [`crate::group::modern::epoch::metadata_hash`].
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<String, Member>,
+    /// An index of `members`.
+    pub(super) subscribers: Subscribers<BTreeSet<String>>,
     /// The group epoch that the target assignment was computed for.
     pub(super) target_epoch: i32,
     pub(super) target: BTreeMap<String, Partitions>,
@@ -42,10 +45,15 @@ impl ShareGroup {
             }
             Change::Group(None) => *self = ShareGroup::default(),
             Change::Member(id, Some(metadata)) => {
-                self.members.entry(id.clone()).or_default().metadata = metadata.clone();
+                let member = self.members.entry(id.clone()).or_default();
+                self.subscribers.remove(&member.metadata.topics, id);
+                self.subscribers.insert(metadata.topics.clone(), id);
+                member.metadata = metadata.clone();
             }
             Change::Member(id, None) => {
-                self.members.remove(id);
+                if let Some(member) = self.members.remove(id) {
+                    self.subscribers.remove(&member.metadata.topics, id);
+                }
                 self.timers.remove(id);
             }
             Change::Target(target) => self.target_epoch = target.map_or(0, |t| t.epoch),
@@ -124,8 +132,9 @@ impl ShareGroup {
 
     /// Whether any member is subscribed to the topic.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        let mut members = self.members.values();
-        members.any(|member| member.metadata.topics.contains(topic))
+        self.subscribers
+            .subscriptions()
+            .any(|topics| topics.contains(topic))
     }
 
     /// Starts the sessions of all members after a replay.

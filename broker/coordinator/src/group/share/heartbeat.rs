@@ -210,8 +210,7 @@ impl ShareGroup {
         if !needed && !metadata_changed {
             return;
         }
-        let members = self.members.values();
-        let names: BTreeSet<&String> = members.flat_map(|m| &m.metadata.topics).collect();
+        let names: BTreeSet<&String> = self.subscribers.subscriptions().flatten().collect();
         let found = names.iter().filter_map(|name| turn.image.topic(name));
         let ids: Vec<Uuid> = found.map(|topic| topic.id).collect();
         let metadata_hash = metadata_hash(names, &turn.image);

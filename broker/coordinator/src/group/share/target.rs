@@ -1,11 +1,12 @@
 //! Computes the target assignment.
 
-use super::assignor;
+use super::assignor::{self, Subscription};
 use super::group::ShareGroup;
 use super::heartbeat::Context;
 use super::records::{Change, TargetEpoch};
 use crate::Turn;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 impl ShareGroup {
     /// Whether the target assignment is out of date and the assignment interval has elapsed.
@@ -17,13 +18,14 @@ impl ShareGroup {
 
     /// Computes the target assignment for the group epoch. Only the changes are written.
     pub(super) fn compute_target(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
-        let members = self.members.iter().map(|(id, member)| {
-            let topics = member.metadata.topics.iter();
-            let topics = topics.filter_map(|name| turn.image.topic(name));
+        let mut members: BTreeMap<&str, Rc<Subscription>> = BTreeMap::new();
+        for (names, ids) in self.subscribers.iter() {
+            let topics = names.iter().filter_map(|name| turn.image.topic(name));
             let sizes = topics.map(|topic| (topic.id, topic.partitions.len() as i32));
-            (id.as_str(), sizes.collect())
-        });
-        let target = assignor::assign(&members.collect::<BTreeMap<_, _>>());
+            let subscription: Rc<Subscription> = Rc::new(sizes.collect());
+            members.extend(ids.iter().map(|id| (id.as_str(), subscription.clone())));
+        }
+        let target = assignor::assign(&members);
         for (id, partitions) in target {
             if self.target.get(&id) != Some(&partitions) {
                 self.change(changes, Change::TargetMember(id, Some(partitions)));

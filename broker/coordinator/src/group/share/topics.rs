@@ -119,7 +119,7 @@ impl ShareGroup {
             return;
         }
         let mut next = self.topics.clone();
-        let names = self.members.values().flat_map(|m| &m.metadata.topics);
+        let names = self.subscribers.subscriptions().flatten();
         for topic in names.filter_map(|name| turn.image.topic(name)) {
             next.used.entry(topic.id).or_insert_with(|| UsedTopic {
                 name: topic.name.clone(),

@@ -2,7 +2,9 @@
 
 use super::GroupSpec;
 use crate::group::consumer::partitions::Partitions;
+use crate::group::modern::subscribers;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use uuid::Uuid;
 
 /// The owner of an unassigned partition.
@@ -20,7 +22,7 @@ pub struct Model<'a> {
     members: Vec<&'a str>,
     pub topics: Vec<Slice>,
     /// The subscribers of each topic, in ascending order.
-    pub subscribers: Vec<Vec<usize>>,
+    pub subscribers: Vec<Rc<[usize]>>,
     owner: Vec<usize>,
     /// The number of partitions assigned to each member.
     pub load: Vec<usize>,
@@ -29,14 +31,9 @@ pub struct Model<'a> {
 impl<'a> Model<'a> {
     /// Starts with all partitions unassigned. Topics without subscribers are omitted.
     pub fn new(group: &GroupSpec<'a>) -> Model<'a> {
-        let mut by_topic: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
-        for (index, member) in group.members.values().enumerate() {
-            for topic in member.topics.iter() {
-                if group.topics.contains_key(topic) {
-                    by_topic.entry(*topic).or_default().push(index);
-                }
-            }
-        }
+        let subscriptions = group.members.values().map(|member| &*member.topics);
+        let mut by_topic = subscribers::by_topic(subscriptions, |topics| topics.iter().copied());
+        by_topic.retain(|topic, _| group.topics.contains_key(topic));
         let mut topics = Vec::with_capacity(by_topic.len());
         let mut end = 0;
         for id in by_topic.keys() {

@@ -6,20 +6,16 @@
 
 use super::GroupSpec;
 use crate::group::consumer::partitions::Partitions;
+use crate::group::modern::subscribers;
 use std::collections::BTreeMap;
-use uuid::Uuid;
 
 pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
     let mut members: Vec<(&str, &super::MemberSpec<'_>)> =
         group.members.iter().map(|(id, m)| (*id, m)).collect();
     // Static members first.
     members.sort_by_key(|(id, m)| (m.instance_id.is_none(), m.instance_id, *id));
-    let mut subscribers: BTreeMap<Uuid, Vec<&str>> = BTreeMap::new();
-    for (id, member) in &members {
-        for topic in member.topics.iter() {
-            subscribers.entry(*topic).or_default().push(id);
-        }
-    }
+    let subscriptions = members.iter().map(|(_, member)| &*member.topics);
+    let subscribers = subscribers::by_topic(subscriptions, |topics| topics.iter().copied());
     let mut all: BTreeMap<String, Partitions> = members
         .iter()
         .map(|(id, _)| ((*id).to_owned(), Partitions::new()))
@@ -28,13 +24,11 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
         let count = group.topics.get(&topic).copied().unwrap_or(0) as usize;
         let (quota, extra) = (count / subscribers.len(), count % subscribers.len());
         let mut next = 0;
-        for (index, id) in subscribers.into_iter().enumerate() {
+        for (index, position) in subscribers.iter().take(count).enumerate() {
             let length = quota + usize::from(index < extra);
             let range = next..next + length;
             next = range.end;
-            if let Some(member) = all.get_mut(id)
-                && length > 0
-            {
+            if let Some(member) = all.get_mut(members[*position].0) {
                 member.insert(topic, range.map(|p| p as i32).collect());
             }
         }

@@ -1,6 +1,7 @@
 //! A pattern matches only topics that its members may describe.
 
 use super::*;
+use crate::group::consumer::visibility::CHECKS;
 use crate::group::modern::epoch::LEAVING;
 use tidelog_broker_cluster::security::Authorizer;
 use tidelog_broker_metadata::acl::{AclBinding, Operation, Pattern, Principal, ResourceType};
@@ -26,14 +27,18 @@ fn allow(access: &Authorizer, allowed: &[(&str, &str)]) {
     access.on_metadata_update(&image);
 }
 
-#[test]
-fn a_pattern_matches_topics_that_all_its_members_may_describe() {
+fn authorizer() -> Arc<Authorizer> {
     let mut config = BrokerConfig::default();
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     config
         .put("authorizer.class.name", class, Source::Set)
         .unwrap();
-    let access = Arc::new(Authorizer::of(&config));
+    Arc::new(Authorizer::of(&config))
+}
+
+#[test]
+fn a_pattern_matches_topics_that_all_its_members_may_describe() {
+    let access = authorizer();
     allow(&access, &[("ann", "t"), ("bob", "t1")]);
     let mut world = World::new(&[("t1", 1), ("t2", 2), ("u", 4)]);
     let [mut ann, mut bob] = ["ann", "bob"].map(|user| Client {
@@ -64,4 +69,35 @@ fn a_pattern_matches_topics_that_all_its_members_may_describe() {
     allow(&access, &[]);
     world.set_topic("t2", 4);
     assert_eq!(round(&mut world, &mut [&mut ann]), 0);
+}
+
+#[test]
+fn a_member_is_authorized_once_for_each_topic_while_the_acls_stay_the_same() {
+    let access = authorizer();
+    allow(&access, &[("ann", "t")]);
+    let mut world = World::new(&[("t1", 1), ("t2", 1), ("t3", 1)]);
+    CHECKS.set(0);
+    let mut clients = Vec::new();
+    for number in 0..20_u8 {
+        let address = std::net::IpAddr::from([127, 0, 0, number % 10]);
+        let mut client = Client {
+            regex: Some("t.*".to_owned()),
+            visibility: Visibility::of(&access, (&Principal::named("ann"), address)),
+            ..Client::new(&number.to_string(), &[])
+        };
+        client.heartbeat(&mut world).unwrap();
+        clients.push(client);
+    }
+    assert_eq!(CHECKS.take(), 20 * 3);
+    assert_eq!(world.group.subscribed_topics().count(), 3);
+
+    world.set_topic("unrelated", 1);
+    clients[0].leave(&mut world, LEAVING).unwrap();
+    assert_eq!(CHECKS.take(), 0);
+
+    // New ACLs are checked once for each of the ten identities.
+    allow(&access, &[("ann", "t"), ("bob", "u")]);
+    world.set_topic("unrelated", 2);
+    clients[1].heartbeat(&mut world).unwrap();
+    assert_eq!(CHECKS.take(), 10 * 3);
 }

@@ -11,7 +11,10 @@
 mod tests;
 
 use crate::group::consumer::partitions::Partitions;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::group::modern::subscribers;
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use uuid::Uuid;
 
 /// The name of Kafka's only assignor for share groups, which tools expect.
@@ -26,19 +29,14 @@ const MEMBERS_PER_PARTITION_MIN: usize = 3;
 pub type Subscription = BTreeMap<Uuid, i32>;
 
 /// The partitions of each member. Topics with the same subscribers are assigned together.
-pub fn assign(members: &BTreeMap<&str, Subscription>) -> BTreeMap<String, Partitions> {
-    let mut target: BTreeMap<String, Partitions> = members
-        .keys()
-        .map(|id| ((*id).to_owned(), Partitions::new()))
-        .collect();
-    let mut subscribers: BTreeMap<(Uuid, i32), BTreeSet<&str>> = BTreeMap::new();
-    for (id, subscription) in members {
-        for (topic, size) in subscription {
-            subscribers.entry((*topic, *size)).or_default().insert(id);
-        }
-    }
-    let mut partitions: BTreeMap<BTreeSet<&str>, Vec<(Uuid, i32)>> = BTreeMap::new();
-    for ((topic, size), ids) in subscribers {
+pub fn assign<S: Borrow<Subscription>>(
+    members: &BTreeMap<&str, S>,
+) -> BTreeMap<String, Partitions> {
+    let mut target = vec![Partitions::new(); members.len()];
+    let subscriptions = members.values().map(<S as Borrow<Subscription>>::borrow);
+    let subscribers = subscribers::by_topic(subscriptions, |topics| topics.iter());
+    let mut partitions: BTreeMap<Rc<[usize]>, Vec<(Uuid, i32)>> = BTreeMap::new();
+    for ((&topic, &size), ids) in subscribers {
         let of_topic = (0..size).map(|index| (topic, index));
         partitions.entry(ids).or_default().extend(of_topic);
     }
@@ -54,7 +52,8 @@ pub fn assign(members: &BTreeMap<&str, Subscription>) -> BTreeMap<String, Partit
             }
         }
     }
-    target
+    let ids = members.keys().map(|id| (*id).to_owned());
+    ids.zip(target).collect()
 }
 
 /// At most `members`, and enough that every member gets a partition.

@@ -1,5 +1,6 @@
 use super::*;
 use proptest::prelude::*;
+use std::collections::BTreeSet;
 
 fn subscription(topics: impl IntoIterator<Item = (usize, i32)>) -> Subscription {
     let topics = topics.into_iter();
@@ -14,7 +15,7 @@ fn assigned(subscriptions: &[Subscription]) -> Vec<Partitions> {
         .map(|member| format!("m{member:03}"))
         .collect();
     let members = names.iter().map(String::as_str);
-    let members = members.zip(subscriptions.iter().cloned()).collect();
+    let members: BTreeMap<_, _> = members.zip(subscriptions.iter().cloned()).collect();
     assign(&members).into_values().collect()
 }
 
