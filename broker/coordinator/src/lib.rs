@@ -45,6 +45,7 @@
 //! * Committed offsets of both protocols, including pending transactional offsets, are in
 //!   `group/offsets.rs`.
 
+mod backlog;
 mod batches;
 mod codec;
 pub mod group;
@@ -121,6 +122,12 @@ pub trait Shard: Send + 'static {
 
     /// Called after all records have been replayed. Timers start here.
     fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Self::Response>);
+
+    /// The lane of a request that may be expensive, and that requests outside its lane may overtake.
+    /// Lanes take turns. Requests without a lane are handled first, in the order of their arrival.
+    fn lane(_request: &Self::Request) -> Option<&str> {
+        None
+    }
 
     /// Handles one request.
     fn handle(

@@ -1,6 +1,7 @@
 //! The task that owns one shard: it waits for leadership, loads the shard, serves requests and
 //! unloads it.
 
+use super::backlog::Backlog;
 use super::load::{self, LoadOutcome};
 use super::runtime::{Call, Coordinator, Slot};
 use super::{Effects, Shard, Token, Turn, batches};
@@ -18,7 +19,11 @@ use tokio::time::Instant;
 /// Capacity of the request queue. The bytes of queued requests count against the broker's request
 /// memory until they get a response (`connections/limits.rs`).
 const QUEUE_CAPACITY: usize = 1024;
-/// Maximum number of requests per turn.
+/// The task receives no requests while this many wait in lanes.
+const BACKLOG_MAX: usize = 4096;
+/// The time after which a turn takes no further request from the lanes.
+const TURN_BACKLOG_TIME: Duration = Duration::from_millis(5);
+/// Maximum number of requests that a turn receives.
 const TURN_REQUESTS: usize = 256;
 /// Size of the pending records at which a turn's batch is proposed.
 const BATCH_BYTES: usize = 512 * 1024;
@@ -56,6 +61,7 @@ pub(super) async fn run<S: Shard>(
                 shard,
                 next_offset,
                 waiting: HashMap::new(),
+                backlog: Backlog::default(),
                 next_token: 0,
                 in_flight: FuturesOrdered::new(),
             };
@@ -163,6 +169,7 @@ struct ActiveShard<'a, S: Shard> {
     /// The offset of the next record that this shard writes.
     next_offset: i64,
     waiting: HashMap<Token, oneshot::Sender<S::Response>>,
+    backlog: Backlog<Call<S>>,
     next_token: u64,
     in_flight: FuturesOrdered<BoxFuture<'static, Outcome<S::Response>>>,
 }
@@ -181,6 +188,8 @@ impl<S: Shard> ActiveShard<'_, S> {
         let mut received = Vec::new();
         while is_leader(self.partition, self.epoch) {
             let has_capacity = self.in_flight.len() < IN_FLIGHT_MAX;
+            let can_receive = has_capacity && self.backlog.len() < BACKLOG_MAX;
+            let can_resume = has_capacity && !self.backlog.is_empty();
             let due = self.until_due();
             tokio::select! {
                 biased;
@@ -198,7 +207,7 @@ impl<S: Shard> ActiveShard<'_, S> {
                         return;
                     }
                 },
-                count = calls.recv_many(&mut received, TURN_REQUESTS), if has_capacity => {
+                count = calls.recv_many(&mut received, TURN_REQUESTS), if can_receive => {
                     if count == 0 {
                         return;
                     }
@@ -217,6 +226,11 @@ impl<S: Shard> ActiveShard<'_, S> {
                     self.shard.metadata_changed(&turn, &mut effects);
                     self.apply_effects(&turn, &mut effects);
                 }
+                () = std::future::ready(()), if can_resume => self.handle_all(&mut received),
+            }
+            if !self.backlog.is_empty() {
+                // Other tasks of this thread must not wait for the whole backlog.
+                tokio::task::yield_now().await;
             }
         }
     }
@@ -243,12 +257,16 @@ impl<S: Shard> ActiveShard<'_, S> {
         let turn = self.turn();
         let mut effects = Effects::default();
         for call in received.drain(..) {
-            let token = Token(self.next_token);
-            self.next_token += 1;
-            self.waiting.insert(token, call.reply);
-            self.shard.handle(&turn, token, call.request, &mut effects);
-            if effects.write_bytes() >= BATCH_BYTES {
-                self.apply_effects(&turn, &mut effects);
+            match S::lane(&call.request).map(str::to_owned) {
+                Some(lane) => self.backlog.push(lane, call),
+                None => self.handle(&turn, call, &mut effects),
+            }
+        }
+        let began = Instant::now();
+        while let Some(call) = self.backlog.pop() {
+            self.handle(&turn, call, &mut effects);
+            if began.elapsed() >= TURN_BACKLOG_TIME {
+                break;
             }
         }
         // A flood of requests must not starve the timers.
@@ -260,6 +278,16 @@ impl<S: Shard> ActiveShard<'_, S> {
             self.shard.tick(&turn, &mut effects);
         }
         self.apply_effects(&turn, &mut effects);
+    }
+
+    fn handle(&mut self, turn: &Turn, call: Call<S>, effects: &mut Effects<S::Response>) {
+        let token = Token(self.next_token);
+        self.next_token += 1;
+        self.waiting.insert(token, call.reply);
+        self.shard.handle(turn, token, call.request, effects);
+        if effects.write_bytes() >= BATCH_BYTES {
+            self.apply_effects(turn, effects);
+        }
     }
 
     /// Proposes the turn's writes and queues its responses behind them.

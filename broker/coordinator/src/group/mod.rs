@@ -368,6 +368,16 @@ impl Shard for GroupShard {
         self.start_expiry(turn);
     }
 
+    /// These heartbeats compute assignments.
+    fn lane(request: &Request) -> Option<&str> {
+        match request {
+            Request::ConsumerHeartbeat(heartbeat) => Some(heartbeat.request.group_id.as_str()),
+            Request::StreamsHeartbeat(heartbeat) => Some(heartbeat.group.as_str()),
+            Request::ShareHeartbeat(heartbeat) => Some(heartbeat.group.as_str()),
+            _ => None,
+        }
+    }
+
     fn handle(
         &mut self,
         turn: &Turn,
