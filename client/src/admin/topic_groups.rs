@@ -62,7 +62,8 @@ impl Admin {
     }
 
     async fn readers_at(&self, broker: i32, topic: &TopicInfo) -> Result<Vec<TopicReader>> {
-        let groups = self.groups_at(broker).await?;
+        let mut groups = self.groups_at(broker).await?;
+        groups.cold_sort_by(|a, b| a.group_id.cmp(&b.group_id));
         let (queues, others): (Vec<_>, Vec<_>) =
             groups.into_iter().partition(|group| group.kind == SHARE);
         let per_request = |max: usize| (max / topic.partitions.len().max(1)).max(1);
@@ -184,15 +185,15 @@ fn is_authorized(checked: Result<()>) -> Result<bool> {
     }
 }
 
-/// Returns `None` if the group has no offset in the topic.
+/// Returns `None` if the group has no offset in the topic. `groups` is sorted by ID.
 fn reader(
     groups: &[GroupListing],
     group_id: &str,
     next: BTreeMap<i32, i64>,
     lag: Option<i64>,
 ) -> Option<TopicReader> {
-    let group = groups.iter().find(|group| group.group_id == group_id);
-    let group = group.filter(|_| !next.is_empty())?.clone();
+    let found = groups.binary_search_by(|group| group.group_id.as_str().cmp(group_id));
+    let group = groups[found.ok().filter(|_| !next.is_empty())?].clone();
     Some(TopicReader {
         group,
         next,

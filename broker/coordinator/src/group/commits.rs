@@ -195,12 +195,8 @@ impl GroupShard {
         deleted: &BTreeSet<&str>,
         effects: &mut Effects<GroupResponse>,
     ) {
-        let groups: Vec<String> = self
-            .offsets
-            .groups()
-            .iter()
-            .map(|g| (*g).to_owned())
-            .collect();
+        let readers = deleted.iter().flat_map(|topic| self.offsets.readers(topic));
+        let groups: BTreeSet<_> = readers.collect();
         for group in groups {
             for (topic, partition) in self.offsets.partitions(&group) {
                 if deleted.contains(topic.as_str()) {

@@ -1,8 +1,17 @@
 //! DescribeGroups, ListGroups, and the committed offsets of all groups.
 
-use super::request::{GroupProgress, Listed};
+use super::request::{GroupProgress, GroupResponse, Listed};
 use super::{Group, GroupShard, classic};
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+
+fn listing((id, group): (&String, &Group)) -> Listed {
+    Listed {
+        id: id.clone(),
+        protocol_type: group.protocol_type().to_owned(),
+        state: group.state_name(),
+        kind: group.kind(),
+    }
+}
 
 impl GroupShard {
     /// Describes one group for DescribeGroups.
@@ -22,16 +31,23 @@ impl GroupShard {
         let mut listed: Vec<Listed> = self
             .groups
             .iter()
-            .map(|(id, group)| Listed {
-                id: id.clone(),
-                protocol_type: group.protocol_type().to_owned(),
-                state: group.state_name(),
-                kind: group.kind(),
+            .filter(|(_, group)| {
+                is_match(states, group.state_name()) && is_match(types, group.kind())
             })
-            .filter(|l| is_match(states, l.state) && is_match(types, l.kind))
+            .map(listing)
             .collect();
         listed.sort_by(|a, b| a.id.cmp(&b.id));
         listed
+    }
+
+    pub(super) fn usage(&self) -> GroupResponse {
+        let with_members = self.groups.iter().filter(|(_, group)| !group.is_empty());
+        let mut groups: Vec<Listed> = with_members.map(listing).collect();
+        groups.sort_by(|a, b| a.id.cmp(&b.id));
+        GroupResponse::Usage {
+            topics: self.offsets.topics(),
+            groups,
+        }
     }
 
     /// The committed offsets of all groups.

@@ -12,6 +12,7 @@ pub mod classic;
 mod commits;
 pub mod consumer;
 mod expiry;
+pub mod lag;
 mod listing;
 mod migrate;
 mod modern;
@@ -122,6 +123,7 @@ pub struct GroupShard {
     /// The share groups that had members when they were recently deleted with their queues.
     evicted_groups: BTreeSet<String>,
     offsets: Offsets,
+    lag: lag::LagTracker,
     expiry: expiry::Expiry,
     producers: transactions::Producers,
     timers: Timers<Timer>,
@@ -136,6 +138,7 @@ impl GroupShard {
             groups: HashMap::new(),
             evicted_groups: BTreeSet::new(),
             offsets: Offsets::default(),
+            lag: lag::LagTracker::default(),
             expiry: expiry::Expiry::default(),
             producers: transactions::Producers::default(),
             timers: Timers::default(),
@@ -498,6 +501,11 @@ impl Shard for GroupShard {
                 effects.respond_as_leader(token, GroupResponse::Listed(listed));
             }
             Request::Progress => effects.respond(token, GroupResponse::Progress(self.progress())),
+            Request::Usage => effects.respond(token, self.usage()),
+            Request::Lags(request) => {
+                let lags = self.lag.lags(&mut self.offsets, &request, turn.now_ms);
+                effects.respond(token, GroupResponse::Lags(lags));
+            }
             Request::HighestOffsets => {
                 let highest = GroupResponse::HighestOffsets(self.highest_offsets());
                 effects.respond_as_leader(token, highest);

@@ -1,7 +1,8 @@
 //! The committed offsets of a shard's groups, and the pending offsets of open transactions, for
 //! both group protocols. Validating commits and writing records is done in `commits`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 /// One committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,46 +24,61 @@ type ByTopic = BTreeMap<String, ByPartition>;
 
 /// Offsets by group, topic and partition.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-struct Table(HashMap<String, ByTopic>);
+struct Table {
+    groups: HashMap<Arc<str>, ByTopic>,
+    /// The groups with an offset in each topic.
+    readers: HashMap<String, HashSet<Arc<str>>>,
+    /// See [`Offsets::take_changed`].
+    changed: HashSet<Arc<str>>,
+}
 
 impl Table {
     fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
-        self.0.get(group)?.get(topic)?.get(&partition)
+        self.groups.get(group)?.get(topic)?.get(&partition)
     }
 
     fn put(&mut self, group: &str, topic: &str, partition: i32, value: Committed) {
         // Names are copied only when they are new.
-        if !self.0.contains_key(group) {
-            self.0.insert(group.to_owned(), ByTopic::new());
-        }
-        let Some(topics) = self.0.get_mut(group) else {
-            return;
-        };
+        let known = self.groups.get_key_value(group);
+        let name: Arc<str> = known.map_or_else(|| Arc::from(group), |(name, _)| name.clone());
+        self.changed.insert(name.clone());
+        let topics = self.groups.entry(name.clone()).or_default();
         match topics.get_mut(topic) {
             Some(partitions) => {
                 partitions.insert(partition, value);
             }
             None => {
                 topics.insert(topic.to_owned(), BTreeMap::from([(partition, value)]));
+                self.readers
+                    .entry(topic.to_owned())
+                    .or_default()
+                    .insert(name);
             }
         }
     }
 
     fn remove(&mut self, group: &str, topic: &str, partition: i32) -> Option<Committed> {
-        let topics = self.0.get_mut(group)?;
+        let topics = self.groups.get_mut(group)?;
         let partitions = topics.get_mut(topic)?;
         let removed = partitions.remove(&partition);
+        self.changed.insert(Arc::from(group));
         if partitions.is_empty() {
             topics.remove(topic);
+            if let Some(readers) = self.readers.get_mut(topic) {
+                readers.remove(group);
+                if readers.is_empty() {
+                    self.readers.remove(topic);
+                }
+            }
         }
         if topics.is_empty() {
-            self.0.remove(group);
+            self.groups.remove(group);
         }
         removed
     }
 
     fn entries(&self, group: &str) -> impl Iterator<Item = (&str, i32, &Committed)> {
-        self.0.get(group).into_iter().flat_map(|topics| {
+        self.groups.get(group).into_iter().flat_map(|topics| {
             topics.iter().flat_map(|(topic, partitions)| {
                 partitions
                     .iter()
@@ -127,7 +143,7 @@ impl Offsets {
         if !commit {
             return;
         }
-        for (group, topics) in pending.0 {
+        for (group, topics) in pending.groups {
             for (topic, partitions) in topics {
                 for (partition, value) in partitions {
                     let current = self.committed.get(&group, &topic, partition);
@@ -176,7 +192,7 @@ impl Offsets {
     /// The offsets of all groups, including those of open transactions.
     pub fn committed_and_pending(&self) -> impl Iterator<Item = (&str, i32, &Committed)> {
         let tables = self.pending.values().chain([&self.committed]);
-        tables.flat_map(|table| table.0.keys().flat_map(|group| table.entries(group)))
+        tables.flat_map(|table| table.groups.keys().flat_map(|group| table.entries(group)))
     }
 
     /// The distinct partitions for which a group has a committed or pending offset.
@@ -201,23 +217,36 @@ impl Offsets {
 
     /// Groups with committed or pending offsets.
     pub fn groups(&self) -> HashSet<&str> {
-        let open = self.open.keys();
-        self.committed
-            .0
-            .keys()
-            .chain(open)
-            .map(String::as_str)
-            .collect()
+        let open = self.open.keys().map(String::as_str);
+        let committed = self.committed.groups.keys().map(|group| &**group);
+        committed.chain(open).collect()
+    }
+
+    /// Groups with committed or pending offsets in the topic. A group may be repeated.
+    pub fn readers(&self, topic: &str) -> Vec<Arc<str>> {
+        let tables = self.pending.values().chain([&self.committed]);
+        let readers = tables.filter_map(|table| table.readers.get(topic));
+        readers.flatten().cloned().collect()
+    }
+
+    /// Topics with committed offsets.
+    pub fn topics(&self) -> BTreeSet<String> {
+        self.committed.readers.keys().cloned().collect()
+    }
+
+    /// Returns the groups whose committed offsets have changed since the last call.
+    pub fn take_changed(&mut self) -> HashSet<Arc<str>> {
+        std::mem::take(&mut self.committed.changed)
     }
 
     /// The number of committed offsets.
     pub fn len(&self) -> usize {
-        let topics = self.committed.0.values().flat_map(BTreeMap::values);
+        let topics = self.committed.groups.values().flat_map(BTreeMap::values);
         topics.map(BTreeMap::len).sum()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.committed.0.is_empty()
+        self.committed.groups.is_empty()
     }
 }
 
@@ -269,5 +298,20 @@ mod tests {
         offsets.end_transaction(7, true);
         assert_eq!(offsets.get("g", "t", 0), None);
         assert!(offsets.is_empty() && offsets.groups().is_empty());
+    }
+
+    #[test]
+    fn a_topic_knows_only_the_groups_that_have_offsets_in_it() {
+        let mut offsets = Offsets::default();
+        offsets.commit("g", "t", 0, at(1));
+        offsets.commit("g", "t", 1, at(1));
+        offsets.commit("other", "u", 0, at(1));
+        offsets.commit_pending(7, "pending", "t", 0, at(5));
+        offsets.remove("g", "t", 0);
+        assert_eq!(offsets.readers("t"), ["pending", "g"].map(Arc::<str>::from));
+        offsets.remove("g", "t", 1);
+        offsets.end_transaction(7, false);
+        assert!(offsets.readers("t").is_empty());
+        assert_eq!(offsets.topics(), BTreeSet::from(["u".to_owned()]));
     }
 }

@@ -2,6 +2,7 @@
 
 use super::commits::FetchedTopic;
 use super::consumer::heartbeat::Heartbeat;
+use super::lag::{LagRequest, Lags};
 use super::share::heartbeat::{Heartbeat as ShareHeartbeat, Reply as ShareReply};
 use super::share::topics::{TopicsOperation, UsedTopic};
 use super::streams;
@@ -14,7 +15,7 @@ use kafka_protocol::messages::share_group_describe_response::DescribedGroup as D
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, JoinGroupResponse, SyncGroupResponse,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_broker_metadata::api_error::ApiError;
 use uuid::Uuid;
@@ -160,6 +161,9 @@ pub enum Request {
     DeleteGroups(Vec<String>),
     /// The committed offsets of every group.
     Progress,
+    /// What the caller needs to prepare [`Request::Lags`].
+    Usage,
+    Lags(LagRequest),
     /// For a forced recovery: the highest committed or pending offset of any group in each partition.
     HighestOffsets,
     /// For a forced recovery: moves the committed offsets into these logs.
@@ -219,5 +223,12 @@ pub enum GroupResponse {
     Described(Vec<DescribedGroup>),
     Listed(Vec<Listed>),
     Progress(Vec<GroupProgress>),
+    Usage {
+        /// The topics with committed offsets.
+        topics: BTreeSet<String>,
+        /// The groups with members.
+        groups: Vec<Listed>,
+    },
+    Lags(Lags),
     HighestOffsets(OffsetsByPartition),
 }

@@ -1,35 +1,29 @@
 //! The partitions that consumer groups have assigned to their members.
 
 use super::Collector;
+use std::collections::HashMap;
+use tidelog_broker_coordinator::group::lag::Assignment;
 use tidelog_broker_coordinator::group::streams::describe::Description;
-use tidelog_broker_coordinator::group::{GroupResponse, Request};
+use tidelog_broker_coordinator::group::{GroupResponse, Listed, Request};
 use tidelog_broker_coordinator::{Malformed, Reader};
 
-/// Partition indexes by topic name.
-pub type Assignment = Vec<(String, Vec<i32>)>;
-
-/// The assignment of each group with members in one partition of `__consumer_offsets`.
-pub async fn for_shard(collector: &Collector, shard: i32) -> Vec<(String, Assignment)> {
-    let list = Request::List {
-        states: Vec::new(),
-        types: Vec::new(),
-    };
-    let Ok(GroupResponse::Listed(groups)) = collector.groups.call_partition(shard, list).await
-    else {
-        return Vec::new();
-    };
-    let mut all = Vec::new();
+/// The assignments of these groups of one partition of `__consumer_offsets`.
+pub async fn for_shard(
+    collector: &Collector,
+    shard: i32,
+    groups: Vec<Listed>,
+) -> HashMap<String, Assignment> {
+    let mut all = HashMap::new();
     for group in groups {
         let id = group.id.clone();
         let describe = match group.kind {
-            _ if group.state == "Empty" => continue,
             "classic" if group.protocol_type == "consumer" => Request::Describe(vec![id]),
             "consumer" => Request::ConsumerDescribe(vec![id]),
             "streams" => Request::StreamsDescribe(id),
             _ => continue,
         };
         if let Ok(response) = collector.groups.call_partition(shard, describe).await {
-            all.push((group.id, from_description(response)));
+            all.insert(group.id, from_description(response));
         }
     }
     all

@@ -1,83 +1,97 @@
 //! Computes the lag of the groups that this broker coordinates.
 
 use super::Collector;
-use super::assignments;
+use super::{assignments, top_k};
 use futures_util::future::join_all;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::rpc::{self, PeerCall, ReplicasQuery, StatsQuery, StatsRequest};
-use tidelog_broker_coordinator::group::{GroupProgress, GroupResponse, Request};
-use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_coordinator::group::lag::{Assignment, LagRequest, Lags, LogRanges};
+use tidelog_broker_coordinator::group::{GroupResponse, Request};
 use tidelog_replication::{BrokerId, GroupId};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most partitions whose offsets are requested from another broker at once.
 const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// A group's committed offset in each of its partitions; `None` where it only has the assignment.
-type Positions = HashMap<GroupId, Option<i64>>;
+/// What the groups of one partition of `__consumer_offsets` read.
+struct ShardUsage {
+    shard: i32,
+    /// The topics that are assigned or have committed offsets.
+    topics: BTreeSet<String>,
+    assignments: HashMap<String, Assignment>,
+}
 
-/// The lag of each group, as `tidelog group describe` counts it: the records after the committed
-/// offset, and all records of an assigned partition without one.
-pub async fn group_lags(collector: &Collector) -> HashMap<String, i64> {
+/// The total lag, and the groups of each shard that are furthest behind.
+pub async fn group_lags(collector: &Collector) -> Lags {
     let (shards, _) = collector.groups.active_partitions();
-    let image = collector.cluster.metadata.load_full();
     let each = shards
         .into_iter()
-        .map(|shard| shard_positions(collector, &image, shard));
-    let groups: Vec<_> = join_all(each).await.into_iter().flatten().collect();
-    let partitions = groups.iter().flat_map(|(_, positions)| positions.keys());
-    let ranges = ranges(collector, partitions.copied().collect()).await;
-    let lags = groups.into_iter();
-    lags.map(|(group, positions)| (group, lag(&positions, &ranges)))
-        .collect()
+        .map(|shard| shard_usage(collector, shard));
+    let mut usages: Vec<ShardUsage> = join_all(each).await.into_iter().flatten().collect();
+    let mut topics = BTreeSet::new();
+    for usage in &mut usages {
+        topics.append(&mut usage.topics);
+    }
+    let ranges = Arc::new(log_ranges(collector, topics).await);
+    let mut calls = Vec::new();
+    for usage in usages {
+        let request = Request::Lags(LagRequest {
+            ranges: ranges.clone(),
+            assignments: usage.assignments,
+            count: top_k::CAPACITY,
+        });
+        calls.push(collector.groups.call_partition(usage.shard, request));
+    }
+    let mut all = Lags::default();
+    for response in join_all(calls).await {
+        if let Ok(GroupResponse::Lags(lags)) = response {
+            all.total = all.total.saturating_add(lags.total);
+            all.groups.extend(lags.groups);
+        }
+    }
+    all
 }
 
-async fn shard_positions(
-    collector: &Collector,
-    image: &MetadataImage,
-    shard: i32,
-) -> HashMap<String, Positions> {
-    let mut groups: HashMap<String, Positions> = HashMap::new();
-    let progress = collector
-        .groups
-        .call_partition(shard, Request::Progress)
-        .await;
-    let Ok(GroupResponse::Progress(progress)) = progress else {
-        return groups;
+async fn shard_usage(collector: &Collector, shard: i32) -> Option<ShardUsage> {
+    let usage = collector.groups.call_partition(shard, Request::Usage).await;
+    let Ok(GroupResponse::Usage { mut topics, groups }) = usage else {
+        return None;
     };
-    for (group, assignment) in assignments::for_shard(collector, shard).await {
-        let positions = groups.entry(group).or_default();
-        for (topic, indexes) in assignment {
-            let partitions = indexes.into_iter().filter_map(|i| find(image, &topic, i));
-            positions.extend(partitions.map(|partition| (partition, None)));
-        }
-    }
-    for GroupProgress { group, topics } in progress {
-        let positions = groups.entry(group).or_default();
-        for (topic, offsets) in topics {
-            let offsets = offsets.into_iter().filter(|(_, offset)| *offset >= 0);
-            positions.extend(
-                offsets.filter_map(|(i, offset)| Some((find(image, &topic, i)?, Some(offset)))),
-            );
-        }
-    }
-    groups
+    let assignments = assignments::for_shard(collector, shard, groups).await;
+    topics.extend(
+        assignments
+            .values()
+            .flatten()
+            .map(|(topic, _)| topic.clone()),
+    );
+    Some(ShardUsage {
+        shard,
+        topics,
+        assignments,
+    })
 }
 
-/// The Raft group of a partition, if it still exists.
-fn find(image: &MetadataImage, topic: &str, index: i32) -> Option<GroupId> {
-    let partitions = &image.topic(topic)?.partitions;
-    Some(partitions.get(usize::try_from(index).ok()?)?.group)
-}
-
-fn lag(positions: &Positions, ranges: &HashMap<GroupId, Range<i64>>) -> i64 {
-    let each = positions.iter().filter_map(|(partition, committed)| {
-        let range = ranges.get(partition)?;
-        Some((range.end - committed.unwrap_or(range.start)).max(0))
-    });
-    each.sum()
+/// Returns the offset ranges of those of the topics that still exist.
+async fn log_ranges(collector: &Collector, names: BTreeSet<String>) -> LogRanges {
+    let image = collector.cluster.metadata.load_full();
+    let topics: Vec<_> = names.iter().filter_map(|name| image.topic(name)).collect();
+    let mut partitions = HashSet::new();
+    for topic in &topics {
+        partitions.extend(topic.partitions.iter().map(|it| it.group));
+    }
+    let known = ranges(collector, partitions).await;
+    let mut all = LogRanges::new();
+    for topic in topics {
+        let each = topic
+            .partitions
+            .iter()
+            .map(|it| known.get(&it.group).cloned());
+        all.insert(topic.name.clone(), each.collect());
+    }
+    all
 }
 
 /// Returns the offset ranges of partitions, from local replicas or else from their leaders.
@@ -115,19 +129,4 @@ async fn ranges(
         ranges.extend(replicas.map(|replica| (GroupId(replica.group), replica.start..replica.end)));
     }
     ranges
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_partition_without_a_commit_counts_from_its_start() {
-        let positions = [(7, Some(5)), (8, Some(100)), (9, Some(0)), (10, None)];
-        let positions = positions.map(|(group, offset)| (GroupId(group), offset));
-        // The local replica of 8 is behind the consumer, and the range of 9 is unknown.
-        let ranges = [(7, 0..12), (8, 0..99), (10, 20..50)];
-        let ranges = ranges.map(|(group, range)| (GroupId(group), range));
-        assert_eq!(lag(&positions.into(), &ranges.into()), 7 + 30);
-    }
 }

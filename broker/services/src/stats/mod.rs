@@ -43,7 +43,7 @@ use uuid::Uuid;
 const PRIMARY_SERIES: i32 = 0;
 const TOPIC_BYTES_SERIES: i32 = 1;
 
-/// The number of top topics and groups in a report.
+/// The number of top topics in a report, and of top groups of each activity.
 const TOP_COUNT: usize = 10;
 
 /// Counters updated on the request path.

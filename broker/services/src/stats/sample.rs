@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::GroupLagStats;
+use tidelog_broker_coordinator::group::lag::Lags;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::{Partition, Role};
@@ -121,7 +122,7 @@ async fn sample(collector: &Arc<Collector>, last: &mut PreviousSample) {
         replicas: replicas.samples,
     };
     let lags = lag::group_lags(collector).await;
-    stats.push((Metric::Lag, lags.values().sum::<i64>() as f32));
+    stats.push((Metric::Lag, lags.total as f32));
     let depths = blocking(|| queue_depths(collector));
     let mut history = collector.history.history.lock();
     for (stat, value) in stats {
@@ -157,19 +158,18 @@ impl History {
         self.topics.push(step, &rates.collect());
     }
 
-    fn record_groups(&mut self, step: i64, lags: HashMap<String, i64>) {
+    fn record_groups(&mut self, step: i64, mut lags: Lags) {
         let now = lags
+            .groups
             .iter()
-            .map(|(group, lag)| (group.clone(), [*lag as f32]));
+            .map(|lag| (lag.group.to_string(), [lag.records as f32]));
         self.groups.push(step, &now.collect());
-        let lagging = lags.into_iter().filter(|(_, records)| *records > 0);
-        self.most_lagging = lagging
-            .map(|(group, records)| GroupLagStats { group, records })
-            .collect();
-        self.most_lagging
-            .sort_by(|a, b| b.records.cmp(&a.records).then(a.group.cmp(&b.group)));
-        self.most_lagging.truncate(TOP_COUNT);
-        self.most_lagging.shrink_to_fit();
+        lags.keep_largest(TOP_COUNT);
+        let largest = lags.groups.iter().map(|lag| GroupLagStats {
+            group: lag.group.to_string(),
+            records: lag.records,
+        });
+        self.most_lagging = largest.collect();
     }
 }
 

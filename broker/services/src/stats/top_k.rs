@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 /// The number of entries kept.
-const CAPACITY: usize = 64;
+pub const CAPACITY: usize = 64;
 /// The factor by which an idle entry's weight decays per step. The weight halves in six minutes, so
 /// an entry is not evicted as soon as it pauses.
 const DECAY: f32 = 0.98;
