@@ -138,6 +138,39 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         None
     }
 
+    /// Copies the value's part if a clone shares it.
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    where
+        K: Borrow<Q>,
+    {
+        let (part, Ok(index)) = self.find(key) else {
+            return None;
+        };
+        let own = self.parts.get_mut(part).map(Arc::make_mut)?;
+        own.get_mut(index).map(|(_, value)| value)
+    }
+
+    /// Returns the value of `key`, which is inserted with the default value if it is absent.
+    pub fn get_or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        if !self.contains_key(&key) {
+            self.insert(key.clone(), V::default());
+        }
+        self.get_mut(&key).expect("the key is present")
+    }
+
+    /// Copies only the parts that lose an entry.
+    pub fn retain(&mut self, is_kept: impl Fn(&K, &V) -> bool) {
+        for part in &mut self.parts {
+            if !part.iter().all(|(key, value)| is_kept(key, value)) {
+                Arc::make_mut(part).retain(|(key, value)| is_kept(key, value));
+            }
+        }
+        self.parts.retain(|part| !part.is_empty());
+    }
+
     /// Returns the removed value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
@@ -173,10 +206,16 @@ impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> std::ops::Index<&Q> for SortedMap<K
 impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SortedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> SortedMap<K, V> {
         let mut map = SortedMap::default();
-        for (key, value) in entries {
-            map.insert(key, value);
-        }
+        map.extend(entries);
         map
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> Extend<(K, V)> for SortedMap<K, V> {
+    fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
+        for (key, value) in entries {
+            self.insert(key, value);
+        }
     }
 }
 
@@ -219,6 +258,18 @@ mod tests {
         let before: SortedMap<u32, u32> = (0..10_000).map(|n| (n, n)).collect();
         let mut after = before.clone();
         after.insert(5_000, 0);
+        assert!(after.unshared(&before).count() <= MAX_PART_LEN);
+    }
+
+    #[test]
+    fn changes_in_place_leave_clones_and_other_parts_alone() {
+        let before: SortedMap<u32, u32> = (0..10_000).map(|n| (n, n)).collect();
+        let mut after = before.clone();
+        after.retain(|key, _| *key >= 1_000);
+        *after.get_or_default(1_000) += 1;
+        *after.get_or_default(7) += 1;
+        assert_eq!((after.len(), after[&7], after[&1_000]), (9_001, 1, 1_001));
+        assert_eq!((before.len(), before[&1_000]), (10_000, 1_000));
         assert!(after.unshared(&before).count() <= MAX_PART_LEN);
     }
 }

@@ -81,7 +81,12 @@ impl OpenConnections {
     pub fn on_metadata_update(&self, image: &MetadataImage) {
         let mut registry = self.0.lock();
         let (old, new) = (&registry.access, &image.access);
-        let is_same = Arc::ptr_eq(&old.users, &new.users)
+        let keeps_users = Arc::ptr_eq(&old.users, &new.users)
+            || old
+                .users
+                .unshared(&new.users)
+                .all(|(name, _)| new.users.contains_key(name));
+        let is_same = keeps_users
             && Arc::ptr_eq(&old.tokens, &new.tokens)
             && Arc::ptr_eq(&old.keys, &new.keys);
         registry.access = new.clone();

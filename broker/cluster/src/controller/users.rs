@@ -24,6 +24,9 @@ pub async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, 
     let removed: BTreeSet<&String> = changed
         .filter(|name| !image.access.users.contains_key(*name))
         .collect();
+    if removed.is_empty() {
+        return Ok(reply);
+    }
     let tokens = image.access.tokens.values();
     let tokens = tokens.filter(|token| removed.contains(&token.owner));
     let command = AlterTokens {

@@ -4,21 +4,66 @@ use super::entity::{QuotaEntity, shorten_client_id};
 use super::quota::Quota;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use tidelog_broker_metadata::metadata::access::quotas::{EntityName, Quotas};
+use std::sync::{Arc, OnceLock};
+use tidelog_broker_metadata::metadata::access::quotas::{Entity, EntityName, Quotas};
+use tidelog_broker_metadata::sorted::SortedMap;
+
+/// The limits of all quotas in one version of the metadata.
+#[derive(Default)]
+pub struct QuotaSnapshot {
+    pub quotas: Arc<Quotas>,
+    pub clients: HashMap<Quota, Limits>,
+    /// Built on first use, because many changes may arrive in a row.
+    addresses: Arc<OnceLock<AddressLimits>>,
+}
+
+impl QuotaSnapshot {
+    /// Derives the snapshot of `quotas` from this one, and visits only the entities that differ.
+    pub fn updated(&self, quotas: &Arc<Quotas>) -> QuotaSnapshot {
+        let (mut clients, mut addresses) = (self.clients.clone(), self.addresses.clone());
+        for (entity, _) in self
+            .quotas
+            .differences(quotas)
+            .chain(quotas.differences(&self.quotas))
+        {
+            if entity.address.is_some() {
+                addresses = Arc::default();
+            }
+            let values = quotas.get(entity);
+            for quota in Quota::CLIENT_QUOTAS {
+                let limit = values.and_then(|values| values.get(quota.name()));
+                clients
+                    .entry(quota)
+                    .or_default()
+                    .set(entity, limit.copied());
+            }
+        }
+        QuotaSnapshot {
+            quotas: quotas.clone(),
+            clients,
+            addresses,
+        }
+    }
+
+    pub fn addresses(&self) -> &AddressLimits {
+        self.addresses
+            .get_or_init(|| AddressLimits::of(&self.quotas))
+    }
+}
 
 /// The limits of one quota for users and client IDs, indexed for fast lookup.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Limits {
-    users: HashMap<String, ClientLimits>,
+    users: SortedMap<String, ClientLimits>,
     default_user: ClientLimits,
     /// Limits for client IDs, regardless of the user.
     any_user: ClientLimits,
 }
 
 /// The client ID limits of one user, or of the default user.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct ClientLimits {
-    named: HashMap<String, f64>,
+    named: SortedMap<String, f64>,
     /// The limit for each client ID that is not named.
     default: Option<f64>,
     /// The limit for all client IDs together.
@@ -26,27 +71,21 @@ struct ClientLimits {
 }
 
 impl Limits {
-    pub fn of(quotas: &Quotas, quota: Quota) -> Limits {
-        let mut limits = Limits::default();
-        for (entity, values) in quotas {
-            let Some(limit) = values.get(quota.name()) else {
-                continue;
-            };
-            let user_limits = match &entity.user {
-                Some(EntityName::Named(user)) => limits.users.entry(user.clone()).or_default(),
-                Some(EntityName::Default) => &mut limits.default_user,
-                None => &mut limits.any_user,
-            };
-            match &entity.client {
-                Some(EntityName::Named(client)) => {
-                    user_limits.named.insert(client.clone(), *limit);
+    /// Sets or removes the limit of an entity. An address has no limit here.
+    pub fn set(&mut self, entity: &Entity, limit: Option<f64>) {
+        let client = entity.client.as_ref();
+        match &entity.user {
+            Some(EntityName::Named(user)) => {
+                let own = self.users.get_or_default(user.clone());
+                own.set(client, limit);
+                if own.is_empty() {
+                    self.users.remove(user);
                 }
-                Some(EntityName::Default) => user_limits.default = Some(*limit),
-                None if entity.user.is_some() => user_limits.all = Some(*limit),
-                None => {}
             }
+            Some(EntityName::Default) => self.default_user.set(client, limit),
+            None if client.is_some() => self.any_user.set(client, limit),
+            None => {}
         }
-        limits
     }
 
     /// The limit that applies to a client, and the entity that shares it. The user's own limits
@@ -68,13 +107,28 @@ impl Limits {
     }
 
     pub fn is_empty(&self) -> bool {
-        let is_none =
-            |of: &ClientLimits| of.named.is_empty() && of.default.is_none() && of.all.is_none();
-        self.users.is_empty() && is_none(&self.default_user) && is_none(&self.any_user)
+        self.users.is_empty() && self.default_user.is_empty() && self.any_user.is_empty()
     }
 }
 
 impl ClientLimits {
+    fn set(&mut self, client: Option<&EntityName>, limit: Option<f64>) {
+        match (client, limit) {
+            (Some(EntityName::Named(name)), Some(limit)) => {
+                self.named.insert(name.clone(), limit);
+            }
+            (Some(EntityName::Named(name)), None) => {
+                self.named.remove(name);
+            }
+            (Some(EntityName::Default), _) => self.default = limit,
+            (None, _) => self.all = limit,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.named.is_empty() && self.default.is_none() && self.all.is_none()
+    }
+
     fn for_client(&self, client: &str) -> Option<f64> {
         self.named.get(client).copied().or(self.default)
     }
@@ -90,7 +144,7 @@ pub struct AddressLimits {
 impl AddressLimits {
     pub fn of(quotas: &Quotas) -> AddressLimits {
         let mut limits = AddressLimits::default();
-        for (entity, values) in quotas {
+        for (entity, values) in quotas.iter() {
             let limit = values.get(Quota::Connections.name()).copied();
             match (&entity.address, limit) {
                 (Some(EntityName::Default), Some(limit)) => limits.default = Some(limit),
@@ -117,7 +171,6 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
-    use tidelog_broker_metadata::metadata::access::quotas::Entity;
 
     /// Kafka's precedence table, line by line.
     fn listed(quotas: &Quotas, user: &str, client: &str) -> Option<(QuotaEntity, f64)> {
@@ -154,19 +207,23 @@ mod tests {
     proptest! {
         #[test]
         fn the_first_matching_limit_applies(
-            set in prop::collection::vec((entity_name(), entity_name(), 0_usize..2, 1_u32..9), 0..12),
+            set in prop::collection::vec((entity_name(), entity_name(), 0_usize..2, 0_u32..4), 0..24),
         ) {
-            let mut quotas = Quotas::new();
+            let (mut quotas, mut snapshot) = (Quotas::default(), QuotaSnapshot::default());
             for (user, client, quota, limit) in set {
                 if user.is_none() && client.is_none() {
                     continue;
                 }
                 let entity = Entity { user, client, address: None };
                 let name = Quota::CLIENT_QUOTAS[quota].name().to_owned();
-                let limits: &mut BTreeMap<_, _> = quotas.entry(entity).or_default();
+                let limits: &mut BTreeMap<_, _> = quotas.get_or_default(entity.clone());
                 limits.insert(name, f64::from(limit));
+                if limit == 0 {
+                    quotas.remove(&entity);
+                }
+                snapshot = snapshot.updated(&Arc::new(quotas.clone()));
             }
-            let limits = Limits::of(&quotas, Quota::Produce);
+            let limits = snapshot.clients.remove(&Quota::Produce).unwrap_or_default();
             let mut found = false;
             for user in ["", "a", "b", "c"] {
                 for client in ["", "a", "b", "c"] {

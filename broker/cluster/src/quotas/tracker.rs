@@ -2,7 +2,7 @@
 
 use super::bucket::Bucket;
 use super::entity::QuotaEntity;
-use super::limits::{AddressLimits, Limits};
+use super::limits::QuotaSnapshot;
 use super::quota::Quota;
 use super::rate::{Rate, Window};
 use super::throttle_stats::ThrottleStats;
@@ -11,13 +11,12 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::access::quotas::Quotas;
 use tokio::time::Instant;
 
 /// Interval between scans for unused entities.
@@ -61,24 +60,6 @@ pub(super) struct ChargeResult {
     pub is_allowed: bool,
     /// 0 if the client is not throttled.
     pub throttle_ms: u64,
-}
-
-/// The quotas in the current metadata.
-#[derive(Default)]
-struct QuotaSnapshot {
-    quotas: Arc<Quotas>,
-    /// Built on first use, because many changes may arrive in a row.
-    limits: OnceLock<(HashMap<Quota, Limits>, AddressLimits)>,
-}
-
-impl QuotaSnapshot {
-    fn limits(&self) -> &(HashMap<Quota, Limits>, AddressLimits) {
-        self.limits.get_or_init(|| {
-            let each = Quota::CLIENT_QUOTAS.into_iter();
-            let of_clients = each.map(|quota| (quota, Limits::of(&self.quotas, quota)));
-            (of_clients.collect(), AddressLimits::of(&self.quotas))
-        })
-    }
 }
 
 /// The admission decision for a new connection.
@@ -127,10 +108,8 @@ impl QuotaTracker {
         if Arc::ptr_eq(&self.snapshot.load().quotas, quotas) {
             return;
         }
-        self.snapshot.store(Arc::new(QuotaSnapshot {
-            quotas: quotas.clone(),
-            limits: OnceLock::new(),
-        }));
+        let updated = self.snapshot.load().updated(quotas);
+        self.snapshot.store(Arc::new(updated));
         let is_enabled = quotas.keys().any(|entity| entity.address.is_none());
         self.is_enabled.store(is_enabled, Ordering::Relaxed);
     }
@@ -169,7 +148,7 @@ impl QuotaTracker {
             let charged = self.charge(Quota::Connections, entity, (now_ms, limit), 1.0, policy);
             Duration::from_millis(charged.throttle_ms)
         };
-        if let Some(limit) = self.snapshot.load().limits().1.find(address) {
+        if let Some(limit) = self.snapshot.load().addresses().find(address) {
             let delay = charge(QuotaEntity::Address(address), limit, OverLimit::Reject);
             if !delay.is_zero() {
                 return Admission::CloseAfter(delay);
@@ -200,18 +179,13 @@ impl QuotaTracker {
         user: &str,
         client: &str,
     ) -> Option<(QuotaEntity, f64)> {
-        self.snapshot
-            .load()
-            .limits()
-            .0
-            .get(&quota)?
-            .find(user, client)
+        self.snapshot.load().clients.get(&quota)?.find(user, client)
     }
 
     /// Whether any entity has this quota.
     pub(super) fn has(&self, quota: Quota) -> bool {
         let known = self.snapshot.load();
-        let limits = known.limits().0.get(&quota);
+        let limits = known.clients.get(&quota);
         limits.is_some_and(|limits| !limits.is_empty())
     }
 

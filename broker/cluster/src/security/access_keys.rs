@@ -70,7 +70,7 @@ mod tests {
     fn a_key_accepts_only_its_own_secret() {
         let own = key("TL1", "ann");
         let access = Access {
-            keys: Arc::new([(own.id.clone(), own.clone())].into()),
+            keys: Arc::new([(own.id.clone(), own.clone())].into_iter().collect()),
             ..Access::default()
         };
         // Issued secrets must stay valid in later builds.

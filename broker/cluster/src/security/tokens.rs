@@ -65,7 +65,6 @@ pub fn find_by_hmac(secret: &str, image: &MetadataImage, code: &[u8]) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     #[test]
@@ -80,8 +79,8 @@ mod tests {
             (id.to_owned(), token)
         };
         let mut image = MetadataImage::default();
-        let tokens: BTreeMap<_, _> = [token("old", now_ms()), token("new", i64::MAX)].into();
-        image.access.tokens = Arc::new(tokens);
+        let tokens = [token("old", now_ms()), token("new", i64::MAX)];
+        image.access.tokens = Arc::new(tokens.into_iter().collect());
 
         let code = hmac_of("secret", "new");
         let password = BASE64.encode(&code);

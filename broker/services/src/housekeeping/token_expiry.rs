@@ -21,12 +21,12 @@ pub async fn run(cluster: Arc<Cluster>) {
         tokio::time::sleep(pause).await;
         let now = now_ms();
         let image = cluster.metadata.load_full();
-        let mut tokens = image.access.tokens.values();
-        let is_due = tokens.any(|token| token.expires_at <= now);
+        let tokens = &image.access.tokens;
+        let is_due = tokens.values().any(|token| token.expires_at <= now);
         let period_ms = fixed.delegation_token_expiry_time_ms;
         let is_trusted = clock.is_trusted(Instant::now(), now, period_ms);
         let correction = |token| correction(token, now, period_ms).filter(|_| is_trusted);
-        let renew = Vec::from_iter(image.access.tokens.values().filter_map(correction));
+        let renew = Vec::from_iter(tokens.values().filter_map(correction));
         if (!is_due && renew.is_empty()) || cluster.node.metadata_leader() != Some(cluster.id) {
             continue;
         }

@@ -5,9 +5,9 @@
 //! proves that a user exists.
 
 use super::credential::{DEFAULT_ITERATIONS, sign};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_broker_metadata::metadata::access::users::{Credential, ScramHash, User};
+use tidelog_broker_metadata::metadata::access::users::{Credential, ScramHash, User, Users};
 use uuid::{Builder, Uuid, Variant, Version};
 
 const UUID_BYTES: usize = 16;
@@ -33,34 +33,53 @@ struct Style {
 }
 
 /// Generates decoys for one version of the cluster's users.
+#[derive(Default)]
 pub struct Decoys {
-    users: Arc<BTreeMap<String, User>>,
-    styles: BTreeSet<(ScramHash, Style)>,
+    users: Arc<Users>,
+    /// The number of credentials in each style.
+    styles: BTreeMap<(ScramHash, Style), usize>,
     key: Vec<u8>,
 }
 
 impl Decoys {
+    /// Derives the decoys for `users` from these, and reads only the users that may differ.
     /// `fallback_key` is used if there are no users.
-    pub fn new(users: Arc<BTreeMap<String, User>>, fallback_key: &[u8]) -> Decoys {
-        let credentials = || users.values().flatten();
-        let challenged = credentials().filter(|(_, credential)| !credential.is_imported());
-        let styles = challenged.map(|(hash, credential)| (*hash, Style::of(credential)));
+    pub fn updated(&self, users: Arc<Users>, fallback_key: &[u8]) -> Decoys {
+        let mut styles = self.styles.clone();
+        for style in users
+            .unshared(&self.users)
+            .flat_map(|(_, user)| styles_of(user))
+        {
+            *styles.entry(style).or_default() += 1;
+        }
+        for style in self
+            .users
+            .unshared(&users)
+            .flat_map(|(_, user)| styles_of(user))
+        {
+            *styles.entry(style).or_default() -= 1;
+        }
+        styles.retain(|_, count| *count > 0);
         // A server key is secret, known to all brokers, and survives restarts.
-        let key = credentials().next().map(|(_, first)| &first.server_key[..]);
+        let key = users
+            .values()
+            .flatten()
+            .next()
+            .map(|(_, first)| &first.server_key[..]);
         Decoys {
-            styles: styles.collect(),
+            styles,
             key: key.unwrap_or(fallback_key).to_vec(),
             users,
         }
     }
 
-    pub fn is_for(&self, users: &Arc<BTreeMap<String, User>>) -> bool {
+    pub fn is_for(&self, users: &Arc<Users>) -> bool {
         Arc::ptr_eq(&self.users, users)
     }
 
     /// A credential that no password matches. It is the same on every broker.
     pub fn credential(&self, name: &str, hash: ScramHash) -> Credential {
-        let styles = self.styles.iter().filter(|(of, _)| *of == hash);
+        let styles = self.styles.keys().filter(|(of, _)| *of == hash);
         // Rendezvous hashing: a new style takes over some names, and the others keep theirs.
         let style = styles.map(|(_, style)| *style).max_by_key(|style| {
             let (iterations, (kind, length)) = (style.iterations, style.salt.code());
@@ -84,6 +103,13 @@ impl Decoys {
         let input = format!("decoy {purpose}: {name}");
         sign(ScramHash::Sha512, &self.key, input.as_bytes())
     }
+}
+
+fn styles_of(user: &User) -> impl Iterator<Item = (ScramHash, Style)> {
+    let challenged = user
+        .iter()
+        .filter(|(_, credential)| !credential.is_imported());
+    challenged.map(|(hash, credential)| (*hash, Style::of(credential)))
 }
 
 impl Style {
@@ -164,6 +190,7 @@ fn base36(mut number: Vec<u8>) -> Vec<u8> {
 mod tests {
     use super::super::credential;
     use super::*;
+    use std::collections::BTreeSet;
 
     const HASH: ScramHash = ScramHash::Sha512;
 
@@ -172,7 +199,7 @@ mod tests {
             (number.to_string(), User::from([(HASH, credential.clone())]))
         };
         let users = credentials.iter().enumerate().map(user).collect();
-        let decoys = Decoys::new(Arc::new(users), b"");
+        let decoys = Decoys::default().updated(Arc::new(users), b"");
         let names = (0..100).map(|number| format!("unknown-{number}"));
         names.map(|name| decoys.credential(&name, HASH)).collect()
     }
@@ -213,5 +240,18 @@ mod tests {
     #[test]
     fn numbers_are_written_in_base_36() {
         assert_eq!(base36(vec![0, 0x05, 0x33]), b"10z");
+    }
+
+    #[test]
+    fn a_style_ends_with_its_last_user() {
+        let (mut users, mut decoys) = (Users::default(), Decoys::default());
+        for (name, iterations, styles) in [("a", 1, 1), ("b", 1, 1), ("a", 2, 2), ("b", 2, 1)] {
+            users.insert(
+                name.to_owned(),
+                User::from([(HASH, credential(iterations, b"salt"))]),
+            );
+            decoys = decoys.updated(Arc::new(users.clone()), b"");
+            assert_eq!(decoys.styles.len(), styles);
+        }
     }
 }

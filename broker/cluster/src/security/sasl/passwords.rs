@@ -4,11 +4,11 @@ use super::credential;
 use super::decoy::Decoys;
 use parking_lot::Mutex;
 use ring::hmac;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::thread::available_parallelism;
-use tidelog_broker_metadata::metadata::access::users::{Credential, ScramHash, User};
+use tidelog_broker_metadata::metadata::access::users::{Credential, ScramHash, User, Users};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
@@ -57,12 +57,7 @@ impl Default for Passwords {
 impl Passwords {
     /// Whether `password` matches any of the user's credentials. Takes equally long for an unknown
     /// user.
-    pub async fn verify(
-        &self,
-        users: &Arc<BTreeMap<String, User>>,
-        user: &str,
-        password: &[u8],
-    ) -> bool {
+    pub async fn verify(&self, users: &Arc<Users>, user: &str, password: &[u8]) -> bool {
         let own = users.get(user);
         let credentials = HASHES.map(|hash| {
             let own = own.and_then(|own| own.get(&hash)).cloned();
@@ -113,16 +108,17 @@ impl Passwords {
     }
 
     /// The credential that an unknown user is challenged with.
-    pub fn decoy(
-        &self,
-        users: &Arc<BTreeMap<String, User>>,
-        user: &str,
-        hash: ScramHash,
-    ) -> Credential {
+    pub fn decoy(&self, users: &Arc<Users>, user: &str, hash: ScramHash) -> Credential {
         let decoys = {
             let mut cached = self.decoys.lock();
-            cached.take_if(|decoys| !decoys.is_for(users));
-            let new = || Arc::new(Decoys::new(users.clone(), &self.secret));
+            let earlier = cached.take_if(|decoys| !decoys.is_for(users));
+            let new = || {
+                Arc::new(
+                    earlier
+                        .unwrap_or_default()
+                        .updated(users.clone(), &self.secret),
+                )
+            };
             cached.get_or_insert_with(new).clone()
         };
         decoys.credential(user, hash)
@@ -163,7 +159,7 @@ mod tests {
         let passwords = Passwords::default();
         let own = credential::from_password("new", ScramHash::Sha256);
         let own = User::from([(ScramHash::Sha256, own)]);
-        let users = Arc::new(BTreeMap::from([("ann".to_owned(), own)]));
+        let users = Arc::new(Users::from_iter([("ann".to_owned(), own)]));
         let attempt =
             |user, password: &[u8]| passwords.verify(&users, user, password).now_or_never();
         for user in ["ann", "nobody"] {

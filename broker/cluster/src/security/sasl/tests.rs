@@ -5,12 +5,11 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use ring::pbkdf2;
-use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, LazyLock};
 use tidelog_broker_metadata::config::Mechanism;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::access::users::{ScramHash, User};
+use tidelog_broker_metadata::metadata::access::users::{ScramHash, User, Users};
 use tidelog_messaging::{HashAlgorithm, PasswordHash};
 use tokio::runtime::{Builder, Runtime};
 
@@ -22,7 +21,7 @@ static IMAGE: LazyLock<Arc<MetadataImage>> = LazyLock::new(|| {
     let digest = ring::digest::digest(&ring::digest::SHA256, b"saltpencil");
     let hash = PasswordHash::parse(HashAlgorithm::Sha256, &[b"salt", digest.as_ref()].concat());
     let hashed = [(imported::HASH, imported::from_hash(&hash.expect("a hash")))];
-    let users = BTreeMap::from([
+    let users = Users::from_iter([
         ("ann".to_owned(), User::from(own)),
         ("dan".to_owned(), User::from(hashed)),
     ]);
@@ -236,7 +235,7 @@ fn changing_a_password_invalidates_the_cache() {
         let users = |password| {
             let credential = credential::from_password(password, ScramHash::Sha256);
             let own = User::from([(ScramHash::Sha256, credential)]);
-            Arc::new(BTreeMap::from([("ann".to_owned(), own)]))
+            Arc::new(Users::from_iter([("ann".to_owned(), own)]))
         };
         let (before, after) = (users("old"), users("new"));
         assert!(passwords.verify(&before, "ann", b"old").await);
@@ -246,9 +245,8 @@ fn changing_a_password_invalidates_the_cache() {
 
         // A different password for each mechanism, as Kafka's tools allow.
         let other = credential::from_password("other", ScramHash::Sha512);
-        let mut both = BTreeMap::clone(&after);
-        both.entry("ann".to_owned())
-            .or_default()
+        let mut both = Users::clone(&after);
+        both.get_or_default("ann".to_owned())
             .insert(ScramHash::Sha512, other);
         let both = Arc::new(both);
         for (password, is_valid) in [

@@ -9,10 +9,10 @@ use crate::wire::text::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use prost::Message as _;
-use std::collections::BTreeMap;
 use tidelog_broker_cluster::security::tokens;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::metadata::access::tokens::{AlterTokens, TokenRecord};
+use tidelog_broker_metadata::sorted::SortedMap;
 use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
@@ -115,7 +115,7 @@ async fn create(
 }
 
 /// Whether the requester of `new` stays within the size limit.
-fn is_within_limit(tokens: &BTreeMap<String, TokenRecord>, new: &TokenRecord) -> bool {
+fn is_within_limit(tokens: &SortedMap<String, TokenRecord>, new: &TokenRecord) -> bool {
     let of_requester = tokens.values().filter(|t| t.requester == new.requester);
     let bytes: usize = of_requester.map(TokenRecord::encoded_len).sum();
     bytes + new.encoded_len() <= BYTES_MAX
@@ -134,7 +134,7 @@ mod tests {
             ..TokenRecord::default()
         };
         let existing = ["a", "b"].map(|id| (id.to_owned(), token(id, "ann", 1)));
-        let existing = BTreeMap::from(existing);
+        let existing = SortedMap::from_iter(existing);
         assert!(is_within_limit(&existing, &token("c", "ann", 1)));
         assert!(!is_within_limit(&existing, &token("c", "ann", 2)));
         assert!(is_within_limit(&existing, &token("c", "bob", 3)));

@@ -14,11 +14,10 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::{
 use kafka_protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use std::collections::BTreeMap;
 use tidelog_broker_cluster::audit::Change;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::access::users::User;
+use tidelog_broker_metadata::metadata::access::users::{User, Users};
 use tidelog_proto_kafka::access_keys::TAG as ACCESS_KEYS;
 use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
 
@@ -88,7 +87,7 @@ fn authorize_export(context: &RequestContext) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn add_keys(results: &mut [DescribeUserScramCredentialsResult], users: &BTreeMap<String, User>) {
+fn add_keys(results: &mut [DescribeUserScramCredentialsResult], users: &Users) {
     for result in results {
         let stored = users.get(result.user.as_str()).into_iter();
         let stored = stored.flat_map(User::values);
@@ -105,10 +104,7 @@ fn add_keys(results: &mut [DescribeUserScramCredentialsResult], users: &BTreeMap
 }
 
 /// Describes the requested users, or all users if none are requested.
-fn describe(
-    users: &BTreeMap<String, User>,
-    mut requested: Vec<String>,
-) -> Vec<DescribeUserScramCredentialsResult> {
+fn describe(users: &Users, mut requested: Vec<String>) -> Vec<DescribeUserScramCredentialsResult> {
     if requested.is_empty() {
         return users.iter().map(|(name, user)| found(name, user)).collect();
     }
@@ -158,7 +154,7 @@ mod tests {
             ..Credential::default()
         };
         let ann = User::from([(ScramHash::Sha512, credential)]);
-        let users = BTreeMap::from([("ann".to_owned(), ann.clone()), ("bob".to_owned(), ann)]);
+        let users = Users::from_iter([("ann".to_owned(), ann.clone()), ("bob".to_owned(), ann)]);
         let codes = |requested: &[&str]| -> Vec<(String, i16, usize)> {
             let described = describe(&users, requested.iter().map(|s| (*s).to_owned()).collect());
             let each = described.iter();

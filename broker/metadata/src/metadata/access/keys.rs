@@ -5,8 +5,9 @@
 
 use super::Access;
 use crate::metadata::command::{Rejection, Reply};
+use crate::sorted::SortedMap;
 use prost::Message;
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 const KEYS_PER_USER_MAX: usize = 100;
@@ -39,7 +40,7 @@ pub fn alter(access: &mut Access, command: AlterAccessKeys) -> Reply {
         message,
         ..Reply::default()
     };
-    let mut keys = BTreeMap::clone(&access.keys);
+    let mut keys = SortedMap::clone(&access.keys);
     for id in &command.remove {
         if keys.remove(id).is_none() {
             let message = format!("access key {id:?} does not exist");
@@ -51,9 +52,11 @@ pub fn alter(access: &mut Access, command: AlterAccessKeys) -> Reply {
             let message = format!("user {:?} does not exist", key.user);
             return rejected(Rejection::UnknownResource, message);
         }
-        keys.entry(key.id.clone()).or_insert(key);
+        if !keys.contains_key(&key.id) {
+            keys.insert(key.id.clone(), key);
+        }
     }
-    let mut counts = BTreeMap::new();
+    let mut counts = HashMap::new();
     for AccessKeyRecord { user, .. } in keys.values() {
         let count = counts.entry(user).or_insert(0);
         *count += 1;
@@ -66,10 +69,9 @@ pub fn alter(access: &mut Access, command: AlterAccessKeys) -> Reply {
     Reply::default()
 }
 
-/// Removes the keys of users that no longer exist.
-pub(super) fn remove_orphans(access: &mut Access) {
-    let has_user = |key: &AccessKeyRecord| access.users.contains_key(&key.user);
-    if !access.keys.values().all(has_user) {
-        Arc::make_mut(&mut access.keys).retain(|_, key| has_user(key));
+/// Removes the keys of these users.
+pub(super) fn remove_of_users(access: &mut Access, users: &BTreeSet<String>) {
+    if !users.is_empty() {
+        Arc::make_mut(&mut access.keys).retain(|_, key| !users.contains(&key.user));
     }
 }

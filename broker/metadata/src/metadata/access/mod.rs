@@ -8,6 +8,7 @@ pub mod tokens;
 pub mod users;
 
 use crate::acl::Acls;
+use crate::sorted::SortedMap;
 use acls::AclRecord;
 use keys::AccessKeyRecord;
 use prost::Message;
@@ -15,22 +16,22 @@ use quotas::{QuotaRecord, Quotas};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokens::TokenRecord;
-use users::{CredentialRecord, User};
+use users::{CredentialRecord, Users};
 
 /// The security metadata. Unchanged parts are shared between images.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Access {
     /// Users with a password, by name.
-    pub users: Arc<BTreeMap<String, User>>,
+    pub users: Arc<Users>,
     /// Whether any user has ever had a password. The bootstrap user is not created again after all
     /// users are removed.
     pub had_users: bool,
     pub acls: Arc<Acls>,
     pub quotas: Arc<Quotas>,
     /// Delegation tokens by id.
-    pub tokens: Arc<BTreeMap<String, TokenRecord>>,
+    pub tokens: Arc<SortedMap<String, TokenRecord>>,
     /// Access keys by id.
-    pub keys: Arc<BTreeMap<String, AccessKeyRecord>>,
+    pub keys: Arc<SortedMap<String, AccessKeyRecord>>,
     /// When users were last removed, in milliseconds since the Unix epoch. They may exist again.
     pub removed_ms: Arc<BTreeMap<String, i64>>,
 }
@@ -82,7 +83,7 @@ impl AccessRecord {
     }
 
     pub fn access(&self) -> Access {
-        let mut users = BTreeMap::new();
+        let mut users = Users::default();
         for credential in &self.credentials {
             users::put(&mut users, credential.clone());
         }

@@ -2,6 +2,7 @@
 
 use super::Access;
 use crate::metadata::command::Reply;
+use crate::sorted::SortedMap;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub struct Entity {
 }
 
 /// The limits of each entity that has any, keyed by Kafka's quota names.
-pub type Quotas = BTreeMap<Entity, BTreeMap<String, f64>>;
+pub type Quotas = SortedMap<Entity, BTreeMap<String, f64>>;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EntityNameRecord {
@@ -91,7 +92,7 @@ impl QuotaRecord {
 
 fn change(quotas: &mut Quotas, record: &QuotaRecord) {
     let entity = record.entity();
-    let limits = quotas.entry(entity.clone()).or_default();
+    let limits = quotas.get_or_default(entity.clone());
     match record.limit {
         Some(limit) => limits.insert(record.key.clone(), limit),
         None => limits.remove(&record.key),
@@ -111,7 +112,7 @@ pub(super) fn records(quotas: &Quotas) -> Vec<QuotaRecord> {
 }
 
 pub(super) fn read(records: &[QuotaRecord]) -> Quotas {
-    let mut quotas = Quotas::new();
+    let mut quotas = Quotas::default();
     records
         .iter()
         .for_each(|record| change(&mut quotas, record));

@@ -215,3 +215,24 @@ fn an_imported_credential_needs_version_8_and_never_stands_beside_another() {
         );
     }
 }
+
+#[test]
+fn one_more_user_with_a_quota_copies_few_others() {
+    let add = |image: &mut MetadataImage, name: String| {
+        alter_users(image, &[credential(&name, Some(1))], false);
+        let entity = Entity {
+            user: Some(EntityName::Named(name)),
+            ..Entity::default()
+        };
+        let changes = vec![QuotaRecord::new(&entity, "producer_byte_rate", Some(1.0))];
+        quotas::alter(&mut image.access, &AlterQuotas { changes });
+    };
+    let mut image = image();
+    for number in 0..1_000 {
+        add(&mut image, number.to_string());
+    }
+    let before = image.access.clone();
+    add(&mut image, "ann".to_owned());
+    assert!((1..200).contains(&image.access.users.unshared(&before.users).count()));
+    assert!((1..200).contains(&image.access.quotas.unshared(&before.quotas).count()));
+}

@@ -4,6 +4,7 @@
 use super::{Access, keys};
 use crate::config::Mechanism;
 use crate::metadata::command::{Outcome, Rejection, Reply};
+use crate::sorted::SortedMap;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -75,6 +76,8 @@ impl fmt::Debug for Credential {
 
 /// A user's credentials, one per hash function.
 pub type User = BTreeMap<ScramHash, Credential>;
+/// Users by name.
+pub type Users = SortedMap<String, User>;
 
 /// A user's credential. In a command, a missing `credential` deletes the existing one.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -108,16 +111,16 @@ impl AlterUsers {
 }
 
 /// An imported credential replaces all of the user's others, and any other replaces it.
-pub(in crate::metadata) fn put(users: &mut BTreeMap<String, User>, record: CredentialRecord) {
+pub(in crate::metadata) fn put(users: &mut Users, record: CredentialRecord) {
     let hash = record.hash();
     if let Some(credential) = record.credential {
-        let own = users.entry(record.user).or_default();
+        let own = users.get_or_default(record.user);
         own.retain(|_, other| !other.is_imported() && !credential.is_imported());
         own.insert(hash, credential);
     }
 }
 
-pub(super) fn records(users: &BTreeMap<String, User>) -> Vec<CredentialRecord> {
+pub(super) fn records(users: &Users) -> Vec<CredentialRecord> {
     let each = users.iter().flat_map(|(user, credentials)| {
         credentials
             .iter()
@@ -160,8 +163,11 @@ pub fn alter(access: &mut Access, command: AlterUsers) -> (Reply, BTreeSet<Strin
         }
     });
     let outcomes = outcomes.collect();
-    keys::remove_orphans(access);
-    removed.retain(|name| command.now_ms.is_some() && !access.users.contains_key(name));
+    removed.retain(|name| !access.users.contains_key(name));
+    keys::remove_of_users(access, &removed);
+    if command.now_ms.is_none() {
+        removed.clear();
+    }
     if let Some(now_ms) = command.now_ms.filter(|_| !removed.is_empty()) {
         record_removals(Arc::make_mut(&mut access.removed_ms), &removed, now_ms);
     }

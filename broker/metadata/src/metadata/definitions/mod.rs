@@ -7,7 +7,7 @@ mod tests;
 use super::access::acls::{self, AclRecord, AlterAcls};
 use super::access::keys::AccessKeyRecord;
 use super::access::quotas::{self, AlterQuotas, EntityNameRecord, QuotaRecord};
-use super::access::users::{self, AlterUsers, CredentialRecord};
+use super::access::users::{self, AlterUsers, CredentialRecord, Users};
 use super::access::{Access, AccessRecord};
 use super::catalog::{self, copies::decode};
 use super::command::{GroupConfigs, Outcome, Rejection};
@@ -16,7 +16,6 @@ use super::recoveries::lost_tails;
 use super::version::{self, FIRST_WITH_LINK_CHECKS};
 use crate::topic_name::is_internal;
 use prost::Message as _;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_proto_link::{Definition, DefinitionKind};
 
@@ -199,10 +198,13 @@ fn copy_user(image: &mut MetadataImage, mut user: AlterUsers, is_removed: bool) 
         users::alter(access, user);
         return;
     }
-    let mut replacement = BTreeMap::new();
+    let mut replacement = Users::default();
     for credential in user.changes {
         users::put(&mut replacement, credential);
     }
     access.had_users |= !replacement.is_empty();
-    Arc::make_mut(&mut access.users).extend(replacement);
+    let copies = replacement
+        .iter()
+        .map(|(name, user)| (name.clone(), user.clone()));
+    Arc::make_mut(&mut access.users).extend(copies);
 }
