@@ -186,19 +186,23 @@ impl Authorizer {
         }
         let address = address.to_canonical();
         let applies = |acl: &&Arc<AclBinding>| {
-            acl.resource == resource
-                && acl.matches_client(principal, address)
-                && acl.matches_operation(operation)
+            acl.matches_client(principal, address) && acl.matches_operation(operation)
         };
-        let applicable = snapshot.acls.iter().filter(applies);
-        let (denying, allowing): (Vec<_>, Vec<_>) = applicable.partition(|acl| acl.denies);
+        let index = snapshot.index();
+        let denying: Vec<_> = index
+            .of_principal(principal, resource, true)
+            .filter(applies)
+            .collect();
+        let mut allowing = index
+            .of_principal(principal, resource, false)
+            .filter(applies);
         let everything = Pattern::Literal("*".to_owned());
         if let Some(acl) = denying.iter().find(|acl| acl.pattern == everything) {
             return Decision::denied(Reason::Acl((*acl).clone()));
         }
-        let is_not_denied = |acl: &&&Arc<AclBinding>| !denying.iter().any(|d| covers_all(d, acl));
-        match allowing.iter().find(is_not_denied) {
-            Some(acl) => Decision::allowed(Reason::Acl((*acl).clone())),
+        let is_not_denied = |acl: &&Arc<AclBinding>| !denying.iter().any(|d| covers_all(d, acl));
+        match allowing.find(is_not_denied) {
+            Some(acl) => Decision::allowed(Reason::Acl(acl.clone())),
             // A wildcard ACL may leave no resource to `allow.everyone.if.no.acl.found`.
             None => self.authorize(
                 (principal, address),

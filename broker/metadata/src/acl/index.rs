@@ -8,6 +8,7 @@ use super::shared_set::SharedSet;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use tidelog_messaging::persistent::PersistentMap;
 use tidelog_values::hosts;
 
 /// The index is rebuilt if more than one in this many ACLs has changed.
@@ -29,6 +30,8 @@ pub struct AclIndex {
     patterns: SharedMap<usize>,
     /// The number of prefixed ACLs for each prefix length in bytes.
     lengths: BTreeMap<(ResourceType, usize), usize>,
+    /// Sorted by [`principal_key`].
+    by_principal: PersistentMap<(u64, Arc<AclBinding>), ()>,
 }
 
 /// A resource pattern: its resource type, whether it is a prefix, and its text.
@@ -52,6 +55,11 @@ fn hash(seed: u64, text: &str) -> u64 {
 fn seed(resource: ResourceType, is_prefix: bool) -> u64 {
     let kind = (resource.number() as u64) << 1 | u64::from(is_prefix);
     (BASIS ^ kind).wrapping_mul(PRIME)
+}
+
+/// The hash that a principal's allow ACLs, or its deny ACLs, of one resource type have in common.
+fn principal_key(principal: &str, resource: ResourceType, denies: bool) -> u64 {
+    hash(seed(resource, denies), principal)
 }
 
 fn hash_both(names: u64, principal: u64) -> u64 {
@@ -94,6 +102,8 @@ impl AclIndex {
         let key = hash_both(pattern, hash(BASIS, &acl.principal));
         self.acls.update(key, |own| own.push(acl.clone()));
         self.patterns.update(pattern, |count| *count += 1);
+        let principal = principal_key(&acl.principal, resource, acl.denies);
+        self.by_principal.insert((principal, acl.clone()), ());
         if is_prefix {
             *self.lengths.entry((resource, name.len())).or_default() += 1;
         }
@@ -106,6 +116,8 @@ impl AclIndex {
         self.acls
             .update(key, |own| own.retain(|other| other != acl));
         self.patterns.update(pattern, |count| *count -= 1);
+        let principal = principal_key(&acl.principal, resource, acl.denies);
+        self.by_principal.remove(&(principal, acl.clone()));
         let length = (resource, name.len());
         if is_prefix && let Some(count) = self.lengths.get_mut(&length) {
             *count -= 1;
@@ -113,6 +125,27 @@ impl AclIndex {
                 self.lengths.remove(&length);
             }
         }
+    }
+
+    /// The deny ACLs or the allow ACLs of one resource type that name `principal` or everyone.
+    pub fn of_principal<'a>(
+        &'a self,
+        principal: &'a Principal,
+        resource: ResourceType,
+        denies: bool,
+    ) -> impl Iterator<Item = &'a Arc<AclBinding>> {
+        [principal.as_text(), EVERYONE]
+            .into_iter()
+            .flat_map(move |text| {
+                let key = principal_key(text, resource, denies);
+                let entries = self.by_principal.iter_from(move |(other, _)| *other < key);
+                let own =
+                    entries.map_while(move |((other, acl), ())| (*other == key).then_some(acl));
+                // Rule out hash collisions.
+                own.filter(move |acl| {
+                    acl.principal == text && acl.resource == resource && acl.denies == denies
+                })
+            })
     }
 
     /// Evaluates the ACLs for `principal` at `address` performing `operation` on the resource
@@ -254,6 +287,13 @@ mod tests {
                 }
                 index = index.updated(&before, &known);
                 let all: Vec<_> = known.iter().cloned().collect();
+                for denies in [false, true] {
+                    let mut found = Vec::from_iter(index.of_principal(&ann, resource.0, denies));
+                    found.sort();
+                    let own = all.iter().filter(|acl| acl.principal != "User:bob");
+                    let own = own.filter(|acl| acl.resource == resource.0 && acl.denies == denies);
+                    prop_assert_eq!(found, Vec::from_iter(own));
+                }
                 let scanned = evaluate_by_scan(&all, client, operation, resource);
                 prop_assert_eq!(outcome(&index), scanned);
                 prop_assert_eq!(outcome(&AclIndex::of(known.iter())), scanned);
