@@ -257,11 +257,13 @@ impl KeyedStore for Core {
         topic_id: [u8; 16],
         from: String,
         until: Option<String>,
+        filter: Option<String>,
     ) -> BoxFuture<'a, Result<ViewPage>> {
         let call = ReadCall {
             topic_id: topic_id.into(),
             from,
             until,
+            filter,
         };
         self.call_shard(key, KeyedCall::Read(call))
             .map(page)

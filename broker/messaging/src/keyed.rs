@@ -150,12 +150,31 @@ pub trait KeyedStore: Send + Sync + 'static {
         update: ViewUpdate,
     ) -> BoxFuture<'a, Result<ViewPage>>;
 
-    /// Reads the first fields of a view from the name `from` on, and before `until`.
+    /// Reads the first fields of a view from the name `from` on, and before `until`. The store may
+    /// omit the names that `filter` does not [cover](covers_levels), so the caller must check the rest.
+    /// A page that others follow is never empty.
     fn read_view<'a>(
         &'a self,
         key: EntryKey<'a>,
         topic_id: [u8; 16],
         from: String,
         until: Option<String>,
+        filter: Option<String>,
     ) -> BoxFuture<'a, Result<ViewPage>>;
+}
+
+/// Returns whether an MQTT topic filter matches every name that `inner` matches. `inner` is a name or a
+/// filter. The rule that a leading wildcard does not match names that begin with `$` is not applied.
+pub fn covers_levels(filter: &str, inner: &str) -> bool {
+    let is_separator = |byte: &u8| *byte == b'/';
+    let mut rest = inner.as_bytes().split(is_separator);
+    for level in filter.as_bytes().split(is_separator) {
+        match (level, rest.next()) {
+            (b"#", _) => return true,
+            (b"+", Some(other)) if other != b"#" => {}
+            (level, Some(other)) if level == other => {}
+            _ => return false,
+        }
+    }
+    rest.next().is_none()
 }

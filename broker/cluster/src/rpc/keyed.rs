@@ -162,6 +162,9 @@ pub struct ReadCall {
     pub from: String,
     #[prost(string, optional, tag = "3")]
     pub until: Option<String>,
+    /// A broker that does not know this field returns all names.
+    #[prost(string, optional, tag = "4")]
+    pub filter: Option<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

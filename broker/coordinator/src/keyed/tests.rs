@@ -275,3 +275,34 @@ fn an_entry_that_was_released_in_the_future_is_due_at_once() {
         assert_eq!(store.shard.next_deadline(), Some(left_ms));
     }
 }
+
+#[test]
+fn a_filtered_read_returns_the_matches_and_the_name_to_continue_after() {
+    let mut store = Store::new(Listeners::default());
+    let topic_id = vec![7];
+    let field = |number: u32| Field {
+        name: format!("site/{number:05}/d{}", number % 32_761),
+        value: Some("value".into()),
+        ..Field::default()
+    };
+    store.call(KeyedCall::Update(UpdateCall {
+        topic_id: topic_id.clone(),
+        partition: 0,
+        from: 0,
+        until: 1,
+        changes: (0..32_800).map(field).collect(),
+    }));
+    for (from, expected, has_more) in [
+        ("", vec!["site/00007/d7", "site/32767/d6"], true),
+        ("site/32767/d6\0", vec!["site/32768/d7"], false),
+    ] {
+        let page = store.call(KeyedCall::Read(ReadCall {
+            topic_id: topic_id.clone(),
+            from: from.to_owned(),
+            until: None,
+            filter: Some("site/+/d7".to_owned()),
+        }));
+        let names: Vec<&str> = page.fields.iter().map(|it| it.name.as_str()).collect();
+        assert_eq!((names, page.has_more), (expected, has_more));
+    }
+}

@@ -363,7 +363,7 @@ impl Retained {
                 let (from, until) = ((*first).to_owned(), format!("{last}\0"));
                 let page = self
                     .core
-                    .read_view(key(&other), other.id, from, Some(until))
+                    .read_view(key(&other), other.id, from, Some(until), None)
                     .await?;
                 for (name, value) in &page.fields {
                     if wanted.contains(name.as_str())
@@ -393,9 +393,13 @@ impl Retained {
     }
 
     async fn summary(&self, topic: &Topic) -> Result<ViewPage> {
-        let no_fields =
-            self.core
-                .read_view(key(topic), topic.id, String::new(), Some(String::new()));
+        let no_fields = self.core.read_view(
+            key(topic),
+            topic.id,
+            String::new(),
+            Some(String::new()),
+            None,
+        );
         Ok(self.noted(topic, no_fields.await?))
     }
 
@@ -433,7 +437,7 @@ impl Retained {
         let until = path.map(|path| format!("{path}{}", if is_name(filter) { '\0' } else { '0' }));
         let page = self
             .core
-            .read_view(key(topic), topic.id, from, until)
+            .read_view(key(topic), topic.id, from, until, Some(filter.to_owned()))
             .await?;
         let names: Vec<&str> = page.fields.iter().map(|(name, _)| name.as_str()).collect();
         let layout = self.layouts.current();

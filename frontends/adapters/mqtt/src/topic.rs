@@ -3,6 +3,7 @@
 use crate::codec::is_text;
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
+pub use tidelog_messaging::covers_levels;
 
 pub const LEVELS_MAX: usize = 128;
 const BYTES_MAX: usize = 4096;
@@ -27,21 +28,6 @@ pub fn is_filter(text: &str) -> bool {
 /// filter.
 pub fn covers(filter: &str, inner: &str) -> bool {
     !hides(filter, inner) && covers_levels(filter, inner)
-}
-
-/// Compares like [`covers`], but without the rule that a leading wildcard does not match names that
-/// begin with `$`.
-pub fn covers_levels(filter: &str, inner: &str) -> bool {
-    let mut rest = inner.split('/');
-    for level in filter.split('/') {
-        match (level, rest.next()) {
-            ("#", _) => return true,
-            ("+", Some(other)) if other != "#" => {}
-            (level, Some(other)) if level == other => {}
-            _ => return false,
-        }
-    }
-    rest.next().is_none()
 }
 
 /// Returns whether some name matches both filters.

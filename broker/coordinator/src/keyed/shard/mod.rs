@@ -14,12 +14,15 @@ use tidelog_broker_cluster::rpc::keyed::{
     ClaimCall, Field, KeyedCall, KeyedReply, Origin, Owner, ReadCall, UpdateCall, WriteCall,
 };
 use tidelog_messaging::catalog::BrokerSessionId;
+use tidelog_messaging::covers_levels;
 use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
 use tokio::sync::mpsc;
 
 /// The interval at which a due entry is reported.
 const REPEAT_MS: i64 = 3000;
 const PAGE_BYTES: usize = 128 << 10;
+/// The most names that one read compares with its filter, while other requests wait.
+const PAGE_NAMES: usize = 32_768;
 /// The memory of a field besides its name and value.
 const FIELD_OVERHEAD_BYTES: usize = 96;
 /// The memory of an entry besides its key and its fields.
@@ -435,13 +438,18 @@ impl KeyedShard {
         let mut head = entry.head.clone();
         head.follow_recoveries(turn);
         (reply.is_full, reply.ends) = (self.is_full(&head.user), head.ends);
-        for (name, content) in entry.fields.range(call.from..) {
+        let filter = call.filter.as_deref();
+        for (index, (name, content)) in entry.fields.range(call.from..).enumerate() {
             if call.until.as_ref().is_some_and(|until| name >= until) {
                 break;
             }
-            if bytes >= PAGE_BYTES {
+            if bytes >= PAGE_BYTES || index == PAGE_NAMES {
                 reply.has_more = true;
                 break;
+            }
+            // The last name is always returned, because the caller continues after it.
+            if index + 1 < PAGE_NAMES && filter.is_some_and(|it| !covers_levels(it, name)) {
+                continue;
             }
             bytes += name.len() + content.value.len() + FIELD_OVERHEAD_BYTES;
             reply.fields.push(listed((name, content)));
