@@ -31,7 +31,8 @@ pub enum Refusal {
     #[error("the group has {LEASES_MAX} pending entries; acknowledge some")]
     Leases,
     #[error(
-        "a group may have {HOLDERS_MAX} consumers, with names of {HOLDER_NAME_BYTES_MAX} bytes"
+        "a group may have {HOLDERS_MAX} consumers, with names of {HOLDER_NAME_BYTES_MAX} bytes; \
+         use a shorter name, or acknowledge or claim all pending entries of a consumer"
     )]
     Holders,
 }
@@ -99,12 +100,17 @@ pub fn handle(
 
 impl Call<'_> {
     fn holder(&mut self, name: &[u8]) -> Result<u64, Refusal> {
+        if name.len() > HOLDER_NAME_BYTES_MAX {
+            return Err(Refusal::Holders);
+        }
         let has_room = self.pending_entries.holders().len() < HOLDERS_MAX
             || self.pending_entries.has_holder(name);
-        match has_room && name.len() <= HOLDER_NAME_BYTES_MAX {
-            true => Ok(self.pending_entries.touch(name, self.now_ms, false)),
-            false => Err(Refusal::Holders),
+        if !has_room {
+            let idle = self.pending_entries.longest_idle_holder();
+            self.pending_entries
+                .remove_holder(&idle.ok_or(Refusal::Holders)?);
         }
+        Ok(self.pending_entries.touch(name, self.now_ms, false))
     }
 
     fn add(&mut self, id: EntryId, fields: Option<Bytes>) {

@@ -139,6 +139,14 @@ impl PendingEntries {
         })
     }
 
+    /// Returns the name of the holder without leases that has not been seen for the longest time.
+    pub fn longest_idle_holder(&self) -> Option<Bytes> {
+        let holders = self.holders.iter();
+        let idle = holders.filter(|(_, holder)| self.held[&holder.number].1.is_empty());
+        let oldest = idle.min_by_key(|(_, holder)| (holder.seen_ms, holder.number));
+        oldest.map(|(name, _)| name.clone())
+    }
+
     fn link_holder(&mut self, name: &[u8], holder: HolderRecord) {
         // The name is copied, because a slice would keep the buffer of the whole request alive.
         let new = || (Bytes::copy_from_slice(name), BTreeSet::new());

@@ -203,7 +203,23 @@ fn leases_and_holders_are_limited() {
         call(NamedCall::AddHolder(vec![0; 256].into())),
         Err(Refusal::Holders)
     );
-    let refused =
-        (1..).find(|number: &usize| call(NamedCall::AddHolder(number.to_string().into())).is_err());
-    assert_eq!(refused, Some(HOLDERS_MAX));
+}
+
+#[test]
+fn the_longest_idle_holder_without_leases_makes_room() {
+    let mut leader = Leader::new(1 << 20);
+    for number in 2..HOLDERS_MAX {
+        leader
+            .call(deliver(number.to_string().into(), 1), false)
+            .unwrap();
+    }
+    leader.pending_entries.touch(b"newer", 300, false);
+    leader.pending_entries.touch(b"older", 200, false);
+    leader.call(deliver("a".into(), 1), true).unwrap();
+    assert!(leader.pending_entries.has_holder(b"newer"));
+    assert!(!leader.pending_entries.has_holder(b"older"));
+    leader.call(deliver("b".into(), 1), false).unwrap();
+    let refused = leader.call(deliver("c".into(), 1), false);
+    assert_eq!(refused.err(), Some(Refusal::Holders));
+    assert_eq!(leader.pending_entries.leases().len(), HOLDERS_MAX);
 }
