@@ -42,6 +42,18 @@ enum Lane {
     Purge(Uuid),
     Leader(GroupId),
     Local(GroupId),
+    /// Writes a topic's `topic.json`. Stores limit the rate of writes to one object.
+    Describe(Uuid),
+}
+
+impl Lane {
+    /// The lane of a task that the leader of a partition has planned.
+    fn of_leader(task: &Task, topic: Uuid, group: GroupId) -> Lane {
+        match task {
+            Task::Describe => Lane::Describe(topic),
+            _ => Lane::Leader(group),
+        }
+    }
 }
 
 struct LaneState {
@@ -275,7 +287,10 @@ impl Scheduler {
                             .leader
                             .next_task(&replica, self.intervals, is_described)
                 {
-                    due.push((lane, Work::Replica(replica, task)));
+                    let lane = Lane::of_leader(&task, topic.id, meta.group);
+                    if Self::ready(&mut self.lanes, seen, lane, no_delay).is_some() {
+                        due.push((lane, Work::Replica(replica, task)));
+                    }
                 }
             }
         }
@@ -287,7 +302,8 @@ impl Scheduler {
     }
 
     fn start(&mut self, lane: Lane, pool: Pool, work: Work, is_full: bool) {
-        let Some(state) = self.lanes.get_mut(&lane) else {
+        // Several partitions may have planned the description of their topic in one scan.
+        let Some(state) = self.lanes.get_mut(&lane).filter(|state| !state.is_running) else {
             return;
         };
         state.is_running = true;
@@ -351,7 +367,7 @@ impl Scheduler {
             Lane::Probe => self.probe_interval(),
             Lane::Respond => RESPONSE_INTERVAL,
             Lane::Local(_) => DROP_INTERVAL.min(self.probe_interval()),
-            Lane::Purge(_) | Lane::Leader(_) => Duration::ZERO,
+            Lane::Purge(_) | Lane::Leader(_) | Lane::Describe(_) => Duration::ZERO,
         };
         if let Some(state) = self.lanes.get_mut(&lane) {
             let pause = match finished.result {
@@ -424,5 +440,19 @@ async fn perform(
                 ..result.into()
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_partitions_of_a_topic_share_one_lane_for_its_description() {
+        let lanes = |task: Task| {
+            let each = (0..48).map(|group| Lane::of_leader(&task, Uuid::nil(), GroupId(group)));
+            each.collect::<BTreeSet<Lane>>().len()
+        };
+        assert_eq!((lanes(Task::Describe), lanes(Task::Sweep)), (1, 48));
     }
 }
