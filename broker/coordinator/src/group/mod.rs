@@ -120,6 +120,8 @@ pub struct Ctx<'a> {
 pub struct GroupShard {
     config: GroupConfig,
     groups: HashMap<String, Group>,
+    /// The ids of all share groups, which follow every change of the metadata.
+    share_ids: BTreeSet<String>,
     /// The share groups that had members when they were recently deleted with their queues.
     evicted_groups: BTreeSet<String>,
     offsets: Offsets,
@@ -136,6 +138,7 @@ impl GroupShard {
         GroupShard {
             config,
             groups: HashMap::new(),
+            share_ids: BTreeSet::new(),
             evicted_groups: BTreeSet::new(),
             offsets: Offsets::default(),
             lag: lag::LagTracker::default(),
@@ -282,6 +285,7 @@ impl GroupShard {
         let Some(group) = self.groups.remove(id) else {
             return;
         };
+        self.share_ids.remove(id);
         self.expiry.forget(id);
         for timer in group.timers(id) {
             self.timers.cancel(&timer);

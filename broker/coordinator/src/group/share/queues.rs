@@ -27,11 +27,14 @@ impl GroupShard {
         turn: &Turn,
         effects: &mut Effects<GroupResponse>,
     ) {
-        let changed = self.groups.iter().filter(|(id, group)| {
-            matches!(group, Group::Share(group) if group.topics.queue != queue_of(turn, id))
-        });
-        let mut ids = Vec::from_iter(changed.map(|(id, _)| id.clone()));
-        ids.sort_unstable();
+        let changed = self
+            .share_ids
+            .iter()
+            .filter(|id| match self.groups.get(*id) {
+                Some(Group::Share(group)) => group.topics.queue != queue_of(turn, id),
+                _ => false,
+            });
+        let ids: Vec<String> = changed.cloned().collect();
         for id in ids {
             self.follow_queue(turn, &id, effects);
         }

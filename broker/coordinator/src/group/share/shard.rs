@@ -38,6 +38,9 @@ impl GroupShard {
     /// The share group with this id, created if it does not exist. As in Kafka, an id that another
     /// type of group uses is unavailable until that group is deleted.
     fn share_or_new(&mut self, id: &str) -> Result<&mut ShareGroup, ApiError> {
+        if !self.groups.contains_key(id) {
+            self.share_ids.insert(id.to_owned());
+        }
         let group = self.groups.entry(id.to_owned());
         match group.or_insert_with(|| Group::Share(ShareGroup::default())) {
             Group::Share(group) => Ok(group),
@@ -120,6 +123,7 @@ impl GroupShard {
         if matches!(change, Change::Group(None)) {
             if self.share(&id).is_some() {
                 self.groups.remove(&id);
+                self.share_ids.remove(&id);
             }
             return Ok(true);
         }
@@ -127,6 +131,7 @@ impl GroupShard {
         if self.share(&id).is_none() && !change.is_tombstone() {
             let group = Group::Share(ShareGroup::default());
             self.groups.insert(id.clone(), group);
+            self.share_ids.insert(id.clone());
         }
         if let Some(group) = self.share(&id) {
             group.apply(&change);
@@ -186,8 +191,8 @@ impl GroupShard {
     ) {
         // A topic that was never seen may only mean that this broker's metadata is behind.
         let is_deleted = |id| before.topic_by_id(id).is_some() && now.topic_by_id(id).is_none();
-        for (id, group) in &mut self.groups {
-            if let Group::Share(group) = group {
+        for id in &self.share_ids {
+            if let Some(Group::Share(group)) = self.groups.get_mut(id) {
                 let mut changes = Vec::new();
                 group.drop_topics(is_deleted, &mut changes);
                 write(id, &changes, effects);
