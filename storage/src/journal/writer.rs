@@ -246,7 +246,10 @@ impl Writer {
         self.referenced_bytes += referenced;
         self.shared.counters.add_referenced(referenced);
         let checkpoints = batch.iter().filter(|s| s.is_checkpoint());
-        let checkpoint_bytes = checkpoints.map(|s| s.bytes as u64).sum();
+        // A checkpoint repeats the references of unapplied entries, which are no new work.
+        let checkpoint_bytes = checkpoints
+            .map(|s| s.bytes as u64 + s.records.iter().map(Record::referenced_bytes).sum::<u64>())
+            .sum();
         self.shared
             .schedule
             .lock()
