@@ -433,6 +433,13 @@ impl Member {
         }
     }
 
+    /// Whether this node leads, and all members have acknowledged its whole log as durable.
+    #[cfg(debug_assertions)]
+    pub fn is_fully_replicated(&self) -> bool {
+        let lag = self.node.lag(GROUP);
+        lag.is_some_and(|lag| lag.values().all(|entries| *entries == 0))
+    }
+
     /// Transfers leadership from this node to node `id`, retrying until the transfer starts.
     pub fn transfer_to(&self, id: i32) {
         until("the transferee is available", || self.try_transfer_to(id));

@@ -16,8 +16,9 @@ fn learners_that_missed_their_promotion_still_vote() {
     let learners = start_learners();
     first.move_to(&[1], &[2, 3]);
     assert_eq!(first.write(9), Some(0));
-    until("both learners have the record", || {
-        learners.iter().all(|m| m.end() == 1)
+    // A learner that copies the log has the record before its snapshot is durable.
+    until("both learners have acknowledged the record", || {
+        first.is_fully_replicated()
     });
     for member in learners {
         member.crash();
