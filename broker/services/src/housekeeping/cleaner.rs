@@ -39,8 +39,8 @@ impl CleanerStatus {
             .fetch_add(report.bytes_read, Ordering::Relaxed);
         self.bytes_written
             .fetch_add(report.bytes_written, Ordering::Relaxed);
-        let removed = report.records_read.saturating_sub(report.records_retained);
-        self.records_removed.fetch_add(removed, Ordering::Relaxed);
+        self.records_removed
+            .fetch_add(report.records_removed, Ordering::Relaxed);
     }
 }
 

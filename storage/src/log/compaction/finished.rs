@@ -134,6 +134,7 @@ impl PartitionLog {
                 let Some(done) = done else {
                     return Ok(report);
                 };
+                report.records_removed = filter.records_read - filter.records_retained;
                 self.note_residue(rest[0].0.base_offset..rest[done - 1].1, finished);
                 rest = &rest[done..];
             }

@@ -65,8 +65,12 @@ pub struct CompactionReport {
     /// Bytes read from segments, including repeated reads.
     pub bytes_read: u64,
     pub bytes_written: u64,
+    /// Records read in all rounds, including repeated reads.
     pub records_read: u64,
+    /// Records that the last round has retained.
     pub records_retained: u64,
+    /// Records that have left the log, also in a round that was aborted later.
+    pub records_removed: u64,
     /// Number of segments replaced; `segments_after` counts their replacements.
     pub segments_before: usize,
     pub segments_after: usize,
@@ -225,11 +229,14 @@ impl PartitionLog {
         };
         let mut rest = std::collections::VecDeque::from(plan.segments);
         rest.retain(|(segment, _)| segment.base_offset < limit);
+        let removed_before = report.records_removed;
         while !rest.is_empty() {
             let group = rest.make_contiguous();
             let Some(done) = self.compact_group(config, group, &mut filter, run, report)? else {
                 return Ok(None);
             };
+            report.records_removed =
+                removed_before + filter.records_read.saturating_sub(filter.records_retained);
             // A replaced segment keeps its file open for as long as it is held.
             rest.drain(..done);
         }

@@ -63,7 +63,7 @@ pub(super) fn compact_at(log: &PartitionLog, now_ms: i64, memory_bytes: usize) -
 }
 
 /// A batch of one record for `key`, a tombstone if `value` is `None`.
-fn update(key: u8, value: Option<usize>, timestamp: i64) -> Sample {
+pub(super) fn update(key: u8, value: Option<usize>, timestamp: i64) -> Sample {
     Sample {
         records: vec![(
             timestamp,

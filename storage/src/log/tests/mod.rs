@@ -4,6 +4,7 @@ mod append;
 mod cache;
 mod catch_up;
 mod compaction;
+mod compaction_progress;
 mod compaction_transactions;
 mod crash;
 mod disk_full;
