@@ -316,8 +316,10 @@ impl Partition {
         let closed_before = self.log.active_base_offset();
         // A crash must not restore a checkpoint that describes one of these segments before
         // compaction.
-        checkpoint_durably(&self.group.log, &self.group.machine)
-            .map_err(|e| StorageError::from_io(self.log.dir(), e))?;
+        self.log.release_closed_segments(|| {
+            checkpoint_durably(&self.group.log, &self.group.machine)
+                .map_err(|e| StorageError::from_io(self.log.dir(), e))
+        })?;
         Ok(CompactionRun {
             closed_before,
             ..*run

@@ -338,6 +338,10 @@ impl Segment {
         self.tail_state.frozen.store(true, Ordering::Release);
     }
 
+    pub fn unfreeze_tail(&self) {
+        self.tail_state.frozen.store(false, Ordering::Release);
+    }
+
     pub fn is_tail_frozen(&self) -> bool {
         self.tail_state.frozen.load(Ordering::Acquire)
     }

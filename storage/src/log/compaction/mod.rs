@@ -117,7 +117,8 @@ impl PartitionLog {
         self.config.read().compact
     }
 
-    /// Reports whether compaction is due, or `None` if nothing is cleanable.
+    /// Reports whether compaction is due, or `None` if nothing is cleanable. Segments that the
+    /// journal references count too, because the checkpoint before a compaction releases them.
     pub fn compaction_need(&self, now_ms: i64) -> Option<CompactionNeed> {
         let config = self.config.read().clone();
         let state = *self.compaction.lock();
@@ -158,7 +159,8 @@ impl PartitionLog {
             self.check_open()?;
             let config = self.config.read().clone();
             let state = *self.compaction.lock();
-            let Some(plan) = self.plan(&config, &state, run.now_ms, run.closed_before) else {
+            let closed_before = run.closed_before.min(self.replaceable_before());
+            let Some(plan) = self.plan(&config, &state, run.now_ms, closed_before) else {
                 return Ok(report);
             };
             let nothing_new = plan.from >= plan.until;
@@ -173,6 +175,44 @@ impl PartitionLog {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// The base offset of the first segment whose file must not be replaced yet.
+    fn replaceable_before(&self) -> Offset {
+        let segments = self.segments.read();
+        let first = segments.iter().find(|s| !self.may_be_replaced(s));
+        first.map_or(Offset::MAX, |segment| segment.base_offset)
+    }
+
+    /// Makes the closed segments replaceable, as far as their entries are applied. `checkpoint` must
+    /// take a checkpoint of this log, and wait until it is durable.
+    ///
+    /// # Errors
+    /// Returns the error of `checkpoint`, or an I/O error.
+    pub fn release_closed_segments(
+        &self,
+        mut checkpoint: impl FnMut() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        checkpoint()?;
+        self.remove_unreferenced()?;
+        let truncated: Vec<Arc<Segment>> = {
+            let writer = self.writer.lock();
+            // During a catch-up, checkpoints record the lengths from before it.
+            if writer.before_catch_up.is_some() {
+                return Ok(());
+            }
+            let segments = self.segments.read();
+            let frozen = segments.iter().rev().skip(1).filter(|s| s.is_tail_frozen());
+            let truncated =
+                frozen.filter(|s| self.is_unreferenced(s) && s.written_end() <= s.bytes());
+            truncated.cloned().collect()
+        };
+        if !truncated.is_empty() {
+            // The first checkpoint may record their lengths, which would not fit a replacement.
+            checkpoint()?;
+            truncated.iter().for_each(|segment| segment.unfreeze_tail());
+        }
+        Ok(())
     }
 
     /// Makes compaction keep expired tombstones and markers for `period`. A replica that copies this log
@@ -294,7 +334,6 @@ impl PartitionLog {
             .windows(2)
             .take_while(|pair| pair[1].base_offset <= stable)
             .take_while(|pair| !young(&pair[0], pair[1].base_offset))
-            .take_while(|pair| self.may_be_replaced(&pair[0]))
             .map(|pair| (pair[0].clone(), pair[1].base_offset))
             .collect();
         let first = closed.first()?.0.base_offset;

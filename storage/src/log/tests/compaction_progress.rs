@@ -22,3 +22,36 @@ fn a_record_that_several_rounds_read_is_not_counted_as_removed() {
     );
     assert_eq!(report.records_removed, 40 - record_count(&log));
 }
+
+#[test]
+fn a_log_that_is_switched_to_compaction_releases_its_referenced_segments() {
+    for has_unused_tail in [false, true] {
+        let dir = scratch();
+        let log = open(dir.path(), None);
+        let batch = update(1, Some(1), 1_000).build();
+        apply_entry(&log, 1, &batch);
+        sync_speculative(&log, 2, 0, &batch);
+        apply_entry(&log, 2, &batch);
+        if has_unused_tail {
+            sync_speculative(&log, 3, 0, &batch);
+            log.truncate_speculative(Some(2));
+        }
+        log.roll_if_written_before(i64::MAX);
+        log.update_config(compacted());
+        assert!(log.compaction_need(5_000).is_some_and(|need| need.is_due));
+        assert_eq!(compact_at(&log, 5_000, 1 << 20).bytes_read, 0);
+
+        let mut checkpoints = Vec::new();
+        let released = log.release_closed_segments(|| {
+            checkpoints.push(flush(&log));
+            log.mark_checkpointed(3);
+            Ok(())
+        });
+        released.expect("released");
+        assert_eq!(checkpoints.len(), 1 + usize::from(has_unused_tail));
+        assert_eq!(compact_at(&log, 5_000, 1 << 20).records_removed, 1);
+        drop(log);
+        let log = open(dir.path(), checkpoints.last().map(Vec::as_slice));
+        assert_eq!(record_count(&log), 1);
+    }
+}
