@@ -277,7 +277,7 @@ impl PartitionLog {
             return;
         }
         if let Some(aborted) = writer.open.step(header, step) {
-            segment.txn_index.write().push(aborted);
+            self.index_aborted(segment, aborted);
         }
         if step == TxnStep::Begins {
             self.publish_open(&writer.open);

@@ -66,18 +66,23 @@ impl PartitionLog {
     /// Whether reading up to `bytes` starting at `offset` has to open a file, which may wait for the
     /// disk. `lists_aborted` includes the indexes of aborted transactions.
     pub fn must_open_file(&self, offset: Offset, mut bytes: u64, lists_aborted: bool) -> bool {
-        self.segments_from(offset).iter().any(|segment| {
+        let segments = self.segments_from(offset);
+        let until = segments.last().map_or(offset, |last| last.base_offset + 1);
+        let lacks_aborted = || {
+            self.segments_with_markers(offset, until)
+                .iter()
+                .any(|segment| {
+                    let index = segment.txn_index.try_read();
+                    index.is_none_or(|index| !index.is_in_memory())
+                })
+        };
+        let lacks_batches = segments.iter().any(|segment| {
             let is_read = bytes > 0 && segment.is_on_disk();
             let from = segment.position_before(offset);
             bytes = bytes.saturating_sub(segment.bytes().saturating_sub(from));
-            let has_index = || {
-                segment
-                    .txn_index
-                    .try_read()
-                    .is_some_and(|index| index.is_in_memory())
-            };
-            is_read && !segment.has_open_file() || lists_aborted && !has_index()
-        })
+            is_read && !segment.has_open_file()
+        });
+        lacks_batches || lists_aborted && lacks_aborted()
     }
 
     /// Whether up to `bytes` starting at `offset` appear to be in the page cache.

@@ -588,6 +588,7 @@ fn open_segments(
         );
         transactions::rebuild_index(&segments, which)?;
     }
+    transactions::restore_reach(&segments);
     length_check::check(&segments, state.end_offset)?;
     let start_found = local_start == state.end_offset
         || segments

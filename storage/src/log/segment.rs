@@ -62,6 +62,9 @@ pub struct Segment {
     pub index: RwLock<SegmentIndex>,
     /// Aborted transactions whose markers are in this segment.
     pub txn_index: RwLock<TxnIndex>,
+    /// The aborted transactions that continue beyond this segment have their markers in segments
+    /// whose base offsets do not exceed this one.
+    pub aborts_reach: AtomicI64,
     max_timestamp: AtomicI64,
     /// Whether the files are removed or about to be. An earlier checkpoint may still hold the
     /// segment.
@@ -93,6 +96,7 @@ impl Segment {
             index: RwLock::new(SegmentIndex::empty(dir, base_offset)),
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             max_timestamp: AtomicI64::new(-1),
+            aborts_reach: AtomicI64::new(base_offset),
             removed: AtomicBool::new(false),
             synced: Mutex::default(),
             tail_state: SpeculativeTail::default(),
@@ -154,6 +158,7 @@ impl Segment {
             index: RwLock::new(index),
             // Loaded once the segment's last offset is known.
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
+            aborts_reach: AtomicI64::new(base_offset),
             removed: AtomicBool::new(false),
             synced: Mutex::default(),
             tail_state: SpeculativeTail::default(),

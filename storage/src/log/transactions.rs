@@ -149,31 +149,64 @@ impl PartitionLog {
         until: Offset,
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
         let mut found = Vec::new();
-        let segments = {
-            let segments = self.segments.read();
-            let after = segments.partition_point(|s| s.base_offset <= from);
-            segments[after.saturating_sub(1)..].to_vec()
-        };
+        let segments = self.segments_with_markers(from, until);
         self.check_local(from)?;
         for segment in segments {
-            let entries = segment.txn_index.read().entries()?;
-            let first = entries.partition_point(|e| e.last_offset < from);
-            for entry in &entries[first..] {
-                if entry.first_offset < until {
-                    found.push(*entry);
-                }
-                if entry.last_stable_offset >= until {
-                    return Ok(found);
-                }
+            let index = segment.txn_index.read();
+            if index.collect_overlapping(from, until, &mut found)? {
+                break;
             }
         }
         Ok(found)
+    }
+
+    /// The segments that may hold the marker of an aborted transaction with batches in
+    /// `[from, until)`.
+    pub(super) fn segments_with_markers(&self, from: Offset, until: Offset) -> Vec<Arc<Segment>> {
+        let segments = self.segments.read();
+        let holding = |offset: Offset| {
+            let after = segments.partition_point(|s| s.base_offset <= offset);
+            after.saturating_sub(1)
+        };
+        let Some(last) = segments.get(holding(from.max(until.saturating_sub(1)))) else {
+            return Vec::new();
+        };
+        let reach = last.aborts_reach.load(Ordering::Acquire);
+        segments[holding(from)..=holding(reach)].to_vec()
+    }
+
+    /// Indexes an aborted transaction whose marker is in `segment`.
+    pub(super) fn index_aborted(&self, segment: &Segment, aborted: AbortedTransaction) {
+        segment.txn_index.write().push(aborted);
+        if aborted.first_offset < segment.base_offset {
+            extend_reach(&self.segments.read(), aborted.first_offset, segment);
+        }
     }
 
     /// Publishes the first offset of the earliest open transaction.
     pub(super) fn publish_open(&self, open: &OpenTransactions) {
         let first = open.first_offset().unwrap_or(NONE_OPEN);
         self.first_open.store(first, Ordering::Release);
+    }
+}
+
+/// Records that an aborted transaction extends from `first_offset` to a marker in `last`.
+fn extend_reach(segments: &[Arc<Segment>], first_offset: Offset, last: &Segment) {
+    let after = segments.partition_point(|s| s.base_offset <= first_offset);
+    let spanned = segments[after.saturating_sub(1)..].iter();
+    for segment in spanned.take_while(|s| s.base_offset < last.base_offset) {
+        segment
+            .aborts_reach
+            .fetch_max(last.base_offset, Ordering::AcqRel);
+    }
+}
+
+/// Derives [`Segment::aborts_reach`] from the indexes of a log that is being opened.
+pub(super) fn restore_reach(segments: &[Arc<Segment>]) {
+    for segment in segments {
+        if let Some(first_offset) = segment.txn_index.read().first_offset() {
+            extend_reach(segments, first_offset, segment);
+        }
     }
 }
 

@@ -3,7 +3,8 @@
 //! An entry has 34 bytes, big-endian: version 0, the producer ID, the transaction's first offset in
 //! this partition, the offset of its marker, and the last stable offset after the marker. Entries
 //! are in marker order. Those of the active segment are kept in memory and written when the segment
-//! is synced. Those of closed segments are loaded on demand.
+//! is synced. Of a closed segment, only a summary of each block of entries stays in memory, and a
+//! fetch reads the blocks that concern it.
 
 use super::files::sync_data;
 use super::index::append;
@@ -11,11 +12,17 @@ use super::segment::file_name;
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
 use parking_lot::RwLock;
-use std::fs::OpenOptions;
+use std::borrow::Cow;
+use std::fs::{File, OpenOptions};
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(super) const ENTRY_BYTES: usize = 34;
+/// Entries per block, which then has about the size of a page.
+const BLOCK_ENTRIES: usize = 120;
 
 /// One aborted transaction in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,11 +59,44 @@ impl AbortedTransaction {
     }
 }
 
+/// The bounds of a block of consecutive entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Block {
+    first_offset_min: Offset,
+    last_offset_max: Offset,
+    last_stable_offset_max: Offset,
+}
+
+impl Block {
+    const EMPTY: Block = Block {
+        first_offset_min: Offset::MAX,
+        last_offset_max: Offset::MIN,
+        last_stable_offset_max: Offset::MIN,
+    };
+
+    fn with(self, entry: &AbortedTransaction) -> Block {
+        Block {
+            first_offset_min: self.first_offset_min.min(entry.first_offset),
+            last_offset_max: self.last_offset_max.max(entry.last_offset),
+            last_stable_offset_max: self.last_stable_offset_max.max(entry.last_stable_offset),
+        }
+    }
+
+    fn of(entries: &[AbortedTransaction]) -> Block {
+        entries.iter().fold(Block::EMPTY, Block::with)
+    }
+}
+
+fn blocks_of(entries: &[AbortedTransaction]) -> Vec<Block> {
+    entries.chunks(BLOCK_ENTRIES).map(Block::of).collect()
+}
+
 /// The aborted transaction index of one segment.
 pub struct TxnIndex {
     path: PathBuf,
     /// `None` if the entries are only on disk.
     entries: Option<Arc<Vec<AbortedTransaction>>>,
+    blocks: Vec<Block>,
     count: usize,
     persisted: usize,
     closed: bool,
@@ -69,6 +109,7 @@ impl TxnIndex {
         TxnIndex {
             path: dir.join(file_name(base_offset, "txnindex")),
             entries: Some(Arc::default()),
+            blocks: Vec::new(),
             count: 0,
             persisted: 0,
             closed: false,
@@ -86,7 +127,7 @@ impl TxnIndex {
     ) -> Result<Option<TxnIndex>, StorageError> {
         let mut index = TxnIndex::empty(dir, base_offset);
         let bytes = match std::fs::read(&index.path) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
+            Err(e) if e.kind() == ErrorKind::NotFound => {
                 index.closed = closed;
                 return Ok(Some(index));
             }
@@ -112,6 +153,7 @@ impl TxnIndex {
         if closed && !complete {
             return Ok(None);
         }
+        index.blocks = blocks_of(&entries);
         index.count = entries.len();
         index.persisted = entries.len();
         index.closed = closed;
@@ -132,6 +174,7 @@ impl TxnIndex {
         let bytes = entries.iter().flat_map(AbortedTransaction::bytes).collect();
         let index = TxnIndex {
             path,
+            blocks: blocks_of(&entries),
             count: entries.len(),
             persisted: entries.len(),
             closed: true,
@@ -143,12 +186,17 @@ impl TxnIndex {
 
     /// Replaces all entries.
     pub fn replace(&mut self, entries: Vec<AbortedTransaction>) {
+        self.blocks = blocks_of(&entries);
         self.count = entries.len();
         self.persisted = 0;
         self.entries = Some(Arc::new(entries));
     }
 
     pub fn push(&mut self, entry: AbortedTransaction) {
+        match self.blocks.get_mut(self.count / BLOCK_ENTRIES) {
+            Some(block) => *block = block.with(&entry),
+            None => self.blocks.push(Block::of(&[entry])),
+        }
         self.count += 1;
         // The entries of the active segment are always in memory.
         Arc::make_mut(self.entries.get_or_insert_default()).push(entry);
@@ -163,13 +211,60 @@ impl TxnIndex {
         if let Some(entries) = &self.entries {
             return Ok(entries.clone());
         }
-        let bytes = std::fs::read(&self.path).map_err(|e| StorageError::io(&self.path, e))?;
-        let entries: Option<Vec<_>> = bytes
-            .chunks_exact(ENTRY_BYTES)
-            .map(AbortedTransaction::parse)
-            .collect();
+        self.read_blocks(0..self.blocks.len())
+            .map(|entries| Arc::new(entries.into_owned()))
+    }
+
+    /// The offset at which the earliest of the transactions began.
+    pub fn first_offset(&self) -> Option<Offset> {
+        self.blocks.iter().map(|block| block.first_offset_min).min()
+    }
+
+    /// Adds the transactions with batches in `[from, until)` to `found`. Returns true if later
+    /// segments cannot have any.
+    pub fn collect_overlapping(
+        &self,
+        from: Offset,
+        until: Offset,
+        found: &mut Vec<AbortedTransaction>,
+    ) -> Result<bool, StorageError> {
+        let first = self.blocks.partition_point(|b| b.last_offset_max < from);
+        for (number, block) in self.blocks.iter().enumerate().skip(first) {
+            if block.first_offset_min < until {
+                let entries = self.read_blocks(number..number + 1)?;
+                let later = entries.iter().filter(|e| e.last_offset >= from);
+                found.extend(later.filter(|e| e.first_offset < until).copied());
+            }
+            if block.last_stable_offset_max >= until {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The entries of `blocks`, from the file if they are not in memory.
+    fn read_blocks(
+        &self,
+        blocks: Range<usize>,
+    ) -> Result<Cow<'_, [AbortedTransaction]>, StorageError> {
+        let range = blocks.start * BLOCK_ENTRIES..self.count.min(blocks.end * BLOCK_ENTRIES);
+        if let Some(entries) = &self.entries {
+            return Ok(Cow::Borrowed(&entries[range]));
+        }
+        let mut bytes = vec![0; range.len() * ENTRY_BYTES];
+        let position = (range.start * ENTRY_BYTES) as u64;
+        let read = File::open(&self.path).and_then(|file| file.read_exact_at(&mut bytes, position));
+        let entries: Option<Vec<AbortedTransaction>> = match read {
+            Ok(()) => bytes
+                .chunks_exact(ENTRY_BYTES)
+                .map(AbortedTransaction::parse)
+                .collect(),
+            Err(e) if e.kind() == ErrorKind::UnexpectedEof => None,
+            Err(e) => return Err(StorageError::io(&self.path, e)),
+        };
+        let expected = &self.blocks[blocks];
         match entries {
-            Some(entries) if entries.len() == self.count => Ok(Arc::new(entries)),
+            Some(entries) if blocks_of(&entries) == expected => Ok(Cow::Owned(entries)),
             _ => Err(StorageError::corrupt(
                 &self.path,
                 "the aborted transaction index is incomplete or corrupt",

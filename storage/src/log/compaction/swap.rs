@@ -25,6 +25,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Suffix of a segment that replaces those it overlaps.
 const SWAP: &str = "swap";
@@ -80,6 +81,10 @@ impl PartitionLog {
         if renamed.is_ok()
             && let Some(index) = self.index_of(old)
         {
+            for (segment, _) in old {
+                let reach = segment.aborts_reach.load(Ordering::Acquire);
+                new.aborts_reach.fetch_max(reach, Ordering::AcqRel);
+            }
             let mut segments = self.segments.write();
             segments.splice(index..index + old.len(), [new.clone()]);
         }

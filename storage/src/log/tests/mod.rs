@@ -1,5 +1,6 @@
 //! Tests of the partition log.
 
+mod aborted;
 mod append;
 mod cache;
 mod catch_up;
@@ -153,6 +154,18 @@ fn headers(bytes: &[u8]) -> Vec<BatchHeader> {
         rest = tail;
     }
     headers
+}
+
+/// The result of `work`, and the bytes that its system calls have read, plus about 100.
+fn counting_reads<T>(work: impl FnOnce() -> T) -> (T, u64) {
+    let total = || -> u64 {
+        let text = std::fs::read_to_string("/proc/thread-self/io").expect("the I/O counters");
+        let count = text.lines().find_map(|line| line.strip_prefix("rchar: "));
+        count.expect("a count").parse().expect("a number")
+    };
+    let before = total();
+    let result = work();
+    (result, total() - before)
 }
 
 /// The state that two replicas must agree on.
