@@ -148,6 +148,17 @@ groups:
             Unless brokers were restarted, this indicates network or disk stalls. The broker logs name
             the unreachable peers.
 
+      - alert: TidelogTransactionHangs
+        # The default of transaction.max.timeout.ms, plus five minutes. Raise it with that setting.
+        expr: max by (job, topic, partition) (tidelog_transaction_age_seconds) > 1200
+        labels: {severity: ticket}
+        annotations:
+          summary: "A transaction in {{ $labels.topic }}-{{ $labels.partition }} has been open for {{ $value | humanizeDuration }}"
+          description: >-
+            Compaction, retention and read_committed consumers stop at its first record.
+            `tidelog txn producers --topic {{ $labels.topic }} --partition {{ $labels.partition }}` shows its
+            start offset. If no coordinator knows the transaction, `tidelog txn abort` ends it.
+
       - alert: TidelogConsumerGroupFallsBehind
         expr: >-
           min_over_time(tidelog_consumer_group_lag[30m]) > 10000

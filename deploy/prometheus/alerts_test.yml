@@ -137,6 +137,20 @@ tests:
           - labels: '{group="slow"}'
             value: 1
 
+  - name: a transaction hangs only if it outlasts the longest timeout
+    interval: 1m
+    input_series:
+      - series: 'tidelog_transaction_age_seconds{topic="hanging",partition="0"}'
+        values: '61+60x30'
+      - series: 'tidelog_transaction_age_seconds{topic="slow",partition="0"}'
+        values: '61+60x14 61+60x14'
+    promql_expr_test:
+      - expr: count by (topic) (ALERTS{alertname="TidelogTransactionHangs", alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - labels: '{topic="hanging"}'
+            value: 1
+
   - name: leaders that change with each restart only are no trouble
     interval: 1m
     input_series:

@@ -21,3 +21,4 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod transactions;

@@ -2,7 +2,7 @@
 
 use super::{
     authentication, budget, copies, front_end, links, peers, process, quotas, records, registry,
-    remote, renamed, rest, scalars, shares, status, tls,
+    remote, renamed, rest, scalars, shares, status, tls, transactions,
 };
 use std::fmt::Write as _;
 use tidelog_broker_services::broker::Broker;
@@ -31,6 +31,7 @@ pub fn render(broker: &Broker) -> String {
     authentication::render(&mut text, &broker.sasl_listeners);
     budget::render(&mut text, broker);
     shares::render(&mut text, broker);
+    transactions::render(&mut text, &broker.cluster);
     records::render(
         &mut text,
         &broker.stats.history,

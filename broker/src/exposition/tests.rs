@@ -41,6 +41,7 @@ fn families() -> BTreeMap<String, (String, String)> {
         .chain(budget::METRICS)
         .chain(copies::METRICS)
         .chain(status::METRICS)
+        .chain(transactions::METRICS)
         .chain(peers::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(quotas::METRICS.iter().map(|m| (m.0, "counter", m.1)))
         .chain(

@@ -10,6 +10,7 @@ use crate::ids::{Offset, ProducerId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 /// Marks that no transaction is open. Used only in the log's atomic; elsewhere that is `None`.
 pub(super) const NONE_OPEN: Offset = Offset::MAX;
@@ -17,7 +18,8 @@ pub(super) const NONE_OPEN: Offset = Offset::MAX;
 /// Open transactions by the offset of their first batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenTransactions {
-    by_first: BTreeMap<Offset, ProducerId>,
+    /// When this replica learned of each. A batch's timestamp is the producer's choice.
+    by_first: BTreeMap<Offset, Instant>,
 }
 
 /// The effect of a batch on the partition's transactions.
@@ -38,7 +40,7 @@ impl OpenTransactions {
         let open = producers
             .sorted()
             .into_iter()
-            .filter_map(|(id, state)| Some((state.txn_first_offset?, id)));
+            .filter_map(|(_, state)| Some((state.txn_first_offset?, Instant::now())));
         OpenTransactions {
             by_first: open.collect(),
         }
@@ -54,7 +56,7 @@ impl OpenTransactions {
         match step {
             TxnStep::Nothing => None,
             TxnStep::Begins => {
-                self.by_first.insert(header.base_offset, header.producer_id);
+                self.by_first.insert(header.base_offset, Instant::now());
                 None
             }
             TxnStep::Ends {
@@ -116,6 +118,16 @@ pub enum TxnStatus {
 impl PartitionLog {
     pub fn has_open_transaction(&self) -> bool {
         self.first_open.load(Ordering::Acquire) != NONE_OPEN
+    }
+
+    /// When this replica applied the first batch of its earliest open transaction, or restored that
+    /// transaction from a checkpoint or a snapshot.
+    pub fn transaction_open_since(&self) -> Option<Instant> {
+        if !self.has_open_transaction() {
+            return None;
+        }
+        let writer = self.writer.read();
+        writer.open.by_first.values().next().copied()
     }
 
     /// The offset from which no transaction has ended, so that every stable offset from there on is

@@ -107,6 +107,23 @@ fn the_last_stable_offset_is_the_first_record_of_the_earliest_open_transaction()
 }
 
 #[test]
+fn the_earliest_open_transaction_is_as_old_as_its_first_batch() {
+    let dir = scratch();
+    let log = open(dir.path(), None);
+    send(&log, 1, (1, 0, 0));
+    let first = log.transaction_open_since().expect("an open transaction");
+    send(&log, 1, (2, 0, 0));
+    send(&log, 1, (1, 0, 1));
+    assert_eq!(log.transaction_open_since(), Some(first));
+    mark(&log, (1, 0), true, 1, false);
+    assert!(log.transaction_open_since() > Some(first));
+    let log = open(dir.path(), Some(&flush(&log)));
+    assert!(log.transaction_open_since().is_some());
+    mark(&log, (2, 0), false, 1, false);
+    assert_eq!(log.transaction_open_since(), None);
+}
+
+#[test]
 fn a_marker_without_a_transaction_fences_and_hides_nothing() {
     let dir = scratch();
     let log = open(dir.path(), None);
