@@ -1,7 +1,7 @@
 //! Loads the parts of segments that have left the page cache, in steps that yield to producers.
 
 use super::PartitionLog;
-use super::index::INDEX_STEP_MAX;
+use super::index::{INDEX_STEP_MAX, Lookup};
 use super::segment::Segment;
 use crate::ids::Offset;
 use crate::volume::{PendingOperation, Priority, StepSize};
@@ -80,12 +80,22 @@ impl PartitionLog {
             let is_read = bytes > 0 && segment.is_on_disk();
             let from = segment.position_before(offset);
             bytes = bytes.saturating_sub(segment.bytes().saturating_sub(from));
-            is_read && !segment.has_open_file()
+            is_read && !(segment.has_open_file() && segment.has_index_for(offset))
         });
         lacks_batches || lists_aborted && lacks_aborted()
     }
 
-    /// Whether up to `bytes` starting at `offset` appear to be in the page cache.
+    /// Loads the index entries that a read from `offset` needs. Blocks on the disk. An error surfaces
+    /// in that read.
+    pub fn load_index(&self, offset: Offset) {
+        if let Some(segment) = self.segments_from(offset).first() {
+            let lookup = Lookup::Offset(segment.relative(offset));
+            drop(segment.loaded_index(lookup, Some(self.volume)));
+        }
+    }
+
+    /// Whether up to `bytes` starting at `offset` appear to be in the page cache. Call
+    /// [`PartitionLog::load_index`] first if [`PartitionLog::must_open_file`] holds.
     pub fn residency(&self, offset: Offset, mut bytes: u64) -> Residency {
         for segment in self.segments_from(offset) {
             let from = segment.position_before(offset);
@@ -103,6 +113,7 @@ impl PartitionLog {
     /// cause. Blocks, also while producers need the volume. Returns the bytes that the caller should
     /// read, which are fewer if the volume is busy. Errors surface when a page is accessed.
     pub fn prefetch(&self, offset: Offset, bytes: usize) -> usize {
+        self.load_index(offset);
         // The read begins at an index entry, because finding the exact position would fault pages in.
         let total = (bytes as u64).saturating_add(INDEX_STEP_MAX);
         let (began, mut loaded) = (Instant::now(), 0);
@@ -136,6 +147,7 @@ impl PartitionLog {
 
     /// Like [`PartitionLog::prefetch`], but does nothing unless the range is known to be evicted.
     pub fn prefetch_evicted(&self, offset: Offset, bytes: usize) -> usize {
+        self.load_index(offset);
         match self.residency(offset, bytes as u64) {
             Residency::Evicted => self.prefetch(offset, bytes),
             _ => bytes,

@@ -1,6 +1,7 @@
 //! Finds offsets by timestamp (ListOffsets), in the local segments only.
 
 use super::PartitionLog;
+use super::index::Lookup;
 use super::segment::Segment;
 use crate::batch::{BatchHeader, batch_crc, for_each_record};
 use crate::error::StorageError;
@@ -24,7 +25,8 @@ impl PartitionLog {
                 continue;
             }
             let from = {
-                let relative = segment.index.read().offset_before_timestamp(timestamp);
+                let index = segment.loaded_index(Lookup::Timestamp(timestamp), None)?;
+                let relative = index.offset_before_timestamp(timestamp);
                 start.max(segment.base_offset + i64::from(relative))
             };
             let found = scan(

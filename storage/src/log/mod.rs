@@ -4,7 +4,8 @@
 //! and is never truncated at the end. [`PartitionLog`] is the entry point.
 //!
 //! - Files: `segment` and `index` hold the data, `seek` finds batches and `window` maps them.
-//!   `segment_file` limits the open files, and `release` closes those of one log.
+//!   `segment_file` limits the open files, and `release` closes those of one log. `lazy_index`
+//!   loads indexes on demand.
 //! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
 //!   `flush` makes one log durable and `batch_flush` many. `writer_lock` orders the writes.
 //! - Reads: `read` reads up to one of the `watermarks`, and `recent` serves the end of the log from
@@ -34,6 +35,7 @@ pub(crate) mod files;
 mod flush;
 mod index;
 pub mod inspect;
+mod lazy_index;
 mod length_check;
 mod local_start;
 mod lookup;
@@ -424,6 +426,8 @@ impl PartitionLog {
         self.dir_guard.mark_deleted();
         // This waits for a write in progress.
         drop(self.writer.lock());
+        let segments = self.segments.read().clone();
+        segments.iter().for_each(|s| s.detach_index());
     }
 
     /// Removes the log's directory. Reads in flight keep their data.
@@ -435,6 +439,7 @@ impl PartitionLog {
 
     fn remove_dir(&self) -> Result<(), StorageError> {
         let segments = std::mem::take(&mut *self.segments.write());
+        segments.iter().for_each(|s| s.detach_index());
         let large = segments.iter().filter(|s| !s.is_small());
         for segment in large.take(deferred_delete::FILES_MAX) {
             // Keeping the file open lets its blocks be freed gradually.

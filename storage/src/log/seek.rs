@@ -1,15 +1,12 @@
 //! Finds batches in a segment by its sparse index and a sequential scan from there. An incorrect
 //! index is rebuilt.
 
-use super::index::{OffsetEntry, SegmentIndex, TimeEntry};
+use super::index::{Lookup, OffsetEntry};
 use super::segment::Segment;
 use super::window::View;
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
 use crate::error::StorageError;
 use crate::ids::Offset;
-
-/// Entry interval of a rebuilt index: the default of `index.interval.bytes`.
-const REBUILD_INTERVAL_BYTES: u32 = 4096;
 
 impl Segment {
     /// Iterates from the last indexed batch to the end of the segment or the first corrupt batch.
@@ -73,7 +70,7 @@ impl Segment {
     }
 
     /// The header of the batch at `position`, after verifying its checksum.
-    fn verified_header_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
+    pub fn verified_header_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
         let (header, _) = self.header_at(position)?;
         let end = position + header.size_in_bytes() as u64;
         let batch = self.view(position, end)?.slice(position, end);
@@ -88,8 +85,10 @@ impl Segment {
     /// it. In an uncompacted segment an offset gap means corruption, because no checksum covers
     /// base offsets. The index has no checksum either, and is rebuilt if it is wrong.
     pub fn position_of(&self, offset: Offset) -> Result<Option<u64>, StorageError> {
-        let relative = u32::try_from((offset - self.base_offset).max(0)).unwrap_or(u32::MAX);
-        let (entry, _) = self.index.read().entries_around(relative);
+        let relative = self.relative(offset);
+        let (entry, _) = self
+            .loaded_index(Lookup::Offset(relative), None)?
+            .entries_around(relative);
         let found = self.position_from(entry, offset);
         let Err(error) = &found else {
             return found;
@@ -111,10 +110,15 @@ impl Segment {
         all.as_ref().unwrap_or(&index).entries_around(relative)
     }
 
-    /// The position of an indexed batch at or before `offset`.
+    /// The position of an indexed batch at or before `offset`, or an estimate while that part of the
+    /// index is not loaded. Never reads from the disk.
     pub fn position_before(&self, offset: Offset) -> u64 {
-        let relative = (offset - self.base_offset).max(0) as u64;
-        self.index.read().position_before(relative)
+        self.index.read().position_before(self.relative(offset))
+    }
+
+    /// The distance of `offset` from the base offset, clamped to the range of an index entry.
+    pub fn relative(&self, offset: Offset) -> u32 {
+        u32::try_from(offset.saturating_sub(self.base_offset).max(0)).unwrap_or(u32::MAX)
     }
 
     /// Scans for `offset` from an indexed batch, or from the first batch.
@@ -164,43 +168,5 @@ impl Segment {
         let misaligned = position > u64::from(entry.position);
         let last = self.base_offset + i64::from(entry.relative);
         misaligned || target.is_ok_and(|h| self.follows(&h, next) && h.last_offset() != last)
-    }
-
-    /// Rebuilds an incorrect index from the batches, up to the first corrupt one.
-    ///
-    /// # Errors
-    /// Fails if the index cannot be written.
-    pub fn rebuild_index(&self, error: &StorageError) -> Result<(), StorageError> {
-        tracing::warn!("rebuilding the index: {error}");
-        let mut index = self.index.write();
-        let sealed = index.is_sealed();
-        let mut rebuilt = index.emptied();
-        let mut position = 0;
-        let mut latest = -1;
-        while position < self.bytes() {
-            let Ok(header) = self.verified_header_at(position) else {
-                break;
-            };
-            let offset = OffsetEntry {
-                relative: (header.last_offset() - self.base_offset) as u32,
-                position: position as u32,
-            };
-            let newer = header.record_count > 0 && header.max_timestamp > latest;
-            latest = latest.max(header.max_timestamp);
-            let time = newer.then_some(TimeEntry {
-                timestamp: header.max_timestamp,
-                relative: offset.relative,
-            });
-            let bytes = header.size_in_bytes() as u64;
-            rebuilt.add(offset, time, bytes, REBUILD_INTERVAL_BYTES);
-            position += bytes;
-        }
-        if sealed {
-            rebuilt.seal();
-        }
-        self.mark_written();
-        *index = rebuilt;
-        drop(index);
-        SegmentIndex::persist(&self.index)
     }
 }

@@ -5,6 +5,7 @@
 //! the end of the file. [`super::seek`] finds the batches.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
+use super::lazy_index::IndexUse;
 use super::segment_file::SegmentFile;
 use super::split_sync;
 use super::synced::SyncState;
@@ -60,6 +61,7 @@ pub struct Segment {
     /// The bytes of finished batches that the last rewrite had to keep.
     pub residue_bytes: AtomicU64,
     pub index: RwLock<SegmentIndex>,
+    pub index_use: IndexUse,
     /// Aborted transactions whose markers are in this segment.
     pub txn_index: RwLock<TxnIndex>,
     /// The aborted transactions that continue beyond this segment have their markers in segments
@@ -94,6 +96,7 @@ impl Segment {
             sparse_end: AtomicI64::new(-1),
             residue_bytes: AtomicU64::new(0),
             index: RwLock::new(SegmentIndex::empty(dir, base_offset)),
+            index_use: IndexUse::default(),
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             max_timestamp: AtomicI64::new(-1),
             aborts_reach: AtomicI64::new(base_offset),
@@ -156,6 +159,7 @@ impl Segment {
             residue_bytes: AtomicU64::new(0),
             max_timestamp: AtomicI64::new(index.last_timestamp()),
             index: RwLock::new(index),
+            index_use: IndexUse::default(),
             // Loaded once the segment's last offset is known.
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             aborts_reach: AtomicI64::new(base_offset),
@@ -268,6 +272,7 @@ impl Segment {
     /// Keeps the file open before it is unlinked or replaced, so that remaining readers of this
     /// segment do not reopen its path.
     pub fn pin(&self) -> Result<(), StorageError> {
+        self.detach_index();
         self.txn_index.write().pin()?;
         let file = self.file.get(true, || self.open_file());
         file.map(drop).map_err(|e| StorageError::io(&self.path, e))
@@ -488,9 +493,10 @@ impl Segment {
         self.file.were_descriptors_scarce()
     }
 
-    /// See [`SegmentFile::release_idle`].
+    /// See [`SegmentFile::release_idle`] and [`Segment::release_idle_index`].
     pub fn release_idle(&self) {
         self.file.release_idle();
+        self.release_idle_index();
     }
 
     /// Makes the speculative write to `part` of the segment's `file` durable. `is_written_out` is the

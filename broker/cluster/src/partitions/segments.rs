@@ -129,6 +129,10 @@ impl ReadPlan {
     }
 
     fn read_from_disk(mut self, log: &PartitionLog) -> ReadResult {
+        let loading = Instant::now();
+        log.load_index(self.range.from);
+        // Only the time for the batches decides how long a cold fetch is delayed.
+        self.began += loading.elapsed();
         let is_cold = {
             let _pending = log.track_read();
             self.is_cold(log)

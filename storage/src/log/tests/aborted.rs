@@ -1,14 +1,11 @@
 //! Tests that the cost of listing aborted transactions depends on the fetched range.
 
 use super::compaction::{compact_at, update};
+use super::index::opened;
 use super::transactions::{mark, send};
 use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-
-fn opened(dir: &Path, state: Option<&[u8]>) -> PartitionLog {
-    open_with(dir, LogConfig::default(), state).expect("the log opens")
-}
 
 /// The first offset and the marker's offset of each transaction.
 fn listed(log: &PartitionLog, from: Offset, until: Offset) -> Vec<(Offset, Offset)> {

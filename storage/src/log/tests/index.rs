@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use std::os::unix::fs::FileExt;
 
-fn opened(dir: &Path, state: Option<&[u8]>) -> PartitionLog {
+pub(super) fn opened(dir: &Path, state: Option<&[u8]>) -> PartitionLog {
     open_with(dir, LogConfig::default(), state).expect("the log opens")
 }
 
@@ -17,7 +17,7 @@ fn filled(dir: &Path, batches: i64) -> PartitionLog {
     log
 }
 
-fn first_read(log: &PartitionLog, from: Offset) -> Option<Offset> {
+pub(super) fn first_read(log: &PartitionLog, from: Offset) -> Option<Offset> {
     let read = log.read(from, Offset::MAX, 1, true).ok()?;
     Some(headers(&read.slices[0])[0].base_offset)
 }

@@ -13,6 +13,7 @@ mod finished;
 mod flush;
 mod index;
 mod inspect;
+mod lazy_index;
 mod lookup;
 mod mirror;
 mod open_files;

@@ -5,7 +5,12 @@
 //! big-endian. The entries of the active segment are kept in memory and, once there are many,
 //! written when the segment is synced. Only a sample of the persisted entries stays in memory,
 //! which would otherwise grow by 5 MB per GB of small batches. Lookups scan the batches between
-//! samples and read the file only near corrupt data.
+//! samples and read the file only near corrupt data. An index that is not in use keeps only its last
+//! entries ([`load`]).
+
+mod load;
+
+pub use load::Lookup;
 
 use super::files::sync_data;
 use super::segment::file_name;
@@ -62,6 +67,11 @@ pub struct SegmentIndex {
     /// Numbers of entries that are only in the files.
     dropped_offsets: usize,
     dropped_times: usize,
+    /// Whether `offsets` and `times` sample only the end of the segment. Neither is empty then.
+    is_partial: bool,
+    /// The sample of a partial index's whole files, while lookups need it. It has time entries only
+    /// after a lookup by time.
+    sample: Option<Box<SegmentIndex>>,
     /// Set once the segment is closed. Its index files must then exist, even if empty.
     sealed: bool,
     /// Whether the files may hold unsynced data.
@@ -86,38 +96,11 @@ impl SegmentIndex {
             persisted_times: 0,
             dropped_offsets: 0,
             dropped_times: 0,
+            is_partial: false,
+            sample: None,
             sealed: false,
             unsynced: false,
         }
-    }
-
-    /// Loads the index files and truncates entries beyond `bytes` of the segment, which a crash may
-    /// have left. Returns `None` if the files do not match a segment of that length. The index of a
-    /// `closed` segment must be complete.
-    pub fn load(
-        dir: &Path,
-        base_offset: Offset,
-        bytes: u64,
-        closed: bool,
-    ) -> Result<Option<SegmentIndex>, StorageError> {
-        let mut index = SegmentIndex::empty(dir, base_offset);
-        let offsets = read_file(&index.offset_path)?;
-        let times = read_file(&index.time_path)?;
-        if !index.parse_offsets(&offsets, bytes, closed) || !index.parse_times(&times, closed) {
-            return Ok(None);
-        }
-        index.latest = index.times.last().copied();
-        index.sealed = closed;
-        // The process may have exited before syncing the files.
-        index.unsynced = !closed;
-        index.persisted_offsets = index.offsets.len();
-        index.persisted_times = index.times.len();
-        let kept = index.persisted_offsets * OFFSET_ENTRY_BYTES;
-        truncate(&index.offset_path, offsets.len(), kept)?;
-        let kept = index.persisted_times * TIME_ENTRY_BYTES;
-        truncate(&index.time_path, times.len(), kept)?;
-        index.thin_out();
-        Ok(Some(index))
     }
 
     /// Drops most persisted entries from memory, keeping the last of each interval.
@@ -137,83 +120,19 @@ impl SegmentIndex {
         self.dropped_times += keep_last(&mut self.times, &mut self.persisted_times, bucket);
     }
 
-    /// Loads the full offset index, to narrow down a corrupt batch. Returns `None` if all entries
-    /// are already in memory or the file differs from what was written.
-    pub fn with_all_offsets(&self) -> Option<SegmentIndex> {
-        if self.dropped_offsets == 0 {
-            return None;
-        }
-        let file = read_file(&self.offset_path).ok()?;
-        let file = file.get(..self.offset_file_bytes())?;
-        let (persisted, newer) = self.offsets.split_at(self.persisted_offsets);
-        let mut all = self.emptied();
-        let fits =
-            all.parse_offsets(file, u64::MAX, true) && all.offsets.last() == persisted.last();
-        all.offsets.extend(newer);
-        fits.then_some(all)
-    }
-
     fn offset_file_bytes(&self) -> usize {
         (self.dropped_offsets + self.persisted_offsets) * OFFSET_ENTRY_BYTES
+    }
+
+    fn time_file_bytes(&self) -> usize {
+        (self.dropped_times + self.persisted_times) * TIME_ENTRY_BYTES
     }
 
     #[cfg(test)]
     pub fn memory_bytes(&self) -> usize {
         self.offsets.capacity() * size_of::<OffsetEntry>()
             + self.times.capacity() * size_of::<TimeEntry>()
-    }
-
-    fn parse_offsets(&mut self, file: &[u8], bytes: u64, closed: bool) -> bool {
-        let entries = file.chunks_exact(OFFSET_ENTRY_BYTES);
-        let complete = entries.remainder().is_empty();
-        for entry in entries {
-            let entry = OffsetEntry {
-                relative: be_u32(&entry[..4]),
-                position: be_u32(&entry[4..]),
-            };
-            let past_the_end = u64::from(entry.position) >= bytes;
-            if past_the_end && !closed {
-                return true;
-            }
-            // The first batch has no entry, so zeros are the result of a power failure during the
-            // first write.
-            let follows = self.offsets.last().map_or(entry.position > 0, |l| {
-                l.relative < entry.relative && l.position < entry.position
-            });
-            if !follows || past_the_end {
-                return false;
-            }
-            self.offsets.push(entry);
-        }
-        // A closed segment without entries is short and cheap to scan again.
-        complete && !(closed && self.offsets.is_empty())
-    }
-
-    fn parse_times(&mut self, file: &[u8], closed: bool) -> bool {
-        let last = self.offsets.last().map_or(0, |l| l.relative);
-        let entries = file.chunks_exact(TIME_ENTRY_BYTES);
-        let complete = entries.remainder().is_empty();
-        for entry in entries {
-            let mut timestamp = [0; 8];
-            timestamp.copy_from_slice(&entry[..8]);
-            let entry = TimeEntry {
-                timestamp: i64::from_be_bytes(timestamp),
-                relative: be_u32(&entry[8..]),
-            };
-            // The entry written when a segment is closed lies beyond the last offset entry.
-            if entry.relative > last && !closed {
-                return true;
-            }
-            let zeros = entry.timestamp == 0 && entry.relative == 0;
-            let follows = self.times.last().map_or(!zeros, |l| {
-                l.timestamp < entry.timestamp && l.relative <= entry.relative
-            });
-            if !follows {
-                return false;
-            }
-            self.times.push(entry);
-        }
-        complete && (self.offsets.is_empty() || !self.times.is_empty())
+            + self.sample.as_deref().map_or(0, SegmentIndex::memory_bytes)
     }
 
     /// Records a batch, and adds entries once `interval` bytes have passed since the previous ones.
@@ -274,19 +193,25 @@ impl SegmentIndex {
         self.offsets.last().copied()
     }
 
-    /// The position from which to scan for `relative`. Its batch starts there or later.
-    pub fn position_before(&self, relative: u64) -> u64 {
-        let after = self
-            .offsets
-            .partition_point(|e| u64::from(e.relative) <= relative);
-        after
-            .checked_sub(1)
-            .map_or(0, |i| u64::from(self.offsets[i].position))
+    /// The position of an indexed batch at or before `relative`. It is only an estimate while the
+    /// entries for `relative` are not loaded.
+    pub fn position_before(&self, relative: u32) -> u64 {
+        if !self.is_loaded(Lookup::Offset(relative)) {
+            let first = self.offsets[0];
+            return u64::from(first.position) * u64::from(relative) / u64::from(first.relative);
+        }
+        let (entry, _) = self.entries_around(relative);
+        entry.map_or(0, |entry| u64::from(entry.position))
     }
 
     /// Returns an indexed batch that ends at or before `relative`, and one that starts after it.
     pub fn entries_around(&self, relative: u32) -> (Option<OffsetEntry>, Option<OffsetEntry>) {
         let after = self.offsets.partition_point(|e| e.relative <= relative);
+        if after == 0
+            && let Some(sample) = &self.sample
+        {
+            return sample.entries_around(relative);
+        }
         let first = after.checked_sub(1).map(|i| self.offsets[i]);
         // Entries hold the last offset of a batch, so the next one may contain `relative` itself.
         (first, self.offsets.get(after + 1).copied())
@@ -295,7 +220,21 @@ impl SegmentIndex {
     /// A relative offset below which all timestamps are earlier than `timestamp`.
     pub fn offset_before_timestamp(&self, timestamp: i64) -> u32 {
         let after = self.times.partition_point(|e| e.timestamp < timestamp);
+        if after == 0
+            && let Some(sample) = &self.sample
+        {
+            return sample.offset_before_timestamp(timestamp);
+        }
         after.checked_sub(1).map_or(0, |i| self.times[i].relative)
+    }
+
+    /// Takes over the largest timestamp of `old`, if it belongs to a later batch than this index's.
+    pub fn keep_latest_of(&mut self, old: &SegmentIndex) {
+        let own = self.latest;
+        let is_later = |old: &TimeEntry| {
+            own.is_none_or(|own| own.timestamp < old.timestamp && own.relative < old.relative)
+        };
+        self.latest = old.latest.filter(is_later).or(own);
     }
 
     /// Whether the files should be made durable with the segment.
@@ -382,7 +321,7 @@ impl SegmentIndex {
             bytes.extend_from_slice(&entry.timestamp.to_be_bytes());
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
         }
-        let at = (self.dropped_times + self.persisted_times) * TIME_ENTRY_BYTES;
+        let at = self.time_file_bytes();
         if self.must_write(&self.time_path, &bytes, at, sync) {
             files.push((self.time_path.clone(), append(&self.time_path, &bytes, at)?));
         }
@@ -456,17 +395,6 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, StorageError> {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other.map_err(|e| StorageError::io(path, e)),
     }
-}
-
-fn truncate(path: &Path, bytes: usize, kept: usize) -> Result<(), StorageError> {
-    if bytes == kept {
-        return Ok(());
-    }
-    let truncate = || -> std::io::Result<()> {
-        let file = OpenOptions::new().write(true).open(path)?;
-        file.set_len(kept as u64)
-    };
-    truncate().map_err(|e| StorageError::io(path, e))
 }
 
 /// Writes at position `at`. At position 0 the file is recreated.
