@@ -113,8 +113,10 @@ async fn replace(
     blocking(&host, move || {
         log.close_segment_of(offset);
         let closed_before = log.active_base_offset();
-        checkpoint_durably(&partition.group.log, &partition.group.machine)
-            .map_err(|e| StorageError::from_io(log.dir(), e))?;
+        log.release_closed_segments(|| {
+            checkpoint_durably(&partition.group.log, &partition.group.machine)
+                .map_err(|e| StorageError::from_io(log.dir(), e))
+        })?;
         let batches = RemoteBatches {
             bytes: &copy.batches,
             gone_below: copy.gone_below,
