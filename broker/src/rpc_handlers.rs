@@ -227,6 +227,10 @@ async fn dispatch(
             };
         }
         PeerCall::Queue(_) | PeerCall::Push(_) | PeerCall::Topic(_) => return PeerReply::default(),
+        PeerCall::ProducerPressure(pressure) => {
+            broker.appender.producers.record_report(from, pressure);
+            return PeerReply::default();
+        }
         PeerCall::ElectPreferred(elect) => preferred::transfer_local(&broker.cluster, elect).await,
         PeerCall::AddPartitions(add) => remote::handle_add(&broker.transactions, add).await,
         PeerCall::WriteMarkers(write) => {

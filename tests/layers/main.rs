@@ -21,8 +21,8 @@ const BROKER: &[(&str, Option<&str>)] = &[
         connections partitions health")),
     ("broker/coordinator", None),
     ("broker/queues", None),
-    ("broker/services", Some("shares housekeeping tiering recovery stats metrics telemetry traces produce dead_letters
-        state_topic broker inspection")),
+    ("broker/services", Some("shares producer_states housekeeping tiering recovery stats metrics telemetry traces produce
+        dead_letters state_topic broker inspection")),
     ("broker/kafka", None),
     ("broker/messaging-core", None),
     ("broker", Some("exposition rpc_handlers frontend http adapters start")),

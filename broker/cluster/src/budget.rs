@@ -112,11 +112,21 @@ pub fn replay_bytes() -> usize {
 
 /// The memory for the entries that lagging followers need.
 pub fn follower_bytes() -> usize {
-    let memory = process_limit_bytes()
-        .into_iter()
-        .chain(machine_bytes())
-        .min();
-    (memory.unwrap_or(0) / 256).clamp(32 << 20, 1 << 30)
+    (memory_bytes() / 256).clamp(32 << 20, 1 << 30)
+}
+
+/// The limit on a broker's producer states. By default they take about an eighth of its memory.
+pub fn producer_states(config: &BrokerConfig) -> u64 {
+    match config.fixed.max_broker_producer_states {
+        0 => (memory_bytes() as u64 / 2048).max(250_000),
+        limit => limit,
+    }
+}
+
+/// The memory of the container or the machine, or 0 if it is unknown.
+fn memory_bytes() -> usize {
+    let limits = process_limit_bytes().into_iter().chain(machine_bytes());
+    limits.min().unwrap_or(0)
 }
 
 /// Half of the process's limit, or a quarter of the machine, whose page cache needs the rest.

@@ -142,6 +142,7 @@ pub(super) fn produce_in_epoch(
         appender: &broker.appender,
         enforce_min_insync: true,
         validates_schema_ids: true,
+        limits_producers: false,
         unsupported_codec: None,
         transaction: Some(Verification::trusted()),
         trace: None,

@@ -4,6 +4,7 @@
 //! | Modules | Purpose |
 //! |---|---|
 //! | [`produce`] | validates batches and proposes them to their partitions |
+//! | [`producer_states`] | bounds the states of idempotent producers |
 //! | [`shares`], [`dead_letters`] | serve Kafka's share groups, and write their dead letters |
 //! | [`state_topic`] | keeps the state of front ends in internal topics |
 //! | [`housekeeping`] | runs retention, compaction and balancing |
@@ -22,6 +23,7 @@ pub mod housekeeping;
 pub mod inspection;
 pub mod metrics;
 pub mod produce;
+pub mod producer_states;
 pub mod recovery;
 pub mod shares;
 pub mod state_topic;

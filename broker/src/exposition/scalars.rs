@@ -32,7 +32,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 32] = [
+pub const GAUGES: [Metric; 34] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -112,6 +112,16 @@ pub const GAUGES: [Metric; 32] = [
         "raft_log_bytes",
         "Raft log entries held in memory",
         |sources| sources.node.log_bytes,
+    ),
+    (
+        "producer_states",
+        "States of idempotent producers in all replicas of this broker",
+        |sources| sources.broker.appender.producers.count(),
+    ),
+    (
+        "producer_states_limit",
+        "The value of max.broker.producer.states that is in effect",
+        |sources| sources.broker.appender.producers.limit,
     ),
     (
         "recent_batches_bytes",
@@ -195,7 +205,7 @@ pub const GAUGES: [Metric; 32] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 26] = [
+pub const COUNTERS: [Metric; 27] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -223,6 +233,11 @@ pub const COUNTERS: [Metric; 26] = [
         "cleaner_records_removed",
         "Records that compaction has removed",
         |sources| load(&sources.broker.cleaner.records_removed),
+    ),
+    (
+        "producer_refusals",
+        "Batches of new producers that were refused at a limit on producer states",
+        |sources| sources.broker.appender.producers.refusals(),
     ),
     (
         "recent_batches_read_bytes",

@@ -53,7 +53,9 @@ pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) 
     tasks.periodic("consumed-records", cluster, consumed);
     tasks.periodic("broker-sessions", cluster, broker_sessions::end_stale);
     tasks.periodic("tiering", cluster, tiering::run);
-    tasks.periodic("producer-expiry", cluster, producer_expiry::run);
+    tasks.periodic("producer-expiry", &broker.appender, |appender| {
+        producer_expiry::run(appender.cluster.clone(), appender.producers.clone())
+    });
     tasks.periodic("recent-batches", cluster, recent_batches::run);
     tasks.periodic("token-expiry", cluster, token_expiry::run);
     tasks.periodic("rebuild-progress", cluster, rebuild::run);

@@ -35,6 +35,7 @@ use tidelog_broker_services::housekeeping::cleaner::CleanerStatus;
 use tidelog_broker_services::housekeeping::{balance, recent_batches};
 use tidelog_broker_services::metrics::Metrics;
 use tidelog_broker_services::produce::Appender;
+use tidelog_broker_services::producer_states::ProducerStates;
 use tidelog_broker_services::recovery;
 use tidelog_broker_services::shares::Shares;
 use tidelog_broker_services::stats::{Collector, Stats};
@@ -193,6 +194,7 @@ impl Parts {
             QueueManager::new(&cluster, count_discards, own_account.clone());
         let shares = Shares::new(&cluster, &groups, &queues);
         let balancer = Arc::new(balance::Balancer::new(cluster.clone()));
+        let producers = Arc::new(ProducerStates::new(budget::producer_states(config)));
         let broker = Arc::new(Broker {
             messaging: OnceLock::new(),
             render_metrics: crate::exposition::page::render,
@@ -206,6 +208,7 @@ impl Parts {
                 groups: groups.clone(),
                 shares: shares.clone(),
                 balancer: balancer.clone(),
+                producers: producers.clone(),
                 counts: metrics.counters.clone(),
                 budget: budget.clone(),
                 tls: self.tls.clone(),
@@ -215,6 +218,7 @@ impl Parts {
             appender: Arc::new(Appender {
                 cluster: cluster.clone(),
                 shares: shares.clone(),
+                producers,
                 verifier: Arc::default(),
                 transactions: transactions.clone(),
             }),

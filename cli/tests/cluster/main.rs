@@ -84,6 +84,7 @@ mod peer_tls;
 mod placement;
 mod produce_command;
 mod produce_consume;
+mod producer_states;
 mod protocol;
 #[cfg(all(feature = "amqp", feature = "pubsub", feature = "sqs"))]
 mod pubsub;

@@ -33,6 +33,7 @@ mod dir_guard;
 mod epochs;
 pub(crate) mod files;
 mod flush;
+mod idle_producers;
 mod index;
 pub mod inspect;
 mod lazy_index;
@@ -358,6 +359,19 @@ impl PartitionLog {
     /// Number of producers whose state is retained.
     pub fn producer_count(&self) -> usize {
         self.writer.read().producers.len()
+    }
+
+    /// Whether the state of this producer is retained.
+    pub fn has_producer(&self, id: ProducerId) -> bool {
+        self.writer.read().producers.get(id).is_some()
+    }
+
+    /// Times in milliseconds, each with the number of producers without an open transaction that
+    /// became idle then.
+    pub fn evictable_producers(&self) -> Vec<(i64, u64)> {
+        let writer = self.writer.read();
+        let counts = writer.producers.evictable().iter();
+        counts.map(|(ms, count)| (*ms, *count)).collect()
     }
 
     /// Whether the leader should propose `expiry` now.

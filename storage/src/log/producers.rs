@@ -4,10 +4,11 @@
 //! The state depends only on applied entries, so that all replicas agree. This includes time: a
 //! producer is expired by a replicated [`ProducerExpiry`], never by a replica's own clock.
 
+use super::idle_producers::IdleProducers;
 use crate::batch::{BatchHeader, EndTxnMarker, sequence_add};
 use crate::defect::Defect;
 use crate::ids::{Offset, ProducerId};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// Batches retained per producer: the most that a client may have in flight.
 const BATCHES_KEPT: usize = 5;
@@ -103,15 +104,21 @@ pub enum ProducerCheck {
 pub struct ProducerExpiry {
     /// The time by the leader's clock.
     pub now_ms: i64,
-    /// `producer.id.expiration.ms`
+    /// `producer.id.expiration.ms`, or less near a limit on the number of states.
     pub expiration_ms: i64,
-    /// Maximum number of producers to keep. The longest idle are evicted first.
+    /// Maximum number of producers to keep. The longest idle are evicted first. Only leaders of
+    /// older releases set a maximum.
     pub keep_max: u64,
     /// Whether an idle time that begins in the future begins again now. Needs `metadata.version` 9.
     pub corrects_future: bool,
 }
 
 impl ProducerExpiry {
+    /// Whether the idle time that began at `since_ms` is long enough.
+    fn ends(&self, since_ms: i64) -> bool {
+        self.now_ms.saturating_sub(since_ms) >= self.expiration_ms
+    }
+
     /// Whether the idle time that began at `since_ms` must begin (again) now.
     fn restarts(&self, since_ms: Option<i64>) -> bool {
         let latest_ms = self.now_ms.saturating_add(super::CLOCK_SKEW_MAX_MS);
@@ -123,6 +130,7 @@ impl ProducerExpiry {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Producers {
     states: HashMap<ProducerId, ProducerState>,
+    idle: IdleProducers,
     /// A producer with this ID or higher that is not in `states` has never written to this
     /// partition. Lower IDs may have expired.
     expired_below: ProducerId,
@@ -245,6 +253,7 @@ impl Producers {
             state.batches = Vec::new();
         }
         state.last_timestamp = header.max_timestamp;
+        self.idle.remove(state.idle_since_ms, state.is_evictable());
         state.idle_since_ms = None;
         state
     }
@@ -272,22 +281,27 @@ impl Producers {
 
     /// Restores a producer's state, or removes the producer if `state` is `None`.
     pub fn restore(&mut self, id: ProducerId, state: Option<ProducerState>) {
-        match state {
-            Some(state) => {
-                self.states.insert(id, state);
-            }
-            None => {
-                self.states.remove(&id);
-            }
+        if let Some(old) = self.states.remove(&id) {
+            self.idle.remove(old.idle_since_ms, old.is_evictable());
+        }
+        if let Some(state) = state {
+            self.idle.add(state.idle_since_ms, state.is_evictable());
+            self.states.insert(id, state);
         }
     }
 
-    /// Whether an expiry proposed now would have an effect: a producer has written since the last
-    /// one, a producer has been idle long enough, or there are too many.
+    /// How many producers without an open transaction became idle at each time.
+    pub fn evictable(&self) -> &BTreeMap<i64, u64> {
+        &self.idle.evictable
+    }
+
+    /// Whether an expiry proposed now would begin an idle time, or find one that is long enough.
     pub fn needs_expiry(&self, expiry: &ProducerExpiry) -> bool {
-        self.states.len() as u64 > expiry.keep_max
-            || (self.states.values())
-                .any(|s| expiry.restarts(s.idle_since_ms) || s.is_expired(expiry))
+        let oldest = self.evictable().first_key_value();
+        let newest = self.evictable().last_key_value();
+        self.idle.count < self.states.len()
+            || oldest.is_some_and(|(ms, _)| expiry.ends(*ms))
+            || newest.is_some_and(|(ms, _)| expiry.restarts(Some(*ms)))
     }
 
     /// Applies an expiry that the leader proposed.
@@ -311,7 +325,7 @@ impl Producers {
             let mut idle: Vec<_> = self
                 .states
                 .iter()
-                .filter(|(_, s)| s.txn_first_offset.is_none())
+                .filter(|(_, s)| s.is_evictable())
                 .map(|(id, s)| (s.idle_since_ms, s.last_offset(), *id))
                 .collect();
             idle.sort_unstable();
@@ -322,6 +336,10 @@ impl Producers {
         }
         self.expired_below = expired_below;
         self.states.shrink_to_fit();
+        self.idle = IdleProducers::default();
+        for state in self.states.values() {
+            self.idle.add(state.idle_since_ms, state.is_evictable());
+        }
     }
 
     /// Sorted by ID, so that equal states encode to equal bytes.
@@ -359,11 +377,12 @@ impl ProducerState {
             .max(self.batches.last().map(|b| b.last_offset))
     }
 
-    fn is_expired(&self, expiry: &ProducerExpiry) -> bool {
+    fn is_evictable(&self) -> bool {
         self.txn_first_offset.is_none()
-            && self
-                .idle_since_ms
-                .is_some_and(|since| expiry.now_ms.saturating_sub(since) >= expiry.expiration_ms)
+    }
+
+    fn is_expired(&self, expiry: &ProducerExpiry) -> bool {
+        self.is_evictable() && self.idle_since_ms.is_some_and(|ms| expiry.ends(ms))
     }
 
     fn check_marker(

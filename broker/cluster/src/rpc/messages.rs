@@ -12,7 +12,7 @@ use bytes::Bytes;
 pub struct PeerRequest {
     #[prost(
         oneof = "PeerCall",
-        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 50, 60, 61, 70"
+        tags = "1, 2, 3, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 50, 60, 61, 70"
     )]
     pub call: Option<PeerCall>,
 }
@@ -62,6 +62,9 @@ pub enum PeerCall {
     Probe(()),
     #[prost(message, tag = "38")]
     Recovery(super::recovery::RecoveryCall),
+    /// To all brokers, some of which lead the sender's replicas.
+    #[prost(message, tag = "39")]
+    ProducerPressure(ProducerPressure),
     #[prost(message, tag = "40")]
     Queue(super::QueueRequest),
     #[prost(message, tag = "41")]
@@ -72,6 +75,20 @@ pub enum PeerCall {
     Keyed(super::keyed::KeyedRequest),
     #[prost(message, tag = "61")]
     Topic(super::topics::TopicRequest),
+}
+
+/// How near a broker or a partition is to its limit of producer states.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct ProducerPressure {
+    /// More than half of the limit is in use.
+    #[prost(bool, tag = "1")]
+    pub is_crowded: bool,
+    /// Leaders must refuse new producers.
+    #[prost(bool, tag = "2")]
+    pub is_full: bool,
+    /// Leaders should evict the producers that have been idle since this time or longer.
+    #[prost(int64, optional, tag = "3")]
+    pub evict_until_ms: Option<i64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

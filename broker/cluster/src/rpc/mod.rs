@@ -22,8 +22,8 @@ pub mod topics;
 pub use messages::{
     AddPartitions, AppendDeadLetters, DescribeQuorum, DiskRecord, ElectPreferred, FinalLocalStart,
     ForwardRequest, ForwardResponse, GroupSize, LeftGroups, LowestCommits, LowestCommitsRequest,
-    NextPartRequest, PeerCall, PeerReply, PeerRequest, ProbeReply, QuorumRecord, ReplicaRecord,
-    ReplicaSizes, TopicIndex, WriteMarkers,
+    NextPartRequest, PeerCall, PeerReply, PeerRequest, ProbeReply, ProducerPressure, QuorumRecord,
+    ReplicaRecord, ReplicaSizes, TopicIndex, WriteMarkers,
 };
 pub use messaging::*;
 pub use queues::{

@@ -21,8 +21,8 @@ const MODULES: &[(&str, &str)] = &[
     ("queues", "topic_logs"),
     (
         "services",
-        "broker dead_letters housekeeping inspection metrics produce recovery shares state_topic \
-         stats telemetry tiering traces",
+        "broker dead_letters housekeeping inspection metrics produce producer_states recovery \
+         shares state_topic stats telemetry tiering traces",
     ),
 ];
 

@@ -91,6 +91,7 @@ pub async fn append_local(appender: &Arc<Appender>, request: AppendDeadLetters) 
             appender,
             enforce_min_insync: true,
             validates_schema_ids: false,
+            limits_producers: false,
             unsupported_codec: None,
             transaction: None,
             trace: None,

@@ -11,6 +11,7 @@ mod ordering;
 mod schema_ids;
 mod validation;
 
+use crate::producer_states::ProducerStates;
 use crate::shares::Shares;
 use crate::traces::{Failure, RequestTrace};
 use bytes::Bytes;
@@ -56,6 +57,11 @@ pub enum ProduceError {
     TooFewInSync,
     #[error("the disk of this broker is nearly full, or too few replicas have free space")]
     DiskFull,
+    #[error(
+        "cannot accept a new idempotent producer, because max.broker.producer.states or \
+         max.producer.ids.per.partition is reached; reuse producers, or raise the limit"
+    )]
+    TooManyProducers,
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error("the client's protocol version does not support {0:?}")]
@@ -90,6 +96,7 @@ impl From<ValidationError> for ProduceError {
 pub struct Appender {
     pub cluster: Arc<Cluster>,
     pub shares: Arc<Shares>,
+    pub producers: Arc<ProducerStates>,
     /// Holds transactional batches until their coordinator confirms the transaction.
     pub verifier: Arc<Verifier>,
     pub transactions: Arc<Coordinator<TransactionShard>>,
@@ -102,6 +109,8 @@ pub struct ProduceContext<'a> {
     pub enforce_min_insync: bool,
     /// Whether the topic's schema id validation applies. Dead letters are exempt.
     pub validates_schema_ids: bool,
+    /// Whether a new producer can be refused. The broker's own producers are exempt.
+    pub limits_producers: bool,
     /// A codec that the client's protocol version does not support.
     pub unsupported_codec: Option<Compression>,
     /// The transaction that the batches belong to.
@@ -206,6 +215,7 @@ impl ProduceContext<'_> {
         {
             return Err(ProduceError::CodecTooNew(codec));
         }
+        self.admit_producer(&partition, &header)?;
         let schema_ids = match self.validates_schema_ids {
             true => SchemaIdCheck::of(cluster, &topic.name, config)?,
             false => None,
@@ -278,6 +288,20 @@ impl ProduceContext<'_> {
             });
         }
         Ok(PendingAppend(pending))
+    }
+
+    fn admit_producer(
+        &self,
+        partition: &Partition,
+        header: &BatchHeader,
+    ) -> Result<(), ProduceError> {
+        let (producers, group) = (&self.appender.producers, partition.spec().group);
+        let is_known = || partition.log().has_producer(header.producer_id);
+        let is_limited = self.limits_producers && header.is_idempotent();
+        if is_limited && !producers.admits(group, header.base_sequence, is_known) {
+            return Err(ProduceError::TooManyProducers);
+        }
+        Ok(())
     }
 
     /// `None` if the batch needs more work than the request may do on its thread.

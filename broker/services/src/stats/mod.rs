@@ -23,6 +23,7 @@ pub use tidelog_broker_api::stats::Metric;
 use tidelog_values::clock::now_ms;
 
 use crate::housekeeping::balance::Balancer;
+use crate::producer_states::ProducerStates;
 use crate::shares::Shares;
 use histogram::Histogram;
 use parking_lot::Mutex;
@@ -94,6 +95,7 @@ pub struct Collector {
     pub groups: Arc<Coordinator<GroupShard>>,
     pub shares: Arc<Shares>,
     pub balancer: Arc<Balancer>,
+    pub producers: Arc<ProducerStates>,
     pub counts: Arc<Counters>,
     pub budget: tidelog_budget::Budget,
     pub tls: Vec<Arc<tidelog_broker_cluster::listeners::tls::Tls>>,

@@ -2,6 +2,7 @@
 
 use super::ring::STEP_MS;
 use super::{Collector, Metric};
+use crate::producer_states::ProducerStates;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::listeners::tls::Tls;
@@ -26,6 +27,8 @@ const FREE_PERCENT_MIN: u64 = 20;
 const HOURS_LEFT_MIN: f64 = 48.0;
 /// Growth is extrapolated only from ten minutes of samples or more.
 const GROWTH_STEPS_MIN: usize = 60;
+/// This is below the level that eviction maintains, so that the finding lasts as long as its cause.
+const PRODUCER_STATES_PERCENT: u64 = 75;
 
 pub fn run(collector: &Collector) -> BrokerCheck {
     let cluster = &collector.cluster;
@@ -48,6 +51,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
             .filter_map(|tls| expiring_certificate(tls)),
     );
     findings.extend(outdated_seeds(cluster));
+    findings.extend(many_producers(&collector.producers));
     findings.extend(slow_syncs(&journal));
     findings.extend(limiting_disks(&journal));
     findings.extend(filling_disk(cluster.disk_space(), &stored));
@@ -171,6 +175,24 @@ fn outdated_seeds(cluster: &Cluster) -> Option<BrokerFinding> {
              one at a time.",
             list.join(",")
         ),
+    ))
+}
+
+fn many_producers(states: &ProducerStates) -> Option<BrokerFinding> {
+    let (count, limit) = (states.count(), states.limit);
+    let consequence = match states.full_partitions() {
+        0 if count * 100 < limit * PRODUCER_STATES_PERCENT => return None,
+        0 => "Near that limit, idle producers expire early.".to_owned(),
+        full => format!(
+            "It refuses new producers in {full} of its partitions, because the partition or the \
+             broker of a replica is at its limit."
+        ),
+    };
+    Some(finding(
+        "producer-states",
+        format!("The broker has {count} of at most {limit} producer states. {consequence}"),
+        "Let applications reuse their producers, or raise max.broker.producer.states or \
+         max.producer.ids.per.partition; see docs/reference/limits.md.",
     ))
 }
 
@@ -301,6 +323,18 @@ mod tests {
         let peer = "peer.listener=0.0.0.0:9192";
         assert_eq!(checks_of(&[peer, "peer.tls=connect"]), ["peer-port"]);
         assert!(checks_of(&[peer, "peer.tls=require"]).is_empty());
+    }
+
+    #[test]
+    fn producer_states_are_reported_before_they_are_evicted() {
+        let states = ProducerStates::new(100);
+        let is_reported = |count, full: Option<u64>| {
+            let full = full.into_iter().map(tidelog_replication::GroupId);
+            states.record_count(count, full.collect());
+            many_producers(&states).is_some()
+        };
+        assert!(!is_reported(74, None));
+        assert!(is_reported(75, None) && is_reported(1, Some(7)));
     }
 
     #[test]

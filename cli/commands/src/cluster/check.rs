@@ -8,7 +8,7 @@ use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
 
 /// The names of the brokers' checks.
-const CHECKS: [&str; 30] = [
+const CHECKS: [&str; 31] = [
     "replicas",
     "racks",
     "quorum",
@@ -36,6 +36,7 @@ const CHECKS: [&str; 30] = [
     "absent",
     "held",
     "seeds",
+    "producer-states",
     "queue-settings",
     "reserved-names",
     "unchecked",

@@ -11,6 +11,7 @@ mod crash;
 mod disk_full;
 mod finished;
 mod flush;
+mod idle_producers;
 mod index;
 mod inspect;
 mod lazy_index;

@@ -18,6 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_broker_cluster::budget::LOOPBACK;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::partitions::find::{PartitionError, find_topic};
 use tidelog_broker_coordinator::transaction::remote::is_transient;
@@ -141,6 +142,7 @@ fn propose(
         appender: &broker.appender,
         enforce_min_insync: request.acks == -1,
         validates_schema_ids: true,
+        limits_producers: !is_from_front_end(context),
         unsupported_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
         transaction: request.transactional_id.as_ref().map(verification),
         trace: context.trace.as_deref(),
@@ -187,6 +189,11 @@ fn propose(
     }
     produce_context.verify();
     topics
+}
+
+/// Whether a front end of this or another broker, such as the REST API, has sent the request.
+fn is_from_front_end(context: &RequestContext) -> bool {
+    context.is_forwarded || context.session.account.protocol() == Some(LOOPBACK.protocol)
 }
 
 /// Authorizes the transactional id. Non-transactional batches need no permission on it.
@@ -369,9 +376,9 @@ fn to_rejection(error: ProduceError, version: i16) -> PartitionRejection {
         ProduceError::DiskFull => ResponseError::KafkaStorageError,
         ProduceError::NoRecords | ProduceError::NoRegistry => ResponseError::InvalidRecord,
         // All clients retry after this error.
-        ProduceError::RegistryUnavailable(_) | ProduceError::Promoting(_) => {
-            ResponseError::NotEnoughReplicas
-        }
+        ProduceError::RegistryUnavailable(_)
+        | ProduceError::Promoting(_)
+        | ProduceError::TooManyProducers => ResponseError::NotEnoughReplicas,
         ProduceError::ReadOnly(_) => ResponseError::PolicyViolation,
         ProduceError::Batch(error) => batch_error_code(error),
         ProduceError::CodecTooNew(_) => ResponseError::UnsupportedCompressionType,

@@ -435,6 +435,10 @@ settings! {
     /// log.roll.jitter.ms in hours; applies if log.roll.jitter.ms is not set
     log_roll_jitter_hours: i64 = 0, NOT_NEGATIVE, "log.roll.jitter.hours";
 
+    /// maximum number of [producer states](limits.md#producer-states) in all replicas of a broker;
+    /// 0: one for each 2 KiB of memory, but at least 250,000
+    max_broker_producer_states: u64 = 0, Kind::Int(0, 2_000_000_000), "max.broker.producer.states";
+
     /// maximum number of replicas per broker, enforced when topics and partitions are created
     max_broker_replicas: usize = 200000, POSITIVE, "max.broker.replicas";
 
@@ -442,8 +446,7 @@ settings! {
     max_incremental_fetch_session_cache_slots: usize = 1000, Kind::Int(0, 1_000_000),
         "max.incremental.fetch.session.cache.slots";
 
-    /// maximum number of idempotent producers tracked per partition; the least recently active are
-    /// evicted first
+    /// maximum number of [producer states](limits.md#producer-states) in one partition
     max_producer_ids_per_partition: u64 = 100000, POSITIVE, "max.producer.ids.per.partition";
 
     /// maximum number of partitions in one DescribeTopicPartitions response
@@ -534,6 +537,11 @@ settings! {
     /// `accept`: also accepts TLS; `connect`: also uses TLS for outgoing connections; `require`:
     /// TLS only. `peer.ssl.…` overrides the broker's `ssl.…`
     peer_tls: String = "off", Kind::Word(&["off", "accept", "connect", "require"]), "peer.tls";
+
+    /// a limit on [producer states](limits.md#producer-states) never evicts a producer that has
+    /// written within this time; keep it at or above the producers' `delivery.timeout.ms`
+    producer_id_retry_period_ms: i64 = 300000, Kind::Int(1000, 86_400_000),
+        "producer.id.retry.period.ms";
 
     /// the Pub/Sub project whose topics are the Kafka topics of the same names
     pubsub_default_project: String = "tidelog", Kind::Text, "pubsub.default.project";
