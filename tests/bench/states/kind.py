@@ -1,0 +1,79 @@
+"""What the benchmark needs to know about a kind of state."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .broker import Broker
+from .kafka import Kafka
+
+
+@dataclass
+class Operation:
+    name: str
+    run: Callable[[], object]
+    is_on_all: bool = False
+
+
+class Kind:
+    """The things of a kind are numbered from 0 up to `size`."""
+
+    name: str
+    usual_size: int
+    survives_restart = True
+
+    def __init__(self, broker: Broker) -> None:
+        self.broker = broker
+        self.size = 0
+        self.last_unused = 10_000_000
+
+    @property
+    def kafka(self) -> Kafka:
+        return self.broker.kafka
+
+    def unused(self) -> int:
+        """A number that no thing has had."""
+        self.last_unused += 1
+        return self.last_unused
+
+    def add_one(self) -> None:
+        number = self.unused()
+        self.add(range(number, number + 1))
+
+    def settings(self) -> dict[str, object]:
+        return {}
+
+    def connect(self) -> None:
+        """Runs after each start of the broker."""
+
+    def prepare(self) -> None:
+        """Runs once, before the first things are added."""
+
+    def add(self, numbers: range) -> None:
+        raise NotImplementedError
+
+    def operations(self) -> list[Operation]:
+        return [Operation("add one", self.add_one)]
+
+    def check_loaded(self) -> None:
+        """Raises `Refused` until a restarted broker serves this state."""
+        self.operations()[0].run()
+
+    def close(self) -> None:
+        """Ends the processes that the kind has started."""
+
+
+class ListedKind(Kind):
+    """A kind whose things one request can list."""
+
+    def list_all(self) -> None:
+        """Raises `Refused` if things are missing."""
+        raise NotImplementedError
+
+    def operations(self) -> list[Operation]:
+        return [
+            *super().operations(),
+            Operation("list all", self.list_all, is_on_all=True),
+        ]
+
+    def check_loaded(self) -> None:
+        self.list_all()
