@@ -78,7 +78,7 @@ pub fn progress(dir: &Path) -> Result<Progress, StorageError> {
 /// # Errors
 /// [`StorageError::Io`]. Corruption is reported in the result, not as an error.
 pub fn state(dir: &Path, data_dir: &Path) -> Result<JournalState, StorageError> {
-    let mut replayed = recovery::replay(dir)?;
+    let mut replayed = recovery::replay(dir, data_dir)?;
     let mut referenced = BTreeMap::new();
     for ((group, index), reference) in &replayed.references {
         let group = replayed.recovered.groups.get(group);

@@ -104,6 +104,14 @@ impl Overflow {
         Some(self.dir().join(link.read_link().ok()?.file_name()?))
     }
 
+    /// Where the contents of a journal file are, even if its link has not been corrected.
+    pub fn locate(&self, file: &Path) -> PathBuf {
+        let copy = self
+            .copy_of(file)
+            .filter(|copy| copy.exists() || !file.exists());
+        copy.unwrap_or_else(|| file.to_owned())
+    }
+
     /// Corrects the links after the data directory has been moved or copied.
     pub fn correct_links(&self) -> Result<(), StorageError> {
         let failed = |error| StorageError::io(&self.journal_dir, error);

@@ -9,6 +9,7 @@
 use super::format::{
     BATCH_HEADER, BLOCK, DecodeError, FileHeader, JournalBatchHeader, RecordReader, blocks,
 };
+use super::overflow::Overflow;
 use super::{EntryRecord, EntryReference, Record, StateReference, references, state_file};
 use crate::error::StorageError;
 use crate::ids::GroupId;
@@ -162,7 +163,7 @@ pub fn recover(dir: &Path, data_dir: &Path) -> Result<(Recovered, Position), Sto
         mut position,
         unfinished,
         references,
-    } = replay(dir)?;
+    } = replay(dir, data_dir)?;
     read_bodies(data_dir, &mut recovered, references);
     // A process that was killed before its sync has left its last batch in the page cache. That
     // batch counts as durable from now on.
@@ -212,7 +213,7 @@ pub struct Replayed {
 pub type References = BTreeMap<(GroupId, u64), EntryReference>;
 
 /// Reads all files in `dir` without modifying them.
-pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
+pub fn replay(dir: &Path, data_dir: &Path) -> Result<Replayed, StorageError> {
     let files = list(dir)?;
     let mut replay = Replay::default();
     let mut position = Position {
@@ -225,7 +226,8 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
     // Positions from which a file is unreadable, with no valid batch found after any of them yet.
     let mut broken: Vec<JournalCorruption> = Vec::new();
     for (sequence, path) in files {
-        let bytes = std::fs::read(&path).map_err(|e| StorageError::io(&path, e))?;
+        let stored = Overflow::new(dir, data_dir).locate(&path);
+        let bytes = std::fs::read(&stored).map_err(|e| StorageError::io(&stored, e))?;
         if let Some(version) = FileHeader::other_version(&bytes) {
             return Err(StorageError::newer(
                 &path,

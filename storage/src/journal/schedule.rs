@@ -112,8 +112,13 @@ impl Schedule {
             interval_bytes,
         } = demand;
         // A large checkpoint fills files itself, and another one would only fill them again.
+        let small_bytes = match need {
+            // The files may be small then. The first checkpoint still releases those of earlier runs.
+            Need::ShortOfSpace if self.paused_until.is_some() => 0,
+            _ => self.file_bytes / 4,
+        };
         let lacks_work = self.is_within_budget()
-            && self.last.checkpoint_bytes > self.last.work_bytes.max(self.file_bytes / 4);
+            && self.last.checkpoint_bytes > self.last.work_bytes.max(small_bytes);
         if full_files == 0 || lacks_work && need < Need::OutOfSpace {
             return Due::AfterMoreWork;
         }

@@ -39,14 +39,13 @@ impl GroupLog {
         }
     }
 
-    /// A completion that deletes the file of `reference`, unless `kept` is in the same file.
-    fn discarding(
-        &self,
-        reference: Option<StateReference>,
-        kept: Option<StateReference>,
-    ) -> Option<Completion> {
-        let unused = reference.filter(|unused| kept.is_none_or(|kept| kept.file != unused.file));
-        Some(self.journal.discarding(self.group, unused?))
+    /// A completion that deletes all state files of the group.
+    fn discarding_all(&self, entries: &Entries) -> Option<Completion> {
+        let files = [entries.state_file, entries.replaced_state_file];
+        let all = files.map(|file| Some(self.journal.discarding(self.group, file?)));
+        Some(Box::new(|| {
+            all.into_iter().flatten().for_each(|discard| discard())
+        }))
     }
 
     /// Keeps every entry after `applied` in memory until [`GroupLog::checkpoint`] has run.
@@ -66,9 +65,10 @@ impl GroupLog {
         };
         let mut entries = self.lock_journaled();
         entries.pinned_after = None;
+        let is_other_file = state_file.map(|r| r.file) != entries.state_file.map(|r| r.file);
         if entries.closed || !entries.continues(applied) {
-            if let Some(discard) = self.discarding(state_file, entries.state_file) {
-                discard();
+            if let Some(unused) = state_file.filter(|_| is_other_file) {
+                self.journal.discarding(self.group, unused)();
             }
             return entries.closed;
         }
@@ -81,10 +81,10 @@ impl GroupLog {
         }];
         records.extend(state_file.map(|reference| Record::StateFile { group, reference }));
         records.extend(entries.after(applied).map(|e| entries.record_of(group, e)));
-        let discard = self.discarding(
-            std::mem::replace(&mut entries.state_file, state_file),
-            state_file,
-        );
+        let discard = std::mem::replace(&mut entries.state_file, state_file)
+            .filter(|_| is_other_file)
+            .and_then(|replaced| entries.replaced_state_file.replace(replaced))
+            .map(|obsolete| self.journal.discarding(group, obsolete));
         let settled = self.partition.clone().zip(applied);
         let settle = move || {
             if let Some((partition, applied)) = settled {
@@ -111,7 +111,7 @@ impl GroupLog {
         entries.bytes = 0;
         self.journal.submit(
             vec![Record::Remove { group: self.group }],
-            self.discarding(entries.state_file, None),
+            self.discarding_all(&entries),
         );
     }
 
@@ -127,10 +127,8 @@ impl GroupLog {
             entries: entries.after(applied).map(entry_to_record).collect(),
             committed: None,
         };
-        self.journal.submit(
-            closed.records(self.group),
-            self.discarding(entries.state_file, None),
-        );
+        self.journal
+            .submit(closed.records(self.group), self.discarding_all(&entries));
         entries.closed = true;
         self.total_bytes.sub(entries.bytes);
         entries.queue.clear();

@@ -55,6 +55,9 @@ struct Entries {
     staged: Staged,
     /// The reference in the last checkpoint that was submitted.
     state_file: Option<StateReference>,
+    /// The file before that one. It is kept, so that a snapshot of the journal's volume still fits a
+    /// slightly later one of the data volume.
+    replaced_state_file: Option<StateReference>,
 }
 
 /// Shared by the group, its state machine and the checkpointer.
