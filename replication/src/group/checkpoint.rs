@@ -37,3 +37,87 @@ pub(crate) fn abort_after_failed_sync(error: &StorageError) -> ! {
     tracing::error!("checkpoint failed: {error}");
     std::process::abort();
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::MetadataMachine;
+    use crate::group::state_machine::{Machine, decode_group_state};
+    use crate::raft::types::{Payload, RaftEntry, log_id};
+    use bytes::Bytes;
+    use parking_lot::Mutex;
+    use std::sync::Arc;
+    use tidelog_storage::ids::GroupId;
+    use tidelog_storage::journal::{CHECKPOINTS_DIR, Journal, JournalConfig};
+
+    const STATE_BYTES: usize = 50_000;
+
+    /// Each snapshot consists of its own number.
+    struct Counter(Arc<Mutex<u8>>);
+
+    impl MetadataMachine for Counter {
+        fn apply(&mut self, _: u64, _: &[u8], _: bool) -> Result<Bytes, String> {
+            Ok(Bytes::new())
+        }
+
+        fn snapshot(&self) -> Bytes {
+            let mut count = self.0.lock();
+            *count += 1;
+            vec![*count; STATE_BYTES].into()
+        }
+
+        fn restore(&mut self, _: &[u8]) -> Result<(), String> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_state_is_encoded_again_only_after_a_change_or_the_loss_of_its_file() {
+        let dir = tempfile::tempdir().expect("a temp dir");
+        let config = JournalConfig {
+            dir: dir.path().join("journal"),
+            file_bytes: 1 << 20,
+            ..JournalConfig::default()
+        };
+        let (journal, _) = Journal::open(config.clone()).expect("a journal");
+        journal.allow_state_files();
+        let log = GroupLog::new(
+            GroupId(0),
+            journal.clone(),
+            Arc::default(),
+            None,
+            None,
+            Arc::default(),
+        )
+        .expect("a log");
+        let snapshots = Arc::new(Mutex::new(0));
+        let counter = Machine::Metadata(Mutex::new(Box::new(Counter(snapshots.clone()))));
+        let machine = GroupMachine::new(counter, None, Default::default());
+        let checkpoint = || {
+            checkpoint_durably(&log, &machine).expect("a checkpoint");
+            *snapshots.lock()
+        };
+        assert_eq!([checkpoint(), checkpoint()], [1, 1]);
+        let entry = RaftEntry {
+            log_id: log_id(1, 0),
+            payload: Payload::Blank,
+        };
+        machine.apply_run(&[entry]).expect("applied");
+        assert_eq!([checkpoint(), checkpoint()], [2, 2]);
+        std::fs::remove_dir_all(dir.path().join(CHECKPOINTS_DIR)).expect("removed");
+        assert_eq!([checkpoint(), checkpoint()], [3, 3]);
+        assert!(journal.metrics().bytes < STATE_BYTES as u64);
+        journal.close();
+
+        let (journal, recovered) = Journal::open(config).expect("the journal");
+        journal.close();
+        let state = recovered.groups[&GroupId(0)]
+            .state
+            .as_ref()
+            .expect("a state");
+        assert_eq!(
+            decode_group_state(state).expect("decoded").1,
+            vec![3; STATE_BYTES]
+        );
+    }
+}

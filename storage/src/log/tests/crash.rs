@@ -144,6 +144,21 @@ fn later_segments_are_not_trusted() {
 }
 
 #[test]
+fn a_flush_omits_the_state_only_while_its_outline_is_unchanged() {
+    let (_crashed, log) = crashed(10);
+    let (ticket, outline) = log.begin_flush_since(None).expect("a ticket");
+    assert_eq!(ticket.finish().expect("flushed"), flush(&log));
+    let state = || {
+        let (ticket, _) = log.begin_flush_since(outline.as_ref()).expect("a ticket");
+        ticket.finish().expect("flushed")
+    };
+    assert!(state().is_empty());
+    log.set_log_start_offset(log.log_end_offset())
+        .expect("the records are deleted");
+    assert_eq!(state(), flush(&log));
+}
+
+#[test]
 fn lost_indexes_are_rebuilt() {
     let (crashed, log) = crashed(40);
     let checkpoint = flush(&log);
