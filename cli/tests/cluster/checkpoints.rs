@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 
 use anyhow::{Result, ensure};
 use tidelog_tests::batch::Batch;
@@ -158,4 +159,36 @@ async fn a_start_that_lacks_space_is_not_ready_and_names_the_volume() -> Result<
     disk.free()?;
     cluster.broker_mut(1).wait_ready(RECOVERY_TIMEOUT).await?;
     send_all(&cluster, 0..1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_stop_replaces_the_corrupt_state_files_of_idle_partitions() -> Result<()> {
+    let Some((_disk, mut cluster)) = start(None).await? else {
+        return Ok(());
+    };
+    send_all(&cluster, 0..50).await?;
+    // These writes exceed the volume, so checkpoints follow the last change of the states.
+    topics::create(&cluster, "other", 1, 1).await?;
+    let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
+    let batch = Batch::of(&[&[b'x'; 8_000]]).encode();
+    for _ in 0..2_000 {
+        wait::until("the record is stored", RECOVERY_TIMEOUT, async || {
+            for (_, result) in produce::produce_to(&mut wire, "other", &[0], &batch).await? {
+                ensure!(result.error_code == 0, "{result:?}");
+            }
+            Ok(Some(()))
+        })
+        .await?;
+    }
+    let names = state_files(&cluster)?;
+    ensure!(names.len() >= PARTITIONS as usize);
+    for name in names {
+        let path = cluster.broker(1).data_dir.join("checkpoints").join(name);
+        let file = fs::File::options().write(true).open(path)?;
+        file.write_all_at(&vec![0xff; usize::try_from(file.metadata()?.len())?], 0)?;
+    }
+    cluster.broker_mut(1).stop().await?;
+    cluster.restart(1).await?;
+    send_all(&cluster, 0..51).await
 }

@@ -170,7 +170,8 @@ impl GroupMachine {
             partition.remove_unreferenced()?;
         }
         loop {
-            let file = log.state_file();
+            // A stop is the last chance to replace a corrupt file, which only `store` detects.
+            let file = log.state_file().filter(|_| !self.is_stopping());
             let (key, state) = self.flush(log, file.and(last.as_ref()))?;
             let state = match file.filter(|_| state.is_empty()) {
                 Some(unchanged) => StoredState::File(unchanged),
