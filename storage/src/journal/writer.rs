@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// Delay before retrying on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(500);
+/// The interval grows to [`FULL_RETRY`] in these steps, because a checkpoint usually arrives soon.
+const FULL_RETRY_STEP: Duration = Duration::from_millis(10);
 /// A write that takes this long is logged, because clients notice it and nothing else explains the
 /// delay.
 const SLOW_WRITE: Duration = Duration::from_secs(1);
@@ -132,7 +134,7 @@ impl Writer {
                 self.shared.request_checkpoint(Need::OutOfSpace);
             }
             self.disk_full_waits += 1;
-            std::thread::sleep(FULL_RETRY);
+            std::thread::sleep(FULL_RETRY.min(FULL_RETRY_STEP * self.disk_full_waits));
         }
         let bytes = batch.iter().map(|s| s.bytes).sum();
         self.commit_batch(batch, bytes);
