@@ -55,6 +55,21 @@ pub struct LogState {
     pub remote: Option<RemoteList>,
     #[prost(message, optional, tag = "15")]
     pub mirror: Option<MirrorStatus>,
+    /// Checkpoints only, in the order of the segments. A build that drops them only omits a check.
+    #[prost(message, repeated, tag = "16")]
+    pub aborted_checksums: Vec<AbortedChecksum>,
+}
+
+/// The checksum of a segment's aborted transactions. It no longer applies once compaction has changed
+/// the segment's length.
+#[derive(Clone, PartialEq, Message)]
+pub struct AbortedChecksum {
+    #[prost(int64, tag = "1")]
+    pub segment_base: i64,
+    #[prost(uint64, tag = "2")]
+    pub segment_bytes: u64,
+    #[prost(fixed32, tag = "3")]
+    pub checksum: u32,
 }
 
 /// The valid length of a closed segment. Data beyond it was written speculatively and is no longer
@@ -143,6 +158,7 @@ impl LogState {
             remote_file: None,
             remote: None,
             mirror: None,
+            aborted_checksums: Vec::new(),
         }
     }
 
@@ -153,6 +169,15 @@ impl LogState {
             .iter()
             .find(|c| c.segment_base == segment_base);
         cut.map(|cut| cut.segment_bytes)
+    }
+
+    /// The checksum that the aborted transactions of a segment must have, if it is known.
+    pub fn aborted_checksum(&self, segment_base: Offset, segment_bytes: u64) -> Option<u32> {
+        let all = &self.aborted_checksums;
+        let found = all.binary_search_by_key(&(segment_base, segment_bytes), |c| {
+            (c.segment_base, c.segment_bytes)
+        });
+        Some(all[found.ok()?].checksum)
     }
 
     pub fn read(bytes: &[u8], path: &Path) -> Result<LogState, StorageError> {

@@ -1,6 +1,6 @@
 //! Makes the log durable up to a point.
 
-use super::checkpoint::{LogState, SegmentLength};
+use super::checkpoint::{AbortedChecksum, LogState, SegmentLength};
 use super::dir_guard::DirGuard;
 use super::epochs::LeaderEpochs;
 use super::files::{self, DirSync};
@@ -135,6 +135,13 @@ impl PartitionLog {
             segment_bytes: s.bytes(),
         });
         let segment_lengths = segment_lengths.collect();
+        let aborted_checksums = segments.iter().filter_map(|s| {
+            Some(AbortedChecksum {
+                segment_base: s.base_offset,
+                segment_bytes: s.bytes(),
+                checksum: s.txn_index.read().checksum()?,
+            })
+        });
         let state = LogState::new(
             self.log_start_offset(),
             end,
@@ -145,6 +152,7 @@ impl PartitionLog {
         );
         LogState {
             segment_lengths,
+            aborted_checksums: aborted_checksums.collect(),
             local_start: self.local_start.load(Ordering::Acquire),
             remote_file,
             mirror: writer.mirror.stored(),

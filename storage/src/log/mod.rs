@@ -581,7 +581,9 @@ fn open_segments(
             !active,
             sparse.then_some(end),
         )?;
-        match TxnIndex::load(dir, base, end, !active)? {
+        let expected = state.aborted_checksum(base, bytes);
+        let is_intact = |index: &TxnIndex| expected.is_none() || index.checksum() == expected;
+        match TxnIndex::load(dir, base, end, !active)?.filter(is_intact) {
             Some(index) => *segment.txn_index.write() = index,
             None => corrupt_indexes.push(segments.len()),
         }

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(super) const ENTRY_BYTES: usize = 34;
-/// Entries per block, which then has about the size of a page.
+/// Entries per block, which then has about the size of a page. Stored checksums depend on it.
 const BLOCK_ENTRIES: usize = 120;
 
 /// One aborted transaction in one partition.
@@ -59,12 +59,13 @@ impl AbortedTransaction {
     }
 }
 
-/// The bounds of a block of consecutive entries.
+/// The bounds and the checksum of a block of consecutive entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Block {
     first_offset_min: Offset,
     last_offset_max: Offset,
     last_stable_offset_max: Offset,
+    crc: u32,
 }
 
 impl Block {
@@ -72,10 +73,14 @@ impl Block {
         first_offset_min: Offset::MAX,
         last_offset_max: Offset::MIN,
         last_stable_offset_max: Offset::MIN,
+        crc: 0,
     };
 
     fn with(self, entry: &AbortedTransaction) -> Block {
+        let mut hasher = crc32fast::Hasher::new_with_initial(self.crc);
+        hasher.update(&entry.bytes());
         Block {
+            crc: hasher.finalize(),
             first_offset_min: self.first_offset_min.min(entry.first_offset),
             last_offset_max: self.last_offset_max.max(entry.last_offset),
             last_stable_offset_max: self.last_stable_offset_max.max(entry.last_stable_offset),
@@ -200,6 +205,14 @@ impl TxnIndex {
         self.count += 1;
         // The entries of the active segment are always in memory.
         Arc::make_mut(self.entries.get_or_insert_default()).push(entry);
+    }
+
+    /// The checksum that a checkpoint stores, because Kafka's format has none. `None` without entries.
+    pub fn checksum(&self) -> Option<u32> {
+        self.blocks
+            .iter()
+            .map(|block| block.crc)
+            .reduce(u32::wrapping_add)
     }
 
     pub fn is_in_memory(&self) -> bool {

@@ -69,6 +69,34 @@ fn a_rewritten_segment_still_finds_the_markers_in_later_segments() {
     assert_eq!(listed(&log, 0, 1), [(0, 3)]);
 }
 
+#[test]
+fn an_index_that_is_plausible_but_wrong_is_rebuilt() {
+    let dir = scratch();
+    let log = opened(dir.path(), None);
+    for sequence in 0..4 {
+        send(&log, 1, (1, 0, sequence));
+        mark(&log, (1, 0), false, 1, false);
+        if sequence == 1 {
+            log.roll_if_written_before(i64::MAX);
+        }
+    }
+    let all = |log: &PartitionLog| log.aborted_transactions(0, 8).expect("an index");
+    let (state, expected) = (flush(&log), all(&log));
+    drop(log);
+    for base in [0, 4] {
+        let path = dir.path().join(format!("{base:020}.txnindex"));
+        let intact = std::fs::read(&path).expect("the index");
+        let mut other_producer = intact.clone();
+        other_producer[9] ^= 2;
+        for bytes in [Some(&intact[..34]), Some(&other_producer[..]), None] {
+            bytes
+                .map_or_else(|| std::fs::remove_file(&path), |b| std::fs::write(&path, b))
+                .expect("changed");
+            assert_eq!(all(&opened(dir.path(), Some(&state))), expected);
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 4,
