@@ -135,6 +135,8 @@ impl JournalVolume {
         let (total, free) = files::space(&self.dir)?;
         let entries = std::fs::read_dir(self.files_dir()).into_iter().flatten();
         let sizes = entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len()));
+        // A volume of exactly the needed size also holds the stamp.
+        let sizes = sizes.chain(self.dir.join(OWNER).metadata().map(|stamp| stamp.len()));
         Some(VolumeSpace {
             total,
             usable: free.saturating_add(sizes.sum()),

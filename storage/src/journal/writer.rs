@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 const FULL_RETRY: Duration = Duration::from_millis(500);
 /// The interval grows to [`FULL_RETRY`] in these steps, because a checkpoint usually arrives soon.
 const FULL_RETRY_STEP: Duration = Duration::from_millis(10);
+/// So many waits, about a second, only slow producers down, and do not count as a full disk.
+const BRIEF_WAITS: u32 = 14;
 /// A write that takes this long is logged, because clients notice it and nothing else explains the
 /// delay.
 const SLOW_WRITE: Duration = Duration::from_secs(1);
@@ -110,7 +112,10 @@ impl Writer {
         let batch = self.backlog.take(self.shared.config.max_batch_bytes);
         let bytes = batch.iter().map(|s| s.bytes).sum();
         let fits = bytes == 0 || self.roll_if_needed(&batch, bytes);
-        self.shared.is_out_of_space.store(!fits, Ordering::Relaxed);
+        let is_stuck = !fits && self.disk_full_waits >= BRIEF_WAITS;
+        self.shared
+            .is_out_of_space
+            .store(is_stuck, Ordering::Relaxed);
         if fits {
             self.commit_batch(batch, bytes);
             return true;
@@ -130,8 +135,9 @@ impl Writer {
         let batch = self.backlog.take_checkpoints(space);
         if batch.is_empty() {
             if self.disk_full_waits.is_multiple_of(20) {
-                tracing::warn!("disk full: the journal is waiting for free space");
                 self.shared.request_checkpoint(Need::OutOfSpace);
+            } else if self.disk_full_waits % 20 == BRIEF_WAITS {
+                tracing::warn!("disk full: the journal is waiting for free space");
             }
             self.disk_full_waits += 1;
             std::thread::sleep(FULL_RETRY.min(FULL_RETRY_STEP * self.disk_full_waits));
