@@ -174,7 +174,10 @@ impl<'a> Life<'a> {
     async fn fill(&mut self) -> Result<()> {
         let target_permille = (self.shape.fill_percent - GROWTH_PERCENT) * 10;
         loop {
-            let mut fullest_permille = 0;
+            // A broker that is down must have space too, and may have more replicas than the others.
+            let assigned_bytes =
+                self.load.replica_bytes * self.shape.replicas_max() + USUAL_JOURNAL_BYTES;
+            let mut fullest_permille = assigned_bytes * 1_000 / self.shape.disk_bytes();
             for (id, broker) in self.site.states().await? {
                 // A burst enlarges the journal only until the next checkpoint.
                 let extra_bytes = self
