@@ -7,7 +7,7 @@ use super::Access;
 use crate::metadata::command::{Rejection, Reply};
 use crate::sorted::SortedMap;
 use prost::Message;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const KEYS_PER_USER_MAX: usize = 100;
@@ -47,6 +47,8 @@ pub fn alter(access: &mut Access, command: AlterAccessKeys) -> Reply {
             return rejected(Rejection::UnknownResource, message);
         }
     }
+    // Only the users who get a key can exceed their limit.
+    let mut counts = BTreeMap::from_iter(command.add.iter().map(|key| (key.user.clone(), 0)));
     for key in command.add {
         if !access.users.contains_key(&key.user) {
             let message = format!("user {:?} does not exist", key.user);
@@ -56,9 +58,10 @@ pub fn alter(access: &mut Access, command: AlterAccessKeys) -> Reply {
             keys.insert(key.id.clone(), key);
         }
     }
-    let mut counts = HashMap::new();
     for AccessKeyRecord { user, .. } in keys.values() {
-        let count = counts.entry(user).or_insert(0);
+        let Some(count) = counts.get_mut(user) else {
+            continue;
+        };
         *count += 1;
         if *count > KEYS_PER_USER_MAX {
             let message = format!("user {user:?} may have at most {KEYS_PER_USER_MAX} access keys");
