@@ -2,7 +2,7 @@
 //!
 //! Each leader of the source has at most one fetch in flight, which `window` sizes. `follower` decides
 //! for one partition, with `history`, `batches` and `log_start`, and `requests` speaks the protocol.
-//! `lag` keeps the lag true while no fetch does.
+//! `session` leaves out the unchanged partitions, and `lag` keeps the lag true while no fetch does.
 
 pub mod batches;
 mod follower;
@@ -10,6 +10,7 @@ pub mod history;
 mod lag;
 mod log_start;
 pub mod requests;
+mod session;
 mod window;
 
 use crate::context::{Context, Job, Warnings, find_link};
@@ -20,12 +21,17 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use history::SourceLog;
+use kafka_protocol::messages::FetchResponse;
 use requests::Fetched;
+use session::{Member, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_proto_link::Link;
+use tidelog_client::Destination;
+use tidelog_proto_link::{Link, Mirror};
+use tidelog_values::clock::now_ms;
 use tokio::time::{Instant, sleep, timeout_at};
+use uuid::Uuid;
 use window::{ResponseSize, Window};
 
 /// The interval for finding the partitions that this broker leads.
@@ -49,8 +55,8 @@ type Logs = (SourceLog, Option<bytes::Bytes>);
 enum Event {
     Metadata(Result<Topology>),
     Described(Vec<Ticket>, Result<Vec<Result<Logs>>>),
-    /// From this broker of the source.
-    Fetched(i32, Vec<Ticket>, Result<Vec<Result<Fetched>>>),
+    /// From this broker of the source, with the time of the request.
+    Fetched(i32, i64, Result<FetchResponse>),
     /// A follower's change of this many bytes has ended.
     Changed(u64, usize, Result<()>),
     /// The ends of partitions in this broker of the source, with the time of the request.
@@ -78,6 +84,7 @@ struct Fetcher {
     polled: BTreeSet<i32>,
     /// By broker.
     windows: BTreeMap<i32, Window>,
+    sessions: BTreeMap<i32, Session>,
     /// Counts the times that a partition has got records.
     turn: u64,
     bytes_in_flight: usize,
@@ -109,6 +116,7 @@ pub async fn run(context: Arc<Context>, name: String) {
         busy: BTreeMap::new(),
         polled: BTreeSet::new(),
         windows: BTreeMap::new(),
+        sessions: BTreeMap::new(),
         turn: 0,
         bytes_in_flight: 0,
         throttled_until: next_scan,
@@ -139,6 +147,13 @@ pub async fn run(context: Arc<Context>, name: String) {
     }
 }
 
+/// The topic's id in a form that is cheap to copy and to compare.
+fn topic_key(mirror: &Mirror) -> u128 {
+    Uuid::from_slice(&mirror.topic_id)
+        .unwrap_or_default()
+        .as_u128()
+}
+
 impl Fetcher {
     /// Derives the followers from the metadata, so that none outlives its topic or its leadership.
     fn scan(&mut self) {
@@ -155,14 +170,14 @@ impl Fetcher {
                 for index in 0..*count as i32 {
                     let replica = self.context.host.led_replica(mirror, index);
                     led.extend(
-                        replica.map(|r| ((mirror.topic_id.clone(), index, r.epoch()), (mirror, r))),
+                        replica.map(|r| ((topic_key(mirror), index, r.epoch()), (mirror, r))),
                     );
                 }
             }
         }
         self.followers.retain(|_, follower| {
             let key = (
-                follower.mirror.topic_id.clone(),
+                topic_key(&follower.mirror),
                 follower.partition.partition,
                 follower.replica.epoch(),
             );
@@ -254,20 +269,23 @@ impl Fetcher {
             let broker = follower.leader.map(|leader| leader.broker);
             if let Some(broker) = broker.filter(|broker| !self.busy.contains_key(broker)) {
                 match follower.position() {
-                    Some(position) => by_broker
-                        .entry(broker)
-                        .or_default()
-                        .push(((*id, follower.attempt), position)),
+                    Some(position) => by_broker.entry(broker).or_default().push(Member::new(
+                        (*id, follower.attempt),
+                        follower.served_turn,
+                        position,
+                    )),
                     None => drop(incomplete.insert(broker)),
                 }
             }
         }
         let (sent_at, throttle) = (Instant::now(), self.link.throttle_bytes_per_second);
-        for (broker, mut ready) in by_broker {
-            // Every partition comes first eventually, which a batch above the limits needs.
-            ready.sort_by_cached_key(|((id, _), _)| self.followers[id].served_turn);
+        for (broker, ready) in by_broker {
             let limits = self.windows.entry(broker).or_default().limits(throttle);
-            let (tickets, positions): (Vec<_>, Vec<_>) = ready.into_iter().unzip();
+            let (request, version) = self
+                .sessions
+                .entry(broker)
+                .or_default()
+                .begin(ready, limits);
             let wait_ms = if incomplete.contains(&broker) {
                 SHORT_POLL_MS
             } else {
@@ -277,8 +295,12 @@ impl Fetcher {
             self.busy
                 .insert(broker, InFlightFetch { sent_at, throttle });
             self.events.push(Box::pin(async move {
-                let fetched = requests::fetch(&source, &positions, limits, wait_ms);
-                Event::Fetched(broker, tickets, fetched.await)
+                let (request, time_ms) = (request.with_max_wait_ms(wait_ms), now_ms());
+                let response = source
+                    .0
+                    .send_raw(Destination::Fetch(broker), version, &request)
+                    .await;
+                Event::Fetched(broker, time_ms, response.map_err(Into::into))
             }));
         }
     }
@@ -298,9 +320,12 @@ impl Fetcher {
             Event::Described(tickets, results) => {
                 self.deliver(tickets, results, Follower::on_described)
             }
-            Event::Fetched(broker, tickets, results) => {
-                self.end_fetch(broker, &tickets, results.as_deref().unwrap_or_default());
-                self.deliver(tickets, results, Follower::on_fetched);
+            Event::Fetched(broker, time_ms, response) => {
+                let session = self.sessions.entry(broker).or_default();
+                let results = session.finish(response, time_ms, Instant::now());
+                let (tickets, results): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+                self.end_fetch(broker, &tickets, &results);
+                self.deliver(tickets, Ok(results), Follower::on_fetched);
             }
             Event::Ends(broker, tickets, results) => {
                 self.polled.remove(&broker);

@@ -6,7 +6,8 @@ use crate::peer::{EARLIEST, LATEST, Peer, Query, text};
 use bytes::Bytes;
 use futures_util::future::try_join3;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{FetchRequest, TopicName};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use std::collections::BTreeMap;
 use tidelog_client::Destination;
 use tidelog_values::clock::now_ms;
@@ -46,6 +47,17 @@ pub struct Fetched {
     pub time_ms: i64,
 }
 
+impl Fetched {
+    pub fn empty(start: i64, end: i64, time_ms: i64) -> Fetched {
+        Fetched {
+            records: Bytes::new(),
+            start,
+            end,
+            time_ms,
+        }
+    }
+}
+
 pub async fn describe_logs(peer: &Peer, queries: &[Query]) -> Result<Vec<Result<SourceLog>>> {
     let requests = try_join3(
         peer.epoch_ends(queries),
@@ -68,12 +80,11 @@ pub async fn describe_logs(peer: &Peer, queries: &[Query]) -> Result<Vec<Result<
 
 /// Reads uncommitted records too. Stopping at the last stable offset would withhold commit markers
 /// behind an unrelated open transaction, and a failover would abort committed records.
-pub async fn fetch(
-    peer: &Peer,
-    positions: &[Position],
+pub fn fetch_request<'a>(
+    positions: impl Iterator<Item = &'a Position>,
     limits: FetchLimits,
-    wait_ms: i32,
-) -> Result<Vec<Result<Fetched>>> {
+) -> FetchRequest {
+    let positions = Vec::from_iter(positions);
     let partition = |position: &Position| {
         FetchPartition::default()
             .with_partition(position.query.partition.partition)
@@ -86,58 +97,71 @@ pub async fn fetch(
         FetchTopic::default()
             .with_topic(TopicName(text(&run[0].query.partition.topic)))
             .with_topic_id(run[0].topic_id)
-            .with_partitions(run.iter().map(partition).collect())
+            .with_partitions(run.iter().copied().map(partition).collect())
     });
-    let request = FetchRequest::default()
-        .with_max_wait_ms(wait_ms)
+    FetchRequest::default()
         .with_min_bytes(1)
         .with_max_bytes(limits.response_bytes)
         .with_session_epoch(-1)
-        .with_topics(topics.collect());
-    let has_ids = positions.iter().all(|position| !position.topic_id.is_nil());
-    let version_max = if has_ids {
-        i16::MAX
-    } else {
-        LAST_VERSION_BY_NAME
-    };
-    let (to, time_ms) = (
-        Destination::Fetch(positions[0].query.leader.broker),
-        now_ms(),
-    );
-    let response = peer.0.send_raw(to, version_max, &request).await?;
-    Error::check(response.error_code, "fetch")?;
-    let mut found = BTreeMap::new();
-    for topic in &response.responses {
-        for data in &topic.partitions {
-            found.insert(
-                (topic.topic_id, topic.topic.as_str(), data.partition_index),
-                data,
-            );
-        }
+        .with_topics(topics.collect())
+}
+
+/// The highest version of Fetch that can name all these topics.
+pub fn version_max<'a>(mut positions: impl Iterator<Item = &'a Position>) -> i16 {
+    match positions.any(|position| position.topic_id.is_nil()) {
+        true => LAST_VERSION_BY_NAME,
+        false => i16::MAX,
     }
-    let result = |Position {
-                      query, topic_id, ..
-                  }: &Position| {
-        let (name, index) = (&*query.partition.topic, query.partition.partition);
-        let data = found
-            .get(&(*topic_id, "", index))
-            .or(found.get(&(Uuid::nil(), name, index)));
-        // A response that a quota has throttled has no partitions.
-        let Some(data) = data else {
-            return Ok(Fetched {
-                records: Bytes::new(),
-                start: -1,
-                end: -1,
-                time_ms,
-            });
-        };
-        Error::check(data.error_code, "fetch")?;
-        Ok(Fetched {
+}
+
+/// The partitions of a response, which has either the ids or the names of their topics.
+pub struct ResponseIndex<'a>(BTreeMap<(Uuid, &'a str, i32), &'a PartitionData>);
+
+impl<'a> ResponseIndex<'a> {
+    pub fn new(response: &'a FetchResponse) -> Self {
+        let mut found = BTreeMap::new();
+        for topic in &response.responses {
+            for data in &topic.partitions {
+                found.insert(
+                    (topic.topic_id, topic.topic.as_str(), data.partition_index),
+                    data,
+                );
+            }
+        }
+        Self(found)
+    }
+
+    pub fn get(&self, position: &Position, time_ms: i64) -> Option<Result<Fetched>> {
+        let partition = &position.query.partition;
+        let by_id = (position.topic_id, "", partition.partition);
+        let by_name = (Uuid::nil(), &*partition.topic, partition.partition);
+        let data = self.0.get(&by_id).or(self.0.get(&by_name))?;
+        Some(Error::check(data.error_code, "fetch").map(|()| Fetched {
             records: data.records.clone().unwrap_or_default(),
             start: data.log_start_offset,
             end: data.high_watermark,
             time_ms,
-        })
+        }))
+    }
+}
+
+/// Fetches without a session.
+pub async fn fetch(
+    peer: &Peer,
+    positions: &[Position],
+    limits: FetchLimits,
+    wait_ms: i32,
+) -> Result<Vec<Result<Fetched>>> {
+    let request = fetch_request(positions.iter(), limits).with_max_wait_ms(wait_ms);
+    let to = Destination::Fetch(positions[0].query.leader.broker);
+    let (version, time_ms) = (version_max(positions.iter()), now_ms());
+    let response = peer.0.send_raw(to, version, &request).await?;
+    Error::check(response.error_code, "fetch")?;
+    let found = ResponseIndex::new(&response);
+    let result = |position: &Position| {
+        // A response that a quota has throttled has no partitions.
+        let throttled = || Ok(Fetched::empty(-1, -1, time_ms));
+        found.get(position, time_ms).unwrap_or_else(throttled)
     };
     Ok(positions.iter().map(result).collect())
 }
