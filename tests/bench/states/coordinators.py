@@ -139,6 +139,7 @@ class Members(Kind):
                 "all join",
                 lambda: self.join(f"g{self.unused()}", range(self.size)),
                 is_on_all=True,
+                has_wait_limit=True,
             ),
         ]
 

@@ -12,6 +12,8 @@ class Operation:
     name: str
     run: Callable[[], object]
     is_on_all: bool = False
+    # Whether a named case limits the unrelated client's wait, which then has several samples.
+    has_wait_limit: bool = False
 
 
 class Kind:
@@ -20,6 +22,10 @@ class Kind:
     name: str
     usual_size: int
     survives_restart = True
+    # The longest interval of the tasks that react to this kind's writes.
+    settle_seconds = 5
+    # The samples of the idle broker at the larger size.
+    idle_periods = 1
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker

@@ -18,6 +18,7 @@ class Producers(ListedKind):
     """The size counts states, of which each producer has one in every partition."""
 
     name, usual_size = "producers", 250_000
+    idle_periods = 3
     PARTITIONS = 100
 
     def prepare(self) -> None:
@@ -45,6 +46,8 @@ class Segments(Kind):
     """Each record is too late for the segment of the one before."""
 
     name, usual_size = "segments", 200
+    # Every 15 s, the broker syncs the closed segments of a log that has many unsynced ones.
+    settle_seconds = 17
 
     def topic_settings(self) -> dict[str, str]:
         return {"segment.ms": "3600000", "retention.ms": "-1"}

@@ -1,5 +1,6 @@
 """Compares the measurements with their limits, and prints them as Markdown."""
 
+import statistics
 from dataclasses import dataclass
 
 from .sampling import IDLE, IDLE_SECONDS, RESTART, Cost, Measurement
@@ -94,14 +95,16 @@ def print_memory(results: Results) -> None:
 def print_cases(results: Results) -> list[str]:
     """Returns the failures."""
     failures = []
-    heading("Case", "Size", "Quantity", "Measured", "Limit")
+    heading("Case", "Size", "Quantity", "Median", "Range", "Limit")
     for name, case in CASES.items():
         if case.kind not in results:
             continue
         large = results[case.kind][-1]
         for field, limit in case.limits.items():
-            value = getattr(large.costs[case.operation], field)
-            row(name, f"{large.size:,}", field, f"{value:,.1f}", f"{limit:,}")
+            samples = large.costs[case.operation].samples[field]
+            value = statistics.median(samples)
+            spread = f"{min(samples):,.1f} to {max(samples):,.1f}"
+            row(name, f"{large.size:,}", field, f"{value:,.1f}", spread, f"{limit:,}")
             if value > limit:
                 failures.append(f"{name}: {field} is above {limit:,}")
     return failures

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from struct import pack
 
@@ -31,6 +31,8 @@ class Cost:
     # The longest wait of the unrelated client.
     wait_ms: float
     is_on_all: bool = True
+    # By the name of the field that summarizes them.
+    samples: dict[str, list[float]] = field(default_factory=dict)
 
 
 @dataclass
@@ -94,15 +96,26 @@ def await_quiet(
             return
 
 
-def measure_idle(broker: Broker) -> Cost:
-    # Five seconds are the longest interval of the tasks that react to a write.
-    time.sleep(5)
+def measure_idle(kind: Kind, periods: int) -> Cost:
+    broker = kind.broker
+    time.sleep(kind.settle_seconds)
     await_quiet(broker.written_bytes, 0, 1)
-    cpu_ms, written = broker.cpu_ms(), broker.written_bytes()
-    wait_ms = longest_wait_ms(
-        broker, fetch_offsets, 0.1, lambda: time.sleep(IDLE_SECONDS)
+    times, writes, waits = [], [], []
+    for _ in range(periods):
+        cpu_ms, written = broker.cpu_ms(), broker.written_bytes()
+        wait_ms = longest_wait_ms(
+            broker, fetch_offsets, 0.1, lambda: time.sleep(IDLE_SECONDS)
+        )
+        times.append(broker.cpu_ms() - cpu_ms)
+        writes.append(float(broker.written_bytes() - written))
+        waits.append(wait_ms)
+    # The median would hide writes that recur in only some periods.
+    return Cost(
+        statistics.median(times),
+        max(writes),
+        max(waits),
+        samples={"cpu_ms": times, "written_bytes": writes, "wait_ms": waits},
     )
-    return Cost(broker.cpu_ms() - cpu_ms, broker.written_bytes() - written, wait_ms)
 
 
 def measure_operation(broker: Broker, operation: Operation, samples: int) -> Cost:
@@ -114,8 +127,9 @@ def measure_operation(broker: Broker, operation: Operation, samples: int) -> Cos
         # Some of the work can follow the response.
         await_quiet(broker.cpu_ms, 0.5, 0.01)
 
-    # The unrelated client has a pass of its own, so that its cost is not counted.
-    wait_ms = longest_wait_ms(broker, commit, 0.002, work)
+    # The unrelated client has passes of its own, so that its cost is not counted.
+    passes = samples if operation.has_wait_limit else 1
+    waits = [longest_wait_ms(broker, commit, 0.002, work) for _ in range(passes)]
     times, writes = [], []
     for _ in range(samples):
         cpu_ms, written = broker.cpu_ms(), broker.written_bytes()
@@ -126,8 +140,9 @@ def measure_operation(broker: Broker, operation: Operation, samples: int) -> Cos
     return Cost(
         statistics.median(times),
         min(writes),
-        wait_ms,
+        max(waits),
         operation.is_on_all,
+        {"cpu_ms": times, "written_bytes": writes, "wait_ms": waits},
     )
 
 
@@ -164,7 +179,8 @@ def measure(kind: Kind, scale: float, samples: int, lock: Path) -> list[Measurem
             with turn(lock):
                 kind.add(range(kind.size, size))
                 kind.size = size
-            costs = {IDLE: measure_idle(broker)}
+            periods = 1 if size == usual else kind.idle_periods
+            costs = {IDLE: measure_idle(kind, periods)}
             memory_bytes = broker.memory_bytes()
             with turn(lock):
                 for operation in kind.operations():
