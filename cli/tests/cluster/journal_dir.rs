@@ -356,9 +356,11 @@ async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
         Ok((result.error_code == 0).then_some(()))
     })
     .await?;
-    let (_, notes) = http_get(http, "/readyz").await?;
-    ensure!(!notes.contains("journal volume"), "{notes}");
-    Ok(())
+    wait::until("the free space is noted", RECOVERY_TIMEOUT, async || {
+        let (_, notes) = http_get(http, "/readyz").await?;
+        Ok((!notes.contains("journal volume")).then_some(()))
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
