@@ -31,6 +31,7 @@ impl BrokerConfig {
             credentials_file: &fixed.remote_storage_credentials_file,
             profile: &fixed.remote_storage_credentials_profile,
             role_arn: &fixed.remote_storage_role_arn,
+            sts_endpoint: &fixed.remote_storage_sts_endpoint,
             token_file: &fixed.remote_storage_web_identity_token_file,
             ca_file: &fixed.https_ca_location,
             checksum: &fixed.remote_storage_checksum,

@@ -1,10 +1,12 @@
 //! A store in a container of Azure Blob Storage.
 
+mod issuers;
 #[cfg(test)]
 mod tests;
 
 use crate::cloud::connection::Timeouts;
 use crate::cloud::error::Rejection;
+use crate::cloud::renewal::Renewal;
 use crate::cloud::store::{Cloud, CloudStore};
 use crate::cloud::transport::{Origins, Transport};
 use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
@@ -12,6 +14,7 @@ use crate::config::azure::{ACCOUNT, ACCOUNT_KEY, AUTHORITY_HOST, CLIENT_ID, TENA
 use crate::config::{AzureConfig, AzureCredentials, ENDPOINT, TOKEN_FILE, URL};
 use async_trait::async_trait;
 use hyper::Method;
+use issuers::{EntraId, MetadataService};
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, MicrosoftAzure, MicrosoftAzureBuilder};
 use object_store::client::{HttpRequest, HttpRequestBody};
 use object_store::path::Path;
@@ -25,6 +28,30 @@ pub fn open(config: &AzureConfig) -> Result<CloudStore, String> {
 fn open_with(config: &AzureConfig, metadata_origin: &str) -> Result<CloudStore, String> {
     let (builder, origins) = setup(config, metadata_origin)?;
     let transport = Transport::new(origins, &config.network, Timeouts::DEFAULT, remedy)?;
+    let builder = match config.credentials.clone() {
+        AzureCredentials::AccountKey(_) => builder,
+        AzureCredentials::WorkloadIdentity {
+            authority,
+            tenant_id,
+            client_id,
+            token_file,
+        } => {
+            let authority = origin(AUTHORITY_HOST, &authority)?;
+            let issuer = EntraId {
+                url: format!("{authority}/{tenant_id}/oauth2/v2.0/token"),
+                client_id,
+                token_file: token_file.into(),
+            };
+            builder.with_credentials(Arc::new(Renewal::new(issuer, transport.clone())))
+        }
+        AzureCredentials::ManagedIdentity { client_id } => {
+            let issuer = MetadataService {
+                origin: metadata_origin.to_owned(),
+                client_id,
+            };
+            builder.with_credentials(Arc::new(Renewal::new(issuer, transport.clone())))
+        }
+    };
     let client = builder.with_http_connector(transport.clone()).build();
     let url = Url::parse(&format!("{}/{}", config.endpoint, config.container));
     let container = Container {
@@ -36,8 +63,8 @@ fn open_with(config: &AzureConfig, metadata_origin: &str) -> Result<CloudStore, 
     Ok(CloudStore::new(container, &config.prefix))
 }
 
-/// Configures a client, except for its transport, and lists the servers that it may contact. Without
-/// a credential type, `object_store` would fall back to the metadata service.
+/// Configures a client, except for its transport and the issuer of its tokens, and lists the servers
+/// that it may contact.
 fn setup(
     config: &AzureConfig,
     metadata_origin: &str,
@@ -56,30 +83,13 @@ fn setup(
                 .with_credential_type("access_key")
                 .with_access_key(key)
         }
-        AzureCredentials::WorkloadIdentity {
-            authority,
-            tenant_id,
-            client_id,
-            token_file,
-        } => {
-            let authority = origin(AUTHORITY_HOST, authority)?;
-            origins.remote.push(authority.clone());
+        AzureCredentials::WorkloadIdentity { authority, .. } => {
+            origins.remote.push(origin(AUTHORITY_HOST, authority)?);
             builder
-                .with_credential_type("workload_identity")
-                .with_authority_host(authority)
-                .with_tenant_id(tenant_id)
-                .with_client_id(client_id)
-                .with_federated_token_file(token_file)
         }
-        AzureCredentials::ManagedIdentity { client_id } => {
+        AzureCredentials::ManagedIdentity { .. } => {
             origins.local = Some(metadata_origin.to_owned());
-            let builder = builder
-                .with_credential_type("managed_identity")
-                .with_msi_endpoint(format!("{metadata_origin}/metadata/identity/oauth2/token"));
-            match client_id {
-                Some(client_id) => builder.with_client_id(client_id),
-                None => builder,
-            }
+            builder
         }
     };
     Ok((builder, origins))

@@ -89,7 +89,8 @@ async fn the_tokens_of_identities_are_requested_renewed_and_never_shown() {
             error.contains(CLIENT_ID) && !error.contains("secret"),
             "{error}"
         );
-        for (token, seconds) in [("expired", 0), ("valid", 3600)] {
+        // The second token is in its last five minutes, and the issuer has no third one.
+        for (token, seconds) in [("expired", 0), ("valid", 240)] {
             let issued = serde_json::json!({
                 "access_token": token,
                 "expires_in": seconds,

@@ -31,6 +31,7 @@ pub const CHECKSUM: &str = "remote.storage.checksum";
 pub const KMS_KEY_ID: &str = "remote.storage.kms.key.id";
 pub const PROXY: &str = "remote.storage.proxy";
 pub const ROLE_ARN: &str = "remote.storage.role.arn";
+pub const STS_ENDPOINT: &str = "remote.storage.sts.endpoint";
 pub const TOKEN_FILE: &str = "remote.storage.web.identity.token.file";
 
 pub(crate) const NO_CLOUDS: &str =
@@ -49,6 +50,7 @@ pub struct Settings<'a> {
     pub credentials_file: &'a str,
     pub profile: &'a str,
     pub role_arn: &'a str,
+    pub sts_endpoint: &'a str,
     pub token_file: &'a str,
     /// `https.ca.location`
     pub ca_file: &'a str,
@@ -86,6 +88,7 @@ impl Settings<'_> {
             (SESSION_TOKEN, self.session_token, "", &["s3"]),
             (PROFILE, self.profile, "default", &["s3"]),
             (ROLE_ARN, self.role_arn, "", &["s3"]),
+            (STS_ENDPOINT, self.sts_endpoint, "", &["s3"]),
             (CHECKSUM, self.checksum, "auto", &["s3"]),
             (KMS_KEY_ID, self.kms_key_id, "", &["s3"]),
             (CREDENTIALS_FILE, self.credentials_file, "", &["s3", "gs"]),
@@ -179,7 +182,9 @@ impl StoreConfig {
 /// string, or a key instead of its file's path. No such value is valid.
 pub fn may_have_secret(name: &str, value: &str) -> bool {
     match name {
-        URL | ENDPOINT => !value.starts_with("file://") && value.contains(['=', '@']),
+        URL | ENDPOINT | STS_ENDPOINT => {
+            !value.starts_with("file://") && value.contains(['=', '@'])
+        }
         CREDENTIALS | CREDENTIALS_FILE => {
             value.trim_start().starts_with(['{', '[']) || value.contains("PRIVATE KEY-----")
         }

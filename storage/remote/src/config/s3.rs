@@ -1,6 +1,6 @@
 //! The settings of a bucket of S3.
 
-use super::network::endpoint;
+use super::network::{endpoint, secure_endpoint};
 use super::*;
 use std::fmt;
 
@@ -46,6 +46,8 @@ pub enum Credentials {
     WebIdentity {
         role_arn: String,
         token_file: PathBuf,
+        /// `None` is Amazon's STS in the bucket's region.
+        sts_endpoint: Option<String>,
     },
     /// The metadata service of an EC2 instance.
     Instance,
@@ -115,6 +117,7 @@ pub(super) fn credentials(settings: &Settings<'_>) -> Result<Credentials, Invali
         "web-identity" => Ok(Credentials::WebIdentity {
             role_arn: settings.required(ROLE_ARN, settings.role_arn)?,
             token_file: settings.required(TOKEN_FILE, settings.token_file)?.into(),
+            sts_endpoint: secure_endpoint(STS_ENDPOINT, settings.sts_endpoint)?,
         }),
         "instance" => Ok(Credentials::Instance),
         _ => {

@@ -15,6 +15,7 @@ const S3: Settings<'static> = Settings {
     credentials_file: "/credentials",
     profile: "default",
     role_arn: "role",
+    sts_endpoint: "",
     token_file: "/token",
     ca_file: "/ca.pem",
     checksum: "auto",
@@ -214,4 +215,13 @@ fn azure_and_google_refuse_what_they_cannot_honour() {
         CREDENTIALS_FILE
     );
     assert_eq!(refused(S3, |s| s.azure_account = "acme"), azure::ACCOUNT);
+}
+
+#[test]
+fn a_web_identity_token_leaves_the_machine_only_with_tls() {
+    let setting = invalid(|settings| {
+        settings.credentials = "web-identity";
+        settings.sts_endpoint = "http://sts.example";
+    });
+    assert_eq!(setting, STS_ENDPOINT);
 }

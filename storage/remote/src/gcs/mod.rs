@@ -7,11 +7,12 @@ mod tests;
 
 use crate::cloud::connection::Timeouts;
 use crate::cloud::error::Rejection;
+use crate::cloud::renewal::Renewal;
 use crate::cloud::store::{Cloud, CloudStore};
 use crate::cloud::transport::{Origins, Transport};
 use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
 use crate::config::{CREDENTIALS_FILE, ENDPOINT, GcsConfig, GcsCredentials, URL};
-use instance::InstanceCredentials;
+use instance::MetadataServer;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, ServiceAccountKey};
 use serde_json::{Map, Value};
 use std::path::Path;
@@ -40,10 +41,10 @@ fn open_with(config: &GcsConfig, metadata_origin: &str) -> Result<CloudStore, St
             let invalid = |reason| format!("{CREDENTIALS_FILE} {}: {reason}", path.display());
             builder.with_service_account_key(read_key(path).map_err(invalid)?)
         }
-        GcsCredentials::Instance => builder.with_credentials(Arc::new(InstanceCredentials::new(
-            metadata_origin,
-            transport,
-        ))),
+        GcsCredentials::Instance => {
+            let origin = metadata_origin.to_owned();
+            builder.with_credentials(Arc::new(Renewal::new(MetadataServer { origin }, transport)))
+        }
     };
     let client = builder.build().map_err(|error| error.to_string())?;
     Ok(CloudStore::new(Arc::new(client), &config.prefix))

@@ -1,11 +1,11 @@
 //! A store in a bucket of S3.
 //!
-//! `setup` chooses the servers and the credentials, which may come from a `credentials_file` or a
-//! `container`'s service. `checksum` chooses the headers of uploads.
+//! `setup` chooses the servers and the credentials, which may come from a `credentials_file` or one
+//! of the `issuers`. `checksum` chooses the headers of uploads.
 
 mod checksum;
-mod container;
 mod credentials_file;
+mod issuers;
 mod setup;
 
 #[cfg(test)]
@@ -13,12 +13,13 @@ mod tests;
 
 use crate::cloud::connection::Timeouts;
 use crate::cloud::error::Rejection;
+use crate::cloud::renewal::Renewal;
 use crate::cloud::store::CloudStore;
 use crate::cloud::transport::Transport;
 use crate::config::{self, Credentials, S3Config};
 use checksum::Clients;
-use container::ContainerCredentials;
 use credentials_file::CredentialsFile;
+use issuers::{ContainerService, MetadataService, Sts};
 use setup::Servers;
 use std::sync::Arc;
 
@@ -29,16 +30,32 @@ pub fn open(config: &S3Config) -> Result<CloudStore, String> {
 fn open_at(config: &S3Config, servers: &Servers, timeouts: Timeouts) -> Result<CloudStore, String> {
     let transport = Transport::new(servers.origins(), &config.network, timeouts, remedy)?;
     let builder = setup::builder(config, servers).with_http_connector(transport.clone());
+    let origin = servers.credentials_origin.clone().unwrap_or_default();
     let builder = match config.credentials.clone() {
         Credentials::File { path, profile } => {
             builder.with_credentials(Arc::new(CredentialsFile { path, profile }))
         }
-        Credentials::Container(endpoint) => {
-            builder.with_credentials(Arc::new(ContainerCredentials::new(endpoint, transport)))
+        Credentials::Container(endpoint) => builder.with_credentials(Arc::new(Renewal::new(
+            ContainerService(endpoint),
+            transport,
+        ))),
+        Credentials::WebIdentity {
+            role_arn,
+            token_file,
+            ..
+        } => {
+            let sts = Sts {
+                origin,
+                role_arn,
+                token_file,
+            };
+            builder.with_credentials(Arc::new(Renewal::new(sts, transport)))
         }
-        Credentials::Static { .. } | Credentials::WebIdentity { .. } | Credentials::Instance => {
-            builder
+        Credentials::Instance => {
+            let service = MetadataService { origin };
+            builder.with_credentials(Arc::new(Renewal::new(service, transport)))
         }
+        Credentials::Static { .. } => builder,
     };
     let clients = Clients::build(builder, config.checksum).map_err(|error| error.to_string())?;
     Ok(CloudStore::new(clients, &config.prefix))

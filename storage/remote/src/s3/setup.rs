@@ -4,7 +4,17 @@
 use crate::cloud::transport::Origins;
 use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
 use crate::config::{self, Credentials, S3Config};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::AmazonS3Builder;
+
+/// The partitions of AWS that have a domain of their own, by the prefix of their regions.
+const DOMAINS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("us-isof-", "csp.hci.ic.gov"),
+];
 
 /// The only servers that the store may contact. An origin is `SCHEME://HOST[:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,24 +31,32 @@ pub struct Servers {
 impl Servers {
     pub fn of(config: &S3Config) -> Result<Servers, String> {
         let S3Config { bucket, region, .. } = config;
+        let partition = DOMAINS
+            .iter()
+            .find(|(prefix, _)| region.starts_with(*prefix));
+        let domain = partition.map_or("amazonaws.com", |(_, domain)| *domain);
         // Amazon's certificates cover only one label before `s3`.
         let is_label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         let (bucket_origin, bucket_path) = match &config.endpoint {
             Some(endpoint) => (origin(config::ENDPOINT, endpoint)?, format!("/{bucket}")),
             None if bucket.chars().all(is_label) => {
-                let url = format!("https://{bucket}.s3.{region}.amazonaws.com");
+                let url = format!("https://{bucket}.s3.{region}.{domain}");
                 (origin(config::URL, &url)?, String::new())
             }
             None => {
-                let url = format!("https://s3.{region}.amazonaws.com");
+                let url = format!("https://s3.{region}.{domain}");
                 (origin(config::REGION, &url)?, format!("/{bucket}"))
             }
         };
         let credentials_origin = match &config.credentials {
             Credentials::Static { .. } | Credentials::File { .. } => None,
             Credentials::Container(endpoint) => Some(origin(config::CREDENTIALS, &endpoint.url)?),
+            Credentials::WebIdentity {
+                sts_endpoint: Some(url),
+                ..
+            } => Some(origin(config::STS_ENDPOINT, url)?),
             Credentials::WebIdentity { .. } => {
-                let url = format!("https://sts.{region}.amazonaws.com");
+                let url = format!("https://sts.{region}.{domain}");
                 Some(origin(config::REGION, &url)?)
             }
             Credentials::Instance => Some(INSTANCE_METADATA_ORIGIN.to_owned()),
@@ -78,7 +96,6 @@ pub fn builder(config: &S3Config, servers: &Servers) -> AmazonS3Builder {
     if let Some(key_id) = &config.kms_key_id {
         builder = builder.with_sse_kms_encryption(key_id);
     }
-    let issuer = servers.credentials_origin.clone().unwrap_or_default();
     match &config.credentials {
         Credentials::Static {
             key_id,
@@ -93,22 +110,14 @@ pub fn builder(config: &S3Config, servers: &Servers) -> AmazonS3Builder {
                 None => builder,
             }
         }
-        Credentials::File { .. } | Credentials::Container(_) => builder,
-        Credentials::WebIdentity {
-            role_arn,
-            token_file,
-        } => builder
-            .with_config(Key::RoleArn, role_arn)
-            .with_config(Key::WebIdentityTokenFile, token_file.to_string_lossy())
-            .with_config(Key::RoleSessionName, "tidelog")
-            .with_config(Key::StsEndpoint, issuer),
-        Credentials::Instance => builder.with_metadata_endpoint(issuer),
+        _ => builder,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use object_store::aws::AmazonS3ConfigKey as Key;
 
     fn config(bucket: &str, endpoint: Option<&str>) -> S3Config {
         S3Config {
@@ -143,45 +152,53 @@ mod tests {
         assert!(error.starts_with(config::ENDPOINT), "{error}");
     }
 
-    /// No client is built. `object_store` uses the metadata service unless it has both keys, or both
-    /// a role and a token file.
+    /// No client is built.
     #[test]
     fn only_instance_credentials_use_the_metadata_service() {
         let bucket = "http://127.0.0.1:9000";
         let mut config = config("b", Some(bucket));
-        let web_identity = Credentials::WebIdentity {
-            role_arn: "role".to_owned(),
-            token_file: "/token".into(),
-        };
-        for (credentials, issuer, expected) in [
-            (config.credentials.clone(), None, "id secret"),
+        for (credentials, issuer) in [
+            (config.credentials.clone(), None),
             (
-                web_identity,
+                web_identity(None),
                 Some("https://sts.eu-west-1.amazonaws.com"),
-                "role /token",
             ),
             (
-                Credentials::Instance,
-                Some(INSTANCE_METADATA_ORIGIN),
-                INSTANCE_METADATA_ORIGIN,
+                web_identity(Some("https://STS.example:443")),
+                Some("https://sts.example"),
             ),
+            (Credentials::Instance, Some(INSTANCE_METADATA_ORIGIN)),
         ] {
             config.credentials = credentials;
-            let servers = Servers::of(&config).unwrap();
             let origins: Vec<&str> = std::iter::once(bucket).chain(issuer).collect();
-            assert_eq!(servers.origins().all(), origins);
-            let builder = builder(&config, &servers);
-            let keys = [
-                Key::AccessKeyId,
-                Key::SecretAccessKey,
-                Key::RoleArn,
-                Key::WebIdentityTokenFile,
-                Key::ContainerCredentialsRelativeUri,
-                Key::ContainerCredentialsFullUri,
-                Key::MetadataEndpoint,
-            ];
-            let values = keys.iter().filter_map(|key| builder.get_config_value(key));
-            assert_eq!(values.collect::<Vec<_>>().join(" "), expected);
+            assert_eq!(Servers::of(&config).unwrap().origins().all(), origins);
+        }
+    }
+
+    fn web_identity(sts_endpoint: Option<&str>) -> Credentials {
+        Credentials::WebIdentity {
+            role_arn: "role".to_owned(),
+            token_file: "/token".into(),
+            sts_endpoint: sts_endpoint.map(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn the_region_chooses_the_domain() {
+        for (region, domain) in [
+            ("us-gov-west-1", "amazonaws.com"),
+            ("cn-north-1", "amazonaws.com.cn"),
+            ("eusc-de-east-1", "amazonaws.eu"),
+            ("us-iso-east-1", "c2s.ic.gov"),
+            ("us-isob-east-1", "sc2s.sgov.gov"),
+        ] {
+            let config = S3Config {
+                region: region.to_owned(),
+                credentials: web_identity(None),
+                ..config("b", None)
+            };
+            let expected = ["b.s3", "sts"].map(|host| format!("https://{host}.{region}.{domain}"));
+            assert_eq!(Servers::of(&config).unwrap().origins().all(), expected);
         }
     }
 }

@@ -678,6 +678,9 @@ settings! {
     /// the session token of temporary keys for remote.storage.credentials=static
     remote_storage_session_token: Secret = "", Kind::Secret, "remote.storage.session.token";
 
+    /// the STS server for remote.storage.credentials=web-identity; empty: Amazon's in the region
+    remote_storage_sts_endpoint: String = "", Kind::Text, "remote.storage.sts.endpoint";
+
     /// how often a leader compares its objects with the store, and the age at which it deletes the
     /// objects of interrupted uploads. Keep it well above an upload's duration
     remote_storage_sweep_interval_ms: u64 = 86400000, Kind::Int(1000, 31_536_000_000),

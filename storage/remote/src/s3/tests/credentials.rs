@@ -1,8 +1,11 @@
 //! Session tokens, and credentials that change while the store is open.
 
 use super::*;
+use crate::cloud::renewal::Renewal;
 use crate::config::{ContainerEndpoint, ContainerToken, ProxyUrl};
-use crate::s3::container::ContainerCredentials;
+use crate::s3::issuers::ContainerService;
+use futures_util::FutureExt as _;
+use tidelog_values::clock::now_ms;
 use tidelog_values::date_time::rfc3339;
 
 const MINUTE_MS: i64 = 60_000;
@@ -117,7 +120,7 @@ async fn container_credentials_are_renewed_early_and_outlast_a_failed_renewal() 
         url: format!("{}/v2", issuer.origin),
         token: None,
     };
-    let credentials = ContainerCredentials::new(endpoint, transport);
+    let credentials = Renewal::new(ContainerService(endpoint), transport);
     // The key at a time, and the number of requests so far. Without a script, the issuer fails.
     let at = async |minutes: i64| {
         let found = credentials.at(minutes * MINUTE_MS).await;
@@ -132,4 +135,45 @@ async fn container_credentials_are_renewed_early_and_outlast_a_failed_renewal() 
     issue(&issuer, "B", 120 * MINUTE_MS);
     assert_eq!(at(57).await, "B 3");
     assert_eq!(at(120).await, "none 4");
+}
+
+#[tokio::test]
+async fn a_stalled_renewal_delays_no_other_request() {
+    let issuer = Server::start(None).await;
+    let service = ContainerService(ContainerEndpoint {
+        url: issuer.origin.clone(),
+        token: None,
+    });
+    let credentials = Renewal::new(service, transport_to(&issuer));
+    issue(&issuer, "A", 60 * MINUTE_MS);
+    credentials.at(0).await.unwrap();
+    issuer.script(Script::Stall, 1);
+    let mut renewing = std::pin::pin!(credentials.at(56 * MINUTE_MS));
+    assert!(renewing.as_mut().now_or_never().is_none());
+    let other = credentials.at(56 * MINUTE_MS).now_or_never();
+    assert_eq!(other.unwrap().unwrap().key_id, "A");
+}
+
+#[tokio::test]
+async fn instance_credentials_are_fetched_in_a_session_and_used_in_their_last_minutes() {
+    let (bucket, _) = start().await;
+    let issuer = Server::start(None).await;
+    let mut config = config(&bucket.origin);
+    config.credentials = Credentials::Instance;
+    let mut servers = Servers::of(&config).unwrap();
+    servers.credentials_origin = Some(issuer.origin.clone());
+    let store = open_at(&config, &servers, Timeouts::DEFAULT).unwrap();
+    for body in ["session", "brokers\n"] {
+        issuer.script(Script::Respond(200, body.to_owned()), 1);
+    }
+    issue(&issuer, "A", now_ms() + 4 * MINUTE_MS);
+    check_signed(&store, &bucket, "A", "token-A").await;
+    assert_eq!(issuer.last_header("x-aws-ec2-metadata-token"), "session");
+    check_signed(&store, &bucket, "A", "token-A").await;
+    let state = issuer.state.lock();
+    assert_eq!(state.requests[0].method, "PUT");
+    assert_eq!(
+        state.requests[2].uri,
+        "/latest/meta-data/iam/security-credentials/brokers"
+    );
 }

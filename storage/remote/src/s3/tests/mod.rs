@@ -232,15 +232,17 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
     config.credentials = Credentials::WebIdentity {
         role_arn: "role".to_owned(),
         token_file: token_file.path().to_owned(),
+        sts_endpoint: Some(issuer.origin.clone()),
     };
-    let mut servers = Servers::of(&config).unwrap();
-    servers.credentials_origin = Some(issuer.origin.clone());
-    let store = open_at(&config, &servers, Timeouts::DEFAULT).unwrap();
+    let store = open(&config).unwrap();
 
     let expired = "<Code>ExpiredTokenException</Code><Message>identity-token</Message>";
     issuer.script(Script::Respond(400, expired.to_owned()), 1);
     let status = "HTTP status 400 Bad Request (ExpiredTokenException)";
-    let expected = format!("POST to {}: {status}", issuer.origin);
+    let expected = format!(
+        "cannot get credentials from STS: POST to {}: {status}",
+        issuer.origin
+    );
     assert_eq!(read_failure(&store).await, expected);
     assert!(bucket.state.lock().requests.is_empty());
 
