@@ -281,8 +281,8 @@ pub async fn process_sasl_message(
     let (user, reason, client_message) = rejection;
     reject(broker, session, (&user, mechanism.name()), &reason).await;
     // A rejected client may give up for good. The password may just have been set through another
-    // broker, and reached this one during the delay.
-    if exchange.is_outdated(&user, &broker.cluster.metadata.load()) {
+    // broker, and reached this one during the delay. Signing keys may also arrive later.
+    if exchange.is_undecided() || exchange.is_outdated(&user, &broker.cluster.metadata.load()) {
         auth.mark_outdated();
     }
     SaslOutcome::Rejected(client_message)

@@ -34,7 +34,10 @@ impl FrontEnd {
 
     async fn validate_token(&self, from: SocketAddr, token: &str) -> Option<String> {
         let mut outcome = Err("no listener accepts OAUTHBEARER".to_owned());
-        for validator in self.token_validators().collect::<Vec<_>>() {
+        let mut validators = Vec::from_iter(self.token_validators());
+        // A provider that is down must not delay the tokens of another one.
+        validators.sort_by_cached_key(|validator| !validator.has_keys());
+        for validator in validators {
             outcome = validator.validate(token).await;
             if outcome.is_ok() {
                 break;

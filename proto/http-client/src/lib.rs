@@ -162,7 +162,7 @@ impl Fetcher {
         self.request(Method::POST, url, headers, body.into()).await
     }
 
-    /// Sends a request with any method. Only a GET without `headers` follows redirects.
+    /// Sends a request with any method. Only a GET with no header but `Accept` follows redirects.
     ///
     /// # Errors
     /// See [`Fetcher::get`].
@@ -189,6 +189,9 @@ impl Fetcher {
         body: Bytes,
     ) -> Result<HttpResponse, FetchError> {
         let first = Url::parse(url)?;
+        let has_only_accept = headers
+            .iter()
+            .all(|(name, _)| name.eq_ignore_ascii_case("accept"));
         let in_flight = async {
             let (mut url, mut redirects) = (first.clone(), 0);
             loop {
@@ -197,7 +200,7 @@ impl Fetcher {
                 // Headers and bodies carry credentials, which must be sent only to the configured
                 // URL.
                 let follows = method == Method::GET
-                    && headers.is_empty()
+                    && has_only_accept
                     && REDIRECTS.contains(&response.status)
                     && redirects < REDIRECTS_MAX;
                 let location = response.location.as_deref().filter(|_| follows);

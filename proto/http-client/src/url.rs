@@ -63,7 +63,7 @@ impl Url {
         &self.0
     }
 
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         match self.host().parse::<IpAddr>() {
             Ok(address) => address.to_canonical().is_loopback(),
             Err(_) => self.host().eq_ignore_ascii_case("localhost"),

@@ -3,18 +3,21 @@
 
 use super::per_listener::Effective;
 use super::table::broker_name;
-use super::{BrokerConfig, ConfigError};
+use super::{BrokerConfig, ConfigError, Mechanism, Source};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
-use tidelog_http_client::TrustRoots;
+use tidelog_http_client::{TrustRoots, Url};
 
 const CA_LOCATION: &str = broker_name("https.ca.location");
+const ANY_ISSUER: &str = broker_name("sasl.oauthbearer.allow.unverified.issuer");
 const SKEW: &str = broker_name("sasl.oauthbearer.clock.skew.seconds");
 const AUDIENCE: &str = broker_name("sasl.oauthbearer.expected.audience");
 const ISSUER: &str = broker_name("sasl.oauthbearer.expected.issuer");
 const REFRESH: &str = broker_name("sasl.oauthbearer.jwks.endpoint.refresh.ms");
 const RETRY_MAX: &str = broker_name("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
 const RETRY: &str = broker_name("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
+const TOKEN_FILE: &str = broker_name("sasl.oauthbearer.jwks.endpoint.token.file");
 const KEYS: &str = broker_name("sasl.oauthbearer.jwks.endpoint.url");
 const SUBJECT: &str = broker_name("sasl.oauthbearer.sub.claim.name");
 
@@ -31,6 +34,8 @@ pub struct KeySettings {
     /// The name of the setting that has the location, for error messages.
     pub setting: String,
     pub source: KeyLocation,
+    /// The file with the bearer token that the keys' server demands.
+    pub token_file: Option<PathBuf>,
     /// How often the keys are reloaded.
     pub refresh: Duration,
     /// The initial and the maximum backoff after a failure.
@@ -82,9 +87,15 @@ impl BrokerConfig {
         let audiences = of(AUDIENCE).value.split(',').map(str::trim);
         let audiences = audiences.filter(|audience| !audience.is_empty());
         let issuer = of(ISSUER).value.trim();
+        let any_issuer = of(ANY_ISSUER);
+        if issuer.is_empty() && any_issuer.value == "false" {
+            let reason = format!("requires {ISSUER}: set it to the `iss` claim of the tokens");
+            return Err(self.invalid_setting(&any_issuer, reason));
+        }
         let time = |setting| Duration::from_millis(number(&of(setting)));
         Ok(Some(OAuthSettings {
             keys: KeySettings {
+                token_file: self.token_file_for(listener, keys.value)?,
                 setting: keys.name,
                 source,
                 refresh: time(REFRESH),
@@ -97,6 +108,43 @@ impl BrokerConfig {
                 clock_skew_ms: number(&of(SKEW)).saturating_mul(1000).cast_signed(),
             },
         }))
+    }
+
+    /// The broker's token is meant for the broker's URL, so a listener with another URL does not inherit it.
+    fn token_file_for(&self, listener: &str, url: &str) -> Result<Option<PathBuf>, ConfigError> {
+        let file = self.effective_for(listener, TOKEN_FILE);
+        let applies = self.listener_override(listener, TOKEN_FILE).is_some()
+            || url == self.fixed.sasl_oauthbearer_jwks_endpoint_url;
+        if file.value.is_empty() || !applies {
+            return Ok(None);
+        }
+        if !Url::parse(url).is_ok_and(|url| url.is_encrypted() || url.is_loopback()) {
+            let reason = format!("{KEYS} must use https://, unless its host is a loopback address");
+            return Err(self.invalid_setting(&file, reason));
+        }
+        Ok(Some(file.value.into()))
+    }
+
+    /// The settings of each listener that accepts tokens, by its name.
+    pub fn oauth_listeners(&self) -> BTreeMap<String, OAuthSettings> {
+        let settings = |name: String| {
+            let sasl = self.sasl_settings(&name).ok()?;
+            let oauth = self.oauth_settings(&name).ok()??;
+            sasl.mechanisms
+                .contains(&Mechanism::OAuthBearer)
+                .then_some((name, oauth))
+        };
+        let listeners = self.all_listeners().into_iter();
+        listeners
+            .filter(|listener| listener.protocol.has_sasl)
+            .filter_map(|listener| settings(listener.name))
+            .collect()
+    }
+
+    /// Whether a listener has no expected issuer, although the operator has not allowed that.
+    pub fn lacks_expected_issuer(&self, listener: &str) -> bool {
+        self.effective_for(listener, ISSUER).value.trim().is_empty()
+            && self.effective_for(listener, ANY_ISSUER).source == &Source::Default
     }
 
     /// The error for signing keys that cannot be used.
@@ -180,10 +228,34 @@ mod tests {
                 &["sasl.oauthbearer.jwks.endpoint.url=/keys.json"],
                 "http://",
             ),
+            (
+                &[KEYS, "sasl.oauthbearer.allow.unverified.issuer=false"],
+                ISSUER,
+            ),
             (&[KEYS, "sasl.oauthbearer.sub.claim.name="], "usually sub"),
         ] {
             let error = load(set).expect_err("rejected");
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_token_is_sent_only_to_its_own_server_and_only_with_tls() {
+        let file = |more: &str| {
+            let (url, token) = (
+                format!("{KEYS}=https://a.example"),
+                format!("{TOKEN_FILE}=/token"),
+            );
+            load(&[url.as_str(), token.as_str(), more]).map(|it| it.expect("some").keys.token_file)
+        };
+        assert_eq!(file(&format!("{ISSUER}=a")), Ok(Some("/token".into())));
+        let other = format!("listener.name.in.{KEYS}=https://b.example");
+        assert_eq!(file(&other), Ok(None));
+        let (url, token) = (
+            format!("{KEYS}=http://a.example"),
+            format!("{TOKEN_FILE}=/token"),
+        );
+        let error = load(&[url.as_str(), token.as_str()]).expect_err("no TLS");
+        assert!(error.contains("must use https://"), "{error}");
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
+use tidelog_broker_cluster::security::oauth::ISSUER_REMEDY;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
 use tidelog_replication::METADATA_GROUP;
@@ -40,6 +41,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
     // Slow with thousands of partitions.
     let journal = blocking(|| cluster.node.metrics()).journal;
     let mut findings = exposed_ports(&cluster.config);
+    findings.extend(unverified_issuers(&cluster.config));
     findings.extend(few_default_replicas(
         &cluster.config,
         cluster.metadata.load().brokers.len(),
@@ -129,6 +131,18 @@ fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
         ));
     }
     findings
+}
+
+/// A provider such as Entra ID signs the tokens of all its tenants with the same keys.
+fn unverified_issuers(config: &BrokerConfig) -> Vec<BrokerFinding> {
+    let names = config.oauth_listeners().into_keys();
+    names
+        .filter(|name| config.lacks_expected_issuer(name))
+        .map(|name| {
+            let problem = format!("The listener {name} does not check the issuer of tokens.");
+            finding("authentication", problem, ISSUER_REMEDY)
+        })
+        .collect()
 }
 
 fn expiring_certificate(tls: &Tls) -> Option<BrokerFinding> {
@@ -341,6 +355,23 @@ mod tests {
         assert!(!is_reported("cluster.formation.enable=false"));
         assert!(!is_reported("broker.id=4"));
         assert!(!is_reported("peer.listener=127.0.0.1:9192"));
+    }
+
+    #[test]
+    fn an_unverified_issuer_is_reported_unless_it_is_allowed() {
+        let count = |setting| {
+            let set = [
+                "listeners=SASL_PLAINTEXT://127.0.0.1:9092",
+                "sasl.enabled.mechanisms=OAUTHBEARER",
+                "sasl.oauthbearer.jwks.endpoint.url=file:///keys.json",
+                setting,
+            ];
+            unverified_issuers(&config_of(&set)).len()
+        };
+        assert_eq!(count("sasl.oauthbearer.expected.audience=kafka"), 1);
+        assert_eq!(count("sasl.oauthbearer.expected.issuer=acme"), 0);
+        assert_eq!(count("sasl.oauthbearer.allow.unverified.issuer=true"), 0);
+        assert_eq!(count("sasl.enabled.mechanisms=PLAIN"), 0);
     }
 
     fn checks_of(set: &[&str]) -> Vec<String> {

@@ -18,6 +18,10 @@ use tidelog_replication::tasks::Tasks;
 use tidelog_values::clock::now_ms;
 use token::Token;
 
+/// The remedy for a listener that accepts the tokens of any issuer.
+pub const ISSUER_REMEDY: &str = "Set sasl.oauthbearer.expected.issuer. If no other issuer has the same \
+     keys, you may set sasl.oauthbearer.allow.unverified.issuer = true instead.";
+
 /// The identity that a valid token establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenIdentity {
@@ -48,12 +52,31 @@ impl TokenValidator {
         let Some(settings) = config.oauth_settings(listener)? else {
             return Ok(None);
         };
+        if config.lacks_expected_issuer(listener) {
+            tracing::warn!(
+                "the listener {listener} does not check the issuer of tokens. {ISSUER_REMEDY}"
+            );
+        }
         let source = KeySource::open(settings.keys, tasks);
         let source = source.map_err(|reason| config.unusable_keys(listener, reason))?;
         Ok(Some(TokenValidator {
             claims: settings.claims,
             source,
         }))
+    }
+
+    /// Whether the signing keys have been read at least once.
+    pub fn has_keys(&self) -> bool {
+        self.source.has_keys()
+    }
+
+    /// Waits a few seconds for the first signing keys.
+    ///
+    /// # Errors
+    /// Returns the reason why there are none, which says nothing about any token.
+    #[boxed]
+    pub async fn wait_for_keys(&self) -> Result<(), String> {
+        self.source.wait_for_keys().await
     }
 
     /// Validates `token`, a JWT, and returns its identity. Waits for a key refresh if the signing

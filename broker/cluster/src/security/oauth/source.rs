@@ -3,11 +3,12 @@
 
 use super::keys::{KeySet, NO_KEYS, VerifyError};
 use super::token::Token;
+use bytes::Bytes;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::config::oauth::{KeyLocation, KeySettings};
-use tidelog_http_client::{FetchError, Fetcher, check};
+use tidelog_http_client::{FetchError, Fetcher, Method, check};
 use tidelog_replication::tasks::Tasks;
 use tidelog_values::backoff::Backoff;
 use tokio::sync::{Notify, watch};
@@ -17,6 +18,10 @@ use tokio::time::{sleep, timeout};
 const BYTES_MAX: usize = 1 << 20;
 /// Timeout for the server's response.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an authentication waits for the first keys.
+const FIRST_KEYS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Kubernetes serves only the second type (RFC 7517, section 8.5).
+const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
 /// Minimum interval between refreshes for unknown keys. Any client can send made-up key IDs, which
 /// must not overload the server.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -95,15 +100,35 @@ impl KeySource {
         })
     }
 
+    /// Whether the keys have been read at least once.
+    pub fn has_keys(&self) -> bool {
+        self.state.borrow().keys.is_some()
+    }
+
+    /// Waits briefly for the first keys, and otherwise returns the reason why there are none.
+    pub async fn wait_for_keys(&self) -> Result<(), String> {
+        let mut state = self.state.clone();
+        let _ = timeout(
+            FIRST_KEYS_TIMEOUT,
+            state.wait_for(|state| state.keys.is_some()),
+        )
+        .await;
+        let KeyState { keys, failure, .. } = state.borrow().clone();
+        keys.map(drop).ok_or_else(|| {
+            let reason = failure
+                .as_deref()
+                .unwrap_or("their server has not responded");
+            format!("the broker has no signing keys yet: {reason}")
+        })
+    }
+
     /// Verifies the signature of a token, refreshing the keys if none of them has signed it.
     ///
     /// # Errors
     /// Returns the reason why the signature was not verified.
     pub async fn verify(&self, token: &Token<'_>) -> Result<(), String> {
+        self.wait_for_keys().await?;
         let mut state = self.state.clone();
-        // No token can be verified before the keys are loaded. Wait instead of rejecting: a
-        // rejected client gives up for good, whereas one that times out retries.
-        let _ = state.wait_for(|state| state.keys.is_some()).await;
         let verify = |keys: Option<Arc<KeySet>>| {
             keys.map_or(Err(VerifyError::UnknownKey), |keys| keys.verify(token))
         };
@@ -149,7 +174,7 @@ impl Refresher {
         let mut backoff = Backoff::new(first, longest);
         loop {
             self.state.send_modify(|state| state.refreshes_started += 1);
-            let read = read(&self.settings.source).await;
+            let read = read(&self.settings).await;
             let delay = match &read {
                 Ok(_) => {
                     backoff.reset();
@@ -200,8 +225,8 @@ impl Refresher {
     }
 }
 
-async fn read(location: &KeyLocation) -> Result<KeySet, String> {
-    match location {
+async fn read(settings: &KeySettings) -> Result<KeySet, String> {
+    match &settings.source {
         KeyLocation::File(path) => KeySet::read(&read_file(path).await?),
         KeyLocation::Server {
             url,
@@ -212,16 +237,39 @@ async fn read(location: &KeyLocation) -> Result<KeySet, String> {
                 timeout: FETCH_TIMEOUT,
                 max_response_bytes: BYTES_MAX,
             };
+            let authorization = match &settings.token_file {
+                Some(path) => Some(read_authorization(path).await?),
+                None => None,
+            };
+            let mut headers = vec![("accept", MEDIA_TYPES)];
+            // With this header, the fetcher follows no redirect.
+            if let Some(value) = &authorization {
+                headers.push(("authorization", value.as_str()));
+            }
             let response = fetcher
-                .get(url)
+                .request(Method::GET, url, &headers, Bytes::new())
                 .await
                 .map_err(|error| with_remedy(&error))?;
+            let remedy = match response.status {
+                401 | 403 => "; check sasl.oauthbearer.jwks.endpoint.token.file",
+                _ => "",
+            };
             let read = response.document().and_then(|text| KeySet::read(&text));
             // The query string may contain a secret.
             let shown = url.split('?').next().unwrap_or_default();
-            read.map_err(|reason| format!("{shown}: {reason}"))
+            read.map_err(|reason| format!("{shown}: {reason}{remedy}"))
         }
     }
+}
+
+/// The file is read for each request, because Kubernetes replaces its tokens.
+async fn read_authorization(path: &Path) -> Result<String, String> {
+    let content = read_file(path).await?;
+    let token = content.trim_ascii();
+    if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
+        return Err(format!("{} must contain one token", path.display()));
+    }
+    Ok(format!("Bearer {}", String::from_utf8_lossy(token)))
 }
 
 fn with_remedy(error: &FetchError) -> String {

@@ -291,6 +291,7 @@ impl Server {
     fn source(&self, refresh_ms: u64) -> KeySource {
         let settings = KeySettings {
             setting: KEYS.to_owned(),
+            token_file: None,
             source: KeyLocation::Server {
                 url: self.url.clone(),
                 trust_roots: TrustRoots::System,
@@ -415,4 +416,82 @@ async fn a_key_that_is_replaced_under_its_id_is_fetched_again() {
     assert_eq!(verify(&source, &new.token("ann")).await, Ok(()));
     let rejected = verify(&source, &old.token("ann")).await;
     assert_eq!(rejected, Err("the token's signature is invalid".to_owned()));
+}
+
+/// A validator whose keys come from `server`, and that retries at once.
+fn validator_of(server: &TcpListener, token_file: &str, tasks: &Tasks) -> TokenValidator {
+    let url = format!("http://{}/keys", server.local_addr().expect("bound"));
+    let mut config = BrokerConfig::default();
+    for (name, value) in [
+        (KEYS, url.as_str()),
+        ("sasl.oauthbearer.jwks.endpoint.token.file", token_file),
+        ("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "1"),
+    ] {
+        config.put(name, value, From::Set).expect("a setting");
+    }
+    TokenValidator::of(&config, "PLAINTEXT", tasks)
+        .expect("valid")
+        .expect("some")
+}
+
+#[tokio::test]
+async fn a_bearer_token_is_read_for_each_request_and_follows_no_redirect() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("UTF-8");
+    for (token_file, expected) in [
+        (path, [("/keys", Some("old")), ("/keys", Some("new"))]),
+        ("", [("/keys", None), ("/moved", None)]),
+    ] {
+        std::fs::write(path, "old\n").expect("written");
+        let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let (issuer, tasks) = (Issuer::new("1"), Tasks::default());
+        let validator = validator_of(&server, token_file, &tasks);
+        let responses = [
+            "HTTP/1.1 302 Found\r\nlocation: /moved\r\n\r\n".to_owned(),
+            format!("HTTP/1.1 200 OK\r\n\r\n{}", issuer.jwks()),
+        ];
+        for ((target, token), response) in expected.into_iter().zip(responses) {
+            let (mut stream, _) = server.accept().await.expect("a connection");
+            let mut request = String::new();
+            while !request.ends_with("\r\n\r\n") {
+                request.push(stream.read_u8().await.expect("a request").into());
+            }
+            assert!(request.starts_with(&format!("GET {target} ")), "{request}");
+            assert!(request.contains("application/jwk-set+json"), "{request}");
+            let sent = request
+                .lines()
+                .find_map(|line| line.strip_prefix("authorization: Bearer "));
+            assert_eq!(sent, token);
+            std::fs::write(path, "new\n").expect("written");
+            stream.write_all(response.as_bytes()).await.expect("sent");
+        }
+        validator
+            .validate(&issuer.token("ann"))
+            .await
+            .expect("a valid token");
+    }
+}
+
+#[tokio::test]
+async fn without_keys_an_exchange_ends_undecided() {
+    use crate::security::sasl::{AuthContext, Exchange, Passwords, Step};
+    use tidelog_broker_metadata::config::Mechanism;
+
+    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let validator = validator_of(&silent, "", &Tasks::default());
+    let context = AuthContext {
+        image: &Arc::default(),
+        passwords: &Passwords::default(),
+        token_secret: "",
+        oauth_validator: Some(&validator),
+        kerberos: None,
+    };
+    let message = format!(
+        "n,,\x01auth=Bearer {}\x01\x01",
+        Issuer::new("1").token("ann")
+    );
+    let mut exchange = Exchange::new(Mechanism::OAuthBearer);
+    let step = exchange.next(&context, message.as_bytes()).await;
+    assert!(matches!(step, Step::Failed(failure) if failure.reason.contains("no signing keys")));
+    assert!(exchange.is_undecided());
 }

@@ -45,6 +45,8 @@ enum Stage {
     Kerberos(Box<kerberos::Login>),
     /// The broker has reported an invalid token and waits for the client's final message.
     Failing(AuthFailure),
+    /// The exchange has failed, because the broker has no keys to verify a token with.
+    Undecided,
     Finished,
 }
 
@@ -107,6 +109,11 @@ impl Exchange {
         })
     }
 
+    /// Whether the exchange has failed although the client's credentials may be valid.
+    pub fn is_undecided(&self) -> bool {
+        matches!(self.stage, Stage::Undecided)
+    }
+
     pub fn mechanism(&self) -> Mechanism {
         self.mechanism
     }
@@ -157,7 +164,9 @@ impl Exchange {
                 (Err(reason), _) => failed(&user, reason),
             },
             Stage::Failing(failure) => Step::Failed(failure),
-            Stage::Finished => failed("", "unexpected message after the end of the SASL exchange"),
+            Stage::Undecided | Stage::Finished => {
+                failed("", "unexpected message after the end of the SASL exchange")
+            }
         }
     }
 
@@ -211,6 +220,12 @@ impl Exchange {
             Ok(first) => first,
             Err(reason) => return failed("", reason),
         };
+        if let Some(validator) = context.oauth_validator
+            && let Err(reason) = validator.wait_for_keys().await
+        {
+            self.stage = Stage::Undecided;
+            return failed(&first.user, reason);
+        }
         let checked = match context.oauth_validator {
             Some(oauth_validator) => oauth_validator.validate(first.token).await,
             None => Err("OAuth token validation is not configured".to_owned()),

@@ -734,6 +734,10 @@ settings! {
     /// the service in the broker's Kerberos principal, `SERVICE/HOST@REALM`
     sasl_kerberos_service_name: String = "kafka", Kind::Text, "sasl.kerberos.service.name";
 
+    /// allows an empty `sasl.oauthbearer.expected.issuer`; the broker warns of one unless this is set
+    sasl_oauthbearer_allow_unverified_issuer: bool = true, Kind::Bool,
+        "sasl.oauthbearer.allow.unverified.issuer";
+
     /// allowed clock skew between the token issuer and this broker
     sasl_oauthbearer_clock_skew_seconds: i64 = 30, Kind::Int(0, i32::MAX as i64),
         "sasl.oauthbearer.clock.skew.seconds";
@@ -757,6 +761,10 @@ settings! {
     /// initial backoff after the signing keys fail to load; it doubles with each attempt
     sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: u64 = 100, POSITIVE,
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms";
+
+    /// file with a bearer token for the server of the signing keys; it is read for each request
+    sasl_oauthbearer_jwks_endpoint_token_file: String = "", Kind::Text,
+        "sasl.oauthbearer.jwks.endpoint.token.file";
 
     /// URL of the signing keys (JWKS) that verify [tokens](../guides/authentication.md#oauth): `https:`, `http:` or
     /// `file:`
