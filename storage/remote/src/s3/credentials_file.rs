@@ -6,14 +6,53 @@ use crate::config::CREDENTIALS_FILE;
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long the last credentials stand in for an unusable file, which does not say when they expire.
+const GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub struct CredentialsFile {
-    pub path: PathBuf,
-    pub profile: String,
+    path: PathBuf,
+    profile: String,
+    last: Mutex<Option<LastRead>>,
+}
+
+#[derive(Debug)]
+struct LastRead {
+    credential: Arc<AwsCredential>,
+    failing_since: Option<Instant>,
+}
+
+impl CredentialsFile {
+    pub fn new(path: PathBuf, profile: String) -> CredentialsFile {
+        CredentialsFile {
+            path,
+            profile,
+            last: Mutex::new(None),
+        }
+    }
+
+    fn remember(&self, credential: AwsCredential) -> Arc<AwsCredential> {
+        let credential = Arc::new(credential);
+        *self.last.lock() = Some(LastRead {
+            credential: credential.clone(),
+            failing_since: None,
+        });
+        credential
+    }
+
+    fn within_grace_period(&self) -> Option<Arc<AwsCredential>> {
+        let mut last = self.last.lock();
+        let last = last.as_mut()?;
+        let since = *last.failing_since.get_or_insert_with(Instant::now);
+        (since.elapsed() < GRACE_PERIOD).then(|| last.credential.clone())
+    }
 }
 
 #[async_trait]
@@ -24,7 +63,11 @@ impl CredentialProvider for CredentialsFile {
         let text = tokio::fs::read_to_string(&self.path).await;
         let text = text.map_err(|error| error.to_string());
         let parsed = text.and_then(|text| parse(&text, &self.profile));
-        parsed.map(Arc::new).map_err(|reason| {
+        let credential = match parsed {
+            Ok(credential) => Ok(self.remember(credential)),
+            Err(reason) => self.within_grace_period().ok_or(reason),
+        };
+        credential.map_err(|reason| {
             let path = self.path.display();
             Failure::Credentials(format!("{CREDENTIALS_FILE} {path}: {reason}")).into()
         })

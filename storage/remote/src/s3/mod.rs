@@ -33,7 +33,7 @@ fn open_at(config: &S3Config, servers: &Servers, timeouts: Timeouts) -> Result<C
     let origin = servers.credentials_origin.clone().unwrap_or_default();
     let builder = match config.credentials.clone() {
         Credentials::File { path, profile } => {
-            builder.with_credentials(Arc::new(CredentialsFile { path, profile }))
+            builder.with_credentials(Arc::new(CredentialsFile::new(path, profile)))
         }
         Credentials::Container(endpoint) => builder.with_credentials(Arc::new(Renewal::new(
             ContainerService(endpoint),

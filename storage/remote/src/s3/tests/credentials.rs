@@ -72,12 +72,16 @@ async fn a_renewed_file_takes_effect_with_the_next_request() {
         check_signed(&store, &server, key_id, &format!("{key_id}==")).await;
     }
     std::fs::write(&path, "[logs]\naws_access_key_id = HIDDEN\n").unwrap();
+    check_signed(&store, &server, "SECOND", "SECOND==").await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(301)).await;
+    tokio::time::resume();
     let reason = read_failure(&store).await;
     assert!(
         reason.ends_with("[logs] has no aws_secret_access_key"),
         "{reason}"
     );
-    assert_eq!(server.state.lock().requests.len(), 2);
+    assert_eq!(server.state.lock().requests.len(), 3);
 }
 
 #[tokio::test]
