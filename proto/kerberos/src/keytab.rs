@@ -105,6 +105,18 @@ impl Keytab {
         &self.0[0].principal.realm
     }
 
+    /// In Active Directory, all names of an account share its key. The name in a ticket is not
+    /// protected, so only the key shows which service the ticket is for.
+    fn decrypt_for_alias(&self, alias: &Principal, ticket: &EncryptedData) -> Option<Vec<u8>> {
+        if !alias.realm.eq_ignore_ascii_case(self.realm()) {
+            return None;
+        }
+        self.0
+            .iter()
+            .filter(|entry| entry.key.enctype().to_i32() == ticket.etype)
+            .find_map(|entry| entry.key.decrypt(KU_TICKET, &ticket.cipher).ok())
+    }
+
     pub(crate) fn decrypt(
         &self,
         service: Principal,
@@ -118,7 +130,9 @@ impl Keytab {
                 .filter(|entry| entry.principal.to_string().eq_ignore_ascii_case(&name)),
         );
         if keys.is_empty() {
-            return Err(Refusal::OtherService(service));
+            return self
+                .decrypt_for_alias(&service, ticket)
+                .ok_or(Refusal::OtherService(service));
         }
         let (version, encryption_type) = (ticket.kvno.unwrap_or(0), ticket.etype);
         if !AES.contains(&encryption_type) {

@@ -38,10 +38,25 @@ fn every_aes_type_and_every_key_version_is_accepted_once() {
 }
 
 #[test]
+fn another_name_with_a_key_of_the_service_is_accepted() {
+    for version in [1, 2] {
+        let login = Login {
+            service: "kafka/balancer",
+            version,
+            ..VALID
+        };
+        assert_eq!(outcome(&login, Part::First, |_| {}).as_deref(), Ok("ann@R"));
+    }
+}
+
+#[test]
 fn each_refusal_has_its_reason() {
     type Change = fn(&mut Login);
     let cases: [(Change, &str); 12] = [
-        (|it| it.service = "other/host", "is for other/host@R"),
+        (
+            |it| (it.service, it.version) = ("other/host", 3),
+            "is for other/host@R",
+        ),
         (|it| it.version = 3, "no key of version 3"),
         (|it| it.encryption_type = 23, "type 23 is not"),
         (|it| it.session_type = 23, "type 23 is not"),
@@ -100,8 +115,9 @@ fn a_truncated_or_changed_message_is_refused() {
         session_type: 19,
         ..VALID
     };
-    // Kerberos does not protect the options, the name type, the key version and one encryption type.
-    for (part, unprotected_bytes) in [(Part::First, 8), (Part::Last, 0)] {
+    // Kerberos does not protect the options, the service's name and its type, the key version and one
+    // encryption type.
+    for (part, unprotected_bytes) in [(Part::First, 17), (Part::Last, 0)] {
         let length = Cell::new(0);
         outcome(&login, part, |bytes| length.set(bytes.len())).expect("valid");
         let mut accepted = 0;

@@ -722,7 +722,7 @@ settings! {
     /// at the next login
     sasl_kerberos_keytab: String = "", Kind::Text, "sasl.kerberos.keytab";
 
-    /// the only principal of the keytab for which tickets are accepted; empty: all of
+    /// the only principal of the keytab whose keys are used; empty: all of
     /// `sasl.kerberos.service.name`
     sasl_kerberos_principal: String = "", Kind::Text, "sasl.kerberos.principal";
 
