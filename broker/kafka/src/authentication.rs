@@ -2,7 +2,8 @@
 //! and its time and memory are limited.
 //!
 //! The client sends its SASL messages in SaslAuthenticate requests or, after SaslHandshake version
-//! 0, as raw length-prefixed frames.
+//! 0, as raw length-prefixed frames. A Kerberos client may also send raw frames without a handshake,
+//! which Kafka accepted before 4.0.
 
 use super::connection::Clients;
 use super::dispatch;
@@ -35,6 +36,8 @@ const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 const EXPLANATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// More than any client needs: two for versions, one for the mechanism and three to authenticate.
 const MESSAGES_MAX: usize = 16;
+/// The first byte of GSS-API's initial token (RFC 2743, section 3.1). No API key begins with it.
+const GSSAPI_TOKEN_TAG: u8 = 0x60;
 
 /// The outcome of one SASL message from a client.
 pub enum SaslOutcome {
@@ -123,6 +126,12 @@ async fn run_exchange(
             Err(FrameError::Disconnected) => return Ok(None),
             Err(error) => return Err(error.to_string()),
         };
+        // `begin` refuses if a handshake has chosen a mechanism.
+        let is_bare_ticket =
+            frame.first() == Some(&GSSAPI_TOKEN_TAG) && auth.begin(Mechanism::Gssapi, true);
+        if is_bare_ticket && sasl.kerberos.is_none() {
+            return Err("the mechanism GSSAPI is not in sasl.enabled.mechanisms".to_owned());
+        }
         let written = if auth.is_raw() {
             let challenge = match process_sasl_message(&clients.broker, session, connection, &frame)
                 .await

@@ -175,7 +175,7 @@ def frame(data: bytes) -> bytes:
 
 
 @contextmanager
-def raw_connection() -> Iterator[Callable[[bytes], bytes]]:
+def raw_connection(handshake: bool = True) -> Iterator[Callable[[bytes], bytes]]:
     """Yields a function that sends bytes and reads a frame. After version 0 of SaslHandshake, a token is a frame."""
     with (
         socket.create_connection(("127.0.0.1", port(PLAIN)), 30) as connection,
@@ -186,7 +186,8 @@ def raw_connection() -> Iterator[Callable[[bytes], bytes]]:
             connection.sendall(data)
             return reader.read(int.from_bytes(reader.read(4)))
 
-        call(frame(struct.pack(">hhihh", 17, 0, 1, 0, 6) + b"GSSAPI"))
+        if handshake:
+            call(frame(struct.pack(">hhihh", 17, 0, 1, 0, 6) + b"GSSAPI"))
         yield call
 
 
@@ -195,17 +196,23 @@ def context(service: str = "kafka") -> gssapi.SecurityContext:
     return gssapi.SecurityContext(name=name, usage="initiate")
 
 
-def raw_login() -> bytes:
+def raw_login(handshake: bool = True) -> bytes:
     """Returns the first token."""
     client = context()
     first = client.step()
-    with raw_connection() as call:
+    with raw_connection(handshake) as call:
         client.step(call(frame(first)))
         assert client.unwrap(call(frame(b""))).message[0] == 1
         choice = client.wrap(b"\x01\0\0\0", False).message
         metadata = struct.pack(">hhihi", 3, 1, 77, 0, 0)
         assert int.from_bytes(call(frame(choice) + frame(metadata))[:4]) == 77
     return first
+
+
+def without_handshake() -> None:
+    raw_login(handshake=False)
+    execute(REPO / "target/interop/kerberos-sarama", f"localhost:{port(PLAIN)}")
+    assert "from-sarama" in kcat("-C -e -t sarama")
 
 
 def logged(text: str) -> None:
@@ -297,6 +304,7 @@ def main() -> bool:
             )
         checks: dict[str, Callable[[], object]] = {
             "Java authenticates again on an open connection": reauthentication,
+            "Sarama 1.45 sends its ticket without a handshake": without_handshake,
         }
         checks |= {
             f"kcat and Java with a new key of type {encryption}, over {listener}": partial(
