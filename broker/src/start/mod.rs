@@ -16,6 +16,7 @@ use axum::Router;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::budget;
+use tidelog_broker_cluster::health::trust_store;
 use tidelog_broker_cluster::listeners::accept::{self, Admitter};
 use tidelog_broker_cluster::listeners::listener;
 use tidelog_broker_cluster::start_error::StartError;
@@ -67,6 +68,8 @@ impl RunningBroker {
             cause,
         })?;
         let running = RunningBroker::start_on(Host::System, config).await?;
+        let cluster = running.broker.cluster.clone();
+        trust_store::start(&cluster).await;
         let (broker, tasks) = (&running.broker, &running.tasks.0);
         let pages = pages(running.front_end());
         tasks.periodic("statistics", &broker.stats, stats::sample::run);

@@ -162,6 +162,7 @@ impl Parts {
             downtimes: Default::default(),
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
+            trust_problems: Vec::new().into(),
             admission_refusal: Default::default(),
             shedding: Default::default(),
             recovery: Default::default(),

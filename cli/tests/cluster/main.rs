@@ -146,6 +146,7 @@ mod transaction_commands;
 mod transaction_limits;
 mod transactions;
 mod transfers;
+mod trust_store;
 mod unregistering;
 mod upgrade;
 mod waits;

@@ -24,6 +24,14 @@ pub enum TrustRoots {
 }
 
 impl TrustRoots {
+    /// Checks that there is a CA to trust. This reads files, and so blocks.
+    ///
+    /// # Errors
+    /// Returns the reason for which every `https:` request would fail.
+    pub fn check(&self) -> Result<(), String> {
+        self.read().map(drop)
+    }
+
     pub(crate) async fn connector(&self) -> Result<TlsConnector, String> {
         let trust_roots = self.clone();
         let read = tokio::task::spawn_blocking(move || trust_roots.read()).await;

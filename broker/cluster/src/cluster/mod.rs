@@ -62,6 +62,8 @@ pub struct Cluster {
     pub admission_refusal: parking_lot::Mutex<Option<String>>,
     /// The result of the latest check. Read it with [`Cluster::shedding`].
     pub shedding: watch::Sender<Option<shedding::Shedding>>,
+    /// Why `https:` servers in the settings cannot be verified.
+    pub trust_problems: parking_lot::Mutex<Vec<String>>,
     pub recovery: RecoveryProgress,
     /// Weak, because the registry holds a handle to the broker.
     pub schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,

@@ -14,6 +14,7 @@
 mod conflicts;
 mod partitions;
 mod status;
+pub mod trust_store;
 
 pub use partitions::Partitions;
 
@@ -145,6 +146,7 @@ impl Health {
                  copy: {lost}; see `tidelog cluster status`"
             )
         }));
+        notes.extend(trust_store::notes(cluster));
         notes.extend(remote_storage_notes(cluster, &image, detail));
         notes.extend(relay_notes(cluster, detail));
         Health {

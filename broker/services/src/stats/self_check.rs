@@ -5,6 +5,7 @@ use super::{Collector, Metric};
 use crate::producer_states::ProducerStates;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::health::trust_store;
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
 use tidelog_broker_cluster::security::oauth::ISSUER_REMEDY;
@@ -52,6 +53,13 @@ pub fn run(collector: &Collector) -> BrokerCheck {
             .iter()
             .filter_map(|tls| expiring_certificate(tls)),
     );
+    for problem in cluster.trust_problems.lock().iter() {
+        findings.push(finding(
+            "certificates",
+            format!("{problem}."),
+            trust_store::REMEDY,
+        ));
+    }
     findings.extend(outdated_seeds(cluster));
     findings.extend(enabled_formation(&cluster.config));
     findings.extend(many_producers(&collector.producers));

@@ -134,6 +134,29 @@ pub enum StoreConfig {
 }
 
 impl StoreConfig {
+    /// Whether the store or the issuer of its credentials is reached with TLS.
+    pub fn uses_tls(&self) -> bool {
+        let is_https = |url: &str| url.starts_with("https:");
+        match self {
+            StoreConfig::Directory(_) => false,
+            StoreConfig::S3(s3) => {
+                let has_https_issuer = match &s3.credentials {
+                    Credentials::WebIdentity { sts_endpoint, .. } => {
+                        sts_endpoint.as_deref().is_none_or(is_https)
+                    }
+                    Credentials::Container(endpoint) => is_https(&endpoint.url),
+                    _ => false,
+                };
+                has_https_issuer || s3.endpoint.as_deref().is_none_or(is_https)
+            }
+            StoreConfig::Azure(azure) => match &azure.credentials {
+                AzureCredentials::WorkloadIdentity { authority, .. } if is_https(authority) => true,
+                _ => is_https(&azure.endpoint),
+            },
+            StoreConfig::Gcs(gcs) => is_https(&gcs.endpoint),
+        }
+    }
+
     /// # Errors
     /// Returns the first invalid or missing setting.
     pub fn parse(settings: &Settings<'_>) -> Result<StoreConfig, Invalid> {

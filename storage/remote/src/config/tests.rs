@@ -225,3 +225,15 @@ fn a_web_identity_token_leaves_the_machine_only_with_tls() {
     });
     assert_eq!(setting, STS_ENDPOINT);
 }
+
+#[cfg(feature = "s3")]
+#[test]
+fn a_store_uses_tls_if_its_bucket_or_its_issuer_does() {
+    let uses_tls = |settings: Settings<'_>| StoreConfig::parse(&settings).unwrap().uses_tls();
+    assert!(!uses_tls(S3));
+    assert!(uses_tls(Settings { endpoint: "", ..S3 }));
+    assert!(uses_tls(Settings {
+        credentials: "web-identity",
+        ..S3
+    }));
+}

@@ -1,0 +1,52 @@
+//! A broker without the CA certificates that its settings need says so until it has them.
+
+use anyhow::{Result, ensure};
+use std::fs::{self, File};
+use std::process::Command;
+use tidelog_test_certificates::TestCa;
+use tidelog_tests::broker::http_get;
+use tidelog_tests::cluster::ClusterOptions;
+use tidelog_tests::{Cluster, cluster, wait};
+
+use super::RECOVERY_TIMEOUT;
+
+const PROBLEM: &str = "HTTPS requests for webhook.targets cannot succeed";
+
+#[tokio::test]
+#[ignore = "run by .ci/full slow"]
+async fn a_missing_trust_store_is_reported_until_it_is_there() -> Result<()> {
+    let options = ClusterOptions {
+        brokers: 1,
+        ..Default::default()
+    };
+    let mut brokers = Cluster::start_with(options).await?;
+    brokers.broker_mut(1).kill()?;
+    let (broker, dir) = (brokers.broker(1), tempfile::tempdir()?);
+    let (bundle, log) = (dir.path().join("ca.pem"), dir.path().join("log"));
+    let output = File::create(&log)?;
+    let mut process = Command::new(cluster::binary()?)
+        .args(["start", "--set", "webhook.targets=localhost", "--config"])
+        .arg(&broker.config_path)
+        .env_clear()
+        .env("SSL_CERT_FILE", &bundle)
+        .stdout(output.try_clone()?)
+        .stderr(output)
+        .spawn()?;
+    let outcome: Result<()> = async {
+        for is_missing in [true, false] {
+            wait::until("the note follows the file", RECOVERY_TIMEOUT, async || {
+                let (status, body) = http_get(broker.http, "/readyz").await.unwrap_or_default();
+                Ok((status == 200 && body.contains(PROBLEM) == is_missing).then_some(()))
+            })
+            .await?;
+            fs::write(&bundle, TestCa::new("ca")?.pem())?;
+        }
+        Ok(())
+    }
+    .await;
+    process.kill()?;
+    process.wait()?;
+    outcome?;
+    ensure!(fs::read_to_string(log)?.contains(PROBLEM));
+    Ok(())
+}
