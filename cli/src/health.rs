@@ -5,7 +5,7 @@ use crate::wait_notice::{self, WaitNotice};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 use tidelog_broker::config::Address;
 use tidelog_commands::{color, units};
@@ -98,21 +98,29 @@ fn probe(listener: &str, path: &str) -> Result<String> {
     Ok(body)
 }
 
+/// The addresses at which this machine may reach a listener. A container without IPv6 can bind `[::]`,
+/// but has no `::1`.
+fn local_addresses(bound: SocketAddr) -> Vec<SocketAddr> {
+    let v4 = SocketAddr::from((Ipv4Addr::LOCALHOST, bound.port()));
+    match bound {
+        _ if !bound.ip().is_unspecified() => vec![bound],
+        SocketAddr::V4(_) => vec![v4],
+        SocketAddr::V6(_) => vec![(Ipv6Addr::LOCALHOST, bound.port()).into(), v4],
+    }
+}
+
 /// Sends a GET request to a local server and returns the status and body.
 fn get(listener: &str, path: &str) -> Result<(u16, String)> {
     let Address { host, port } = listener.parse().context("http.listener")?;
-    let mut address = (host.as_str(), port)
-        .to_socket_addrs()?
-        .next()
-        .context("no such host")?;
-    if address.ip().is_unspecified() {
-        // The broker listens on all addresses.
-        address.set_ip(match address.ip() {
-            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-        });
+    let addresses = (host.as_str(), port).to_socket_addrs()?;
+    let mut connected = None;
+    for address in addresses.flat_map(local_addresses) {
+        let attempt = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT);
+        if connected.insert(attempt).is_ok() {
+            break;
+        }
     }
-    let mut stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
+    let mut stream = connected.context("no such host")??;
     stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: {listener}\r\n\r\n")?;
@@ -168,5 +176,13 @@ mod tests {
         assert!(wait(third, Duration::ZERO).is_err());
         assert_eq!(probes.get(), 1);
         assert_eq!(wait(third, Duration::from_secs(60)).unwrap(), "ready\n");
+    }
+
+    #[test]
+    fn a_listener_on_all_ipv6_addresses_is_also_tried_with_ipv4() {
+        let tried = |bound: &str| format!("{:?}", local_addresses(bound.parse().unwrap()));
+        assert_eq!(tried("[::]:1"), "[[::1]:1, 127.0.0.1:1]");
+        assert_eq!(tried("0.0.0.0:1"), "[127.0.0.1:1]");
+        assert_eq!(tried("[fd00::1]:1"), "[[fd00::1]:1]");
     }
 }

@@ -69,7 +69,7 @@ impl Port {
                 Ok((stream, address)) => {
                     // The parts of a stream must not wait for the acknowledgement of earlier ones.
                     let _ = stream.set_nodelay(true);
-                    (Stream::Tcp(stream), address)
+                    (Stream::Tcp(stream), tidelog_net::canonical_peer(address))
                 }
                 Err(error) => {
                     tracing::warn!("http.listener: {error}");

@@ -28,7 +28,7 @@ mod watched;
 
 pub use grpc::LimitedStream;
 pub use limiter::{Activity, Busy, ConnectionLimiter, Slot, Suspended};
-pub use network::{Listener, Network};
+pub use network::{Listener, Network, canonical_peer};
 pub use simulated::{SimulatedListener, SimulatedNetwork, SimulatedStream};
 pub use socket::SocketHandle;
 pub use stream::{ReadHalf, Stream, WriteHalf};

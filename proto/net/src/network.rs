@@ -83,6 +83,12 @@ async fn connect_tcp(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<
     Err(last_error)
 }
 
+/// The address that a client really has. A listener on `[::]` sees an IPv4 client as `::ffff:A.B.C.D`.
+pub fn canonical_peer(mut peer: SocketAddr) -> SocketAddr {
+    peer.set_ip(peer.ip().to_canonical());
+    peer
+}
+
 /// Accepts connections.
 pub enum Listener {
     Tcp(TcpListener),
@@ -98,7 +104,7 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                Ok((Stream::of_socket(stream), peer))
+                Ok((Stream::of_socket(stream), canonical_peer(peer)))
             }
             Listener::Simulated(listener) => {
                 let (stream, peer) = listener.accept().await?;
@@ -154,6 +160,14 @@ mod tests {
         fn connect(&self, _: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedStream>>> {
             Box::pin(pending())
         }
+    }
+
+    #[tokio::test]
+    async fn an_ipv6_socket_accepts_an_ipv4_client_under_its_own_address() -> io::Result<()> {
+        let listener = Network::System.bind("[::ffff:127.0.0.1]:0").await?;
+        let client = TcpStream::connect(("127.0.0.1", listener.port().expect("a port"))).await?;
+        assert_eq!(listener.accept().await?.1, client.local_addr()?);
+        Ok(())
     }
 
     #[tokio::test]

@@ -325,3 +325,19 @@ fn the_minimum_session_timeout_may_be_0() {
         .is_ok()
     );
 }
+
+#[test]
+fn every_address_may_be_ipv6() {
+    let set = [
+        "listeners=[::]:9092",
+        "advertised.listeners=[fd00::1]:9092",
+        "peer.listener=[::]:9192",
+        "http.listener=[::]:9292",
+        "amqp.listeners=[::]:5672",
+        "seed.brokers=2@[fd00::2]:9192",
+    ];
+    let config = load(COMBINED, &set).expect("accepted");
+    assert_eq!(config.peer_address(), "[fd00::1]:9192");
+    assert_eq!(config.seeds()[0].address, "[fd00::2]:9192");
+    assert_eq!(config.fixed.http_listener, "[::]:9292");
+}
