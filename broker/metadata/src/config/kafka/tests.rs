@@ -341,3 +341,38 @@ fn every_address_may_be_ipv6() {
     assert_eq!(config.seeds()[0].address, "[fd00::2]:9192");
     assert_eq!(config.fixed.http_listener, "[::]:9292");
 }
+
+/// The variables of Testcontainers' `KafkaContainer` with one added listener, as properties.
+const TESTCONTAINERS: &str = "\
+process.roles=broker,controller
+node.id=1
+listeners=CONTROLLER://:9094,BROKER://:9093,TC-0://kafka:19092,PLAINTEXT://:9092
+advertised.listeners=PLAINTEXT://localhost:32771,BROKER://0a1b2c3d4e5f:9093,TC-0://kafka:19092
+listener.security.protocol.map=BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TC-0:PLAINTEXT
+inter.broker.listener.name=BROKER
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@localhost:9094
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+log.flush.interval.messages=9223372036854775807
+group.initial.rebalance.delay.ms=0
+";
+
+#[test]
+fn the_settings_of_testcontainers_are_accepted() {
+    let config = load(TESTCONTAINERS, &[]).expect("accepted");
+    let listeners = config.client_listeners().expect("valid").into_iter();
+    let shown = listeners.map(|l| format!("{} {} {}", l.name, l.address, l.advertised));
+    assert_eq!(
+        Vec::from_iter(shown),
+        [
+            "BROKER 0.0.0.0:9093 0a1b2c3d4e5f:9093",
+            "TC-0 kafka:19092 kafka:19092",
+            "PLAINTEXT 0.0.0.0:9092 localhost:32771"
+        ]
+    );
+    assert_eq!(config.fixed.peer_listener, "0.0.0.0:9094");
+    assert_eq!(config.peer_address(), "localhost:9094");
+}
