@@ -16,7 +16,7 @@ use tokio::time::sleep;
 pub const REMEDY: &str = "Name a PEM file with the CA certificates in https.ca.location, or leave that \
      empty and provide /etc/ssl/certs/ca-certificates.crt.";
 const INTERVAL: Duration = Duration::from_secs(300);
-/// Connections read the certificates anew, so a repair needs no restart, and its note must end soon.
+/// Connections read the certificates again, so a repair needs no restart, and its note must end soon.
 const INTERVAL_WHILE_FAILING: Duration = Duration::from_secs(1);
 
 /// Checks once, and then keeps [`Cluster::trust_problems`] up to date.
