@@ -4,8 +4,9 @@
 //! write to the disk waits for that: a few hundred MiB stall all journals on the disk for some
 //! tenths of a second.
 
+use crate::platform;
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate, fstat, fstatvfs};
+use rustix::fs::{fstat, fstatvfs};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -134,8 +135,7 @@ fn free(file: &File) -> io::Result<()> {
     while left > 0 {
         let began = Instant::now();
         let from = (left - 1) / STEP * STEP;
-        let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        fallocate(file, hole, from, STEP)?;
+        platform::punch_hole(file, from, STEP)?;
         left = from;
         let disk = fstatvfs(file)?;
         if disk.f_bavail * disk.f_frsize >= LOW_SPACE_BYTES {
@@ -146,6 +146,7 @@ fn free(file: &File) -> io::Result<()> {
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod tests {
     use super::*;
     use std::io::Write as _;

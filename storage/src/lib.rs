@@ -6,8 +6,8 @@
 //! [`threads`] starts the threads whose panic aborts the process.
 //! [`batch`] and [`compression`] are re-exported from `tidelog-records`.
 //!
-//! It may depend only on `proto`. It is the only library with `unsafe` code, which maps files and
-//! makes one system call.
+//! It may depend only on `proto`. Its `unsafe` code maps files, and makes the system calls in
+//! `platform`, which has everything that differs between Linux and macOS.
 
 pub mod defect;
 pub mod deferred_delete;
@@ -15,6 +15,7 @@ pub mod error;
 pub mod ids;
 pub mod journal;
 pub mod log;
+mod platform;
 pub mod threads;
 pub mod volume;
 

@@ -30,6 +30,9 @@ pub struct CachedPages {
 /// Counts the cached pages of a range of `file`, or of the whole file if the range is empty. Prints
 /// a message and returns `None` if the kernel lacks `cachestat`.
 pub fn cached(file: &File, part: Range<u64>) -> Option<CachedPages> {
+    if cfg!(not(target_os = "linux")) {
+        return None;
+    }
     let range = [part.start, part.end - part.start];
     // Cached, dirty and under writeback, followed by two unused counts.
     let mut counts = [0_u64; 5];
@@ -60,13 +63,17 @@ pub fn scratch() -> TempDir {
     tempfile::tempdir().expect("create a temporary directory")
 }
 
-/// A temporary directory on a disk. Prints a message and returns `None` if temporary files are in
-/// memory.
+/// A temporary directory for a test of Linux's page cache or direct I/O. Prints a message and returns
+/// `None` if this build controls neither, or temporary files are in memory.
 pub fn on_disk() -> Option<TempDir> {
-    const TMPFS: i64 = 0x0102_1994;
+    const TMPFS: i128 = 0x0102_1994;
+    if cfg!(any(not(target_os = "linux"), feature = "portable")) {
+        eprintln!("SKIPPED: the test needs the system calls of Linux");
+        return None;
+    }
     let dir = tempfile::tempdir().expect("create a temporary directory");
     let system = rustix::fs::statfs(dir.path()).expect("a file system");
-    if system.f_type == TMPFS {
+    if i128::from(system.f_type) == TMPFS {
         eprintln!("SKIPPED: temporary files are in memory");
         return None;
     }
@@ -123,14 +130,26 @@ impl Drop for DiskCopy {
     }
 }
 
+#[cfg(target_os = "linux")]
+fn path_of(file: &File) -> PathBuf {
+    std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).expect("a path")
+}
+
+#[cfg(target_os = "macos")]
+fn path_of(file: &File) -> PathBuf {
+    let path = rustix::fs::getpath(file).unwrap_or_default();
+    let path = path.to_string_lossy();
+    // Tests reach temporary files through the links `/tmp` and `/var`.
+    PathBuf::from(path.strip_prefix("/private").unwrap_or(&path))
+}
+
 /// Records that a range of `file` is about to be synced.
 pub fn record_sync(file: &File, part: Range<u64>) {
     let copied = COPIED.lock();
     if copied.is_empty() {
         return;
     }
-    let link = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let path = std::fs::read_link(link).expect("a path");
+    let path = path_of(file);
     let Some(copy) = path.parent().and_then(|dir| copied.get(dir)) else {
         return;
     };

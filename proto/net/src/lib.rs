@@ -18,6 +18,7 @@
 mod grpc;
 mod limiter;
 mod network;
+mod platform;
 mod simulated;
 mod socket;
 mod stream;

@@ -180,6 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "expects the buffer sizes of Linux")]
     async fn connections_are_supervised_and_inherit_the_sizes_of_the_buffers() -> io::Result<()> {
         let listener = Network::System.bind("127.0.0.1:0").await?;
         listener.set_buffer_sizes(Some(20_000), Some(30_000))?;

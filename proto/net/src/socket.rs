@@ -1,6 +1,7 @@
 //! Inspects and ends a connection whose stream belongs to another task.
 
 use crate::Stream;
+use crate::platform;
 use crate::stream::UNRESPONSIVE_AFTER;
 use crate::tcp_info::{TcpCounters, TcpInfo};
 use rustix::net::{Shutdown, shutdown, sockopt};
@@ -74,22 +75,8 @@ impl SocketHandle {
     /// Makes writes wait while the kernel holds `bytes` that it has not sent yet. Does nothing on a system
     /// without `TCP_NOTSENT_LOWAT`.
     pub fn limit_unsent(&self, bytes: u32) {
-        #[cfg(target_os = "linux")]
         if let Socket::Tcp(socket) = &self.0 {
-            let (value, length) = (
-                (&raw const bytes).cast(),
-                size_of::<u32>() as libc::socklen_t,
-            );
-            // SAFETY: The socket is open, and the kernel reads `length` bytes from `value`.
-            unsafe {
-                libc::setsockopt(
-                    socket.as_raw_fd(),
-                    libc::IPPROTO_TCP,
-                    libc::TCP_NOTSENT_LOWAT,
-                    value,
-                    length,
-                )
-            };
+            platform::limit_unsent(socket.as_fd(), bytes);
         }
     }
 
@@ -130,7 +117,9 @@ mod tests {
             stream.write_u8(7).await?;
             accepted.read_u8().await?;
         }
-        assert!((3..10).contains(&handle.counters().sent_segments));
+        let is_counted = cfg!(all(target_os = "linux", not(feature = "portable")));
+        let expected = if is_counted { 3..10 } else { 0..1 };
+        assert!(expected.contains(&handle.counters().sent_segments));
         drop(handle);
         assert_eq!(accepted.read(&mut [0]).await?, 0);
         Ok(())

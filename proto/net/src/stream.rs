@@ -1,6 +1,7 @@
 //! A connection to a peer or a client.
 
 use crate::SimulatedStream;
+use crate::platform;
 use rustix::net::sockopt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -62,8 +63,7 @@ impl Stream {
     /// even if it responds. Call it before a TLS handshake.
     pub fn close_when_unresponsive(&self) {
         if let Stream::Tcp(socket) = self
-            && let Err(error) =
-                sockopt::set_tcp_user_timeout(socket, UNRESPONSIVE_AFTER.as_millis() as u32)
+            && let Err(error) = platform::set_user_timeout(socket, UNRESPONSIVE_AFTER)
         {
             tracing::debug!("cannot set the TCP user timeout: {error}");
         }

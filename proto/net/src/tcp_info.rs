@@ -1,5 +1,6 @@
 //! Reads `struct tcp_info` of `linux/tcp.h`, of which the C library declares only the oldest fields.
 
+use crate::platform;
 use std::os::fd::RawFd;
 use std::time::Duration;
 
@@ -37,28 +38,11 @@ pub struct TcpInfo {
 }
 
 impl TcpInfo {
-    /// `None` unless `socket` is an open TCP socket.
-    #[cfg(target_os = "linux")]
+    /// `None` unless `socket` is an open TCP socket on Linux.
     pub fn of(socket: RawFd) -> Option<TcpInfo> {
-        let (mut bytes, mut length) = ([0; INFO_BYTES], INFO_BYTES as libc::socklen_t);
-        let buffer = bytes.as_mut_ptr().cast();
-        // SAFETY: The kernel checks the descriptor, and writes at most `length` bytes to the buffer.
-        let status = unsafe {
-            libc::getsockopt(
-                socket,
-                libc::IPPROTO_TCP,
-                libc::TCP_INFO,
-                buffer,
-                &mut length,
-            )
-        };
-        let is_complete = length as usize == INFO_BYTES;
-        (status == 0).then_some(TcpInfo { bytes, is_complete })
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub fn of(_: RawFd) -> Option<TcpInfo> {
-        None
+        let mut bytes = [0; INFO_BYTES];
+        let is_complete = platform::tcp_info(socket, &mut bytes)? == INFO_BYTES;
+        Some(TcpInfo { bytes, is_complete })
     }
 
     fn field(&self, offset: usize) -> u32 {

@@ -1,9 +1,10 @@
 //! Vectored writes of responses whose slices may be in files.
 
 use crate::WriteHalf;
+use crate::platform;
 use std::io::{self, IoSlice};
 use std::ops::Deref;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd as _, BorrowedFd};
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 
@@ -88,11 +89,7 @@ async fn send_file(socket: &TcpStream, piece: &impl SendBuffer) -> io::Result<us
     let Some((file, position)) = piece.file_position() else {
         return Ok(0);
     };
-    let send = || {
-        let mut at = position;
-        let sent = rustix::fs::sendfile(socket, file, Some(&mut at), piece.len())?;
-        Ok(sent)
-    };
+    let send = || platform::send_file(socket.as_fd(), file, position, piece);
     socket.async_io(Interest::WRITABLE, send).await
 }
 
@@ -102,7 +99,6 @@ pub(crate) mod tests {
     use bytes::Bytes;
     use std::fs::File;
     use std::io::Write as _;
-    use std::os::fd::AsFd;
     use std::sync::Arc;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpSocket;

@@ -2,7 +2,7 @@
 
 use super::format::BLOCK;
 use crate::defect::Defect;
-use rustix::fs::{Advice, IFlags, SeekFrom, ioctl_getflags, ioctl_setflags};
+use crate::platform::{self, copies_on_write};
 use rustix::io::Errno;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -10,25 +10,11 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 const ZEROS: usize = 256 * 1024;
-const BTRFS_MAGIC: u32 = 0x9123_683E;
-
-/// Whether overwriting the file, or a new file in this directory, needs free space on Btrfs. The
-/// journal cannot wait for space in the middle of a write.
-pub fn copies_on_write(path: &Path) -> bool {
-    let lacks_flag = |file| ioctl_getflags(file).is_ok_and(|flags| !flags.contains(IFlags::NOCOW));
-    rustix::fs::statfs(path).is_ok_and(|system| system.f_type as u32 == BTRFS_MAGIC)
-        && File::open(path).is_ok_and(lacks_flag)
-}
 
 /// Makes Btrfs overwrite the files in place that are created in `dir` from now on.
 pub fn disable_copy_on_write(dir: &Path) {
-    let disable = || -> io::Result<()> {
-        let dir = File::open(dir)?;
-        let flags = ioctl_getflags(&dir)? - IFlags::COMPRESSED;
-        Ok(ioctl_setflags(&dir, flags | IFlags::NOCOW)?)
-    };
     if copies_on_write(dir)
-        && let Err(error) = disable()
+        && let Err(error) = platform::overwrite_in_place(dir)
     {
         tracing::warn!(
             "cannot disable copy-on-write for {}, so a full disk may stop the broker: {error}",
@@ -48,14 +34,17 @@ pub fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)
             .custom_flags(flags)
             .open(path)
     };
-    if direct_io && !Defect::AckBeforeFsync.is_on() {
+    if direct_io
+        && !Defect::AckBeforeFsync.is_on()
+        && let Some(direct) = platform::DIRECT_IO
+    {
         // rustix defines its `DSYNC` as `O_SYNC`, with which each write would also commit the file
         // system's journal, for the sake of the modification time.
         let sync = match Defect::JournalWithoutFlush.is_on() {
             true => 0,
             false => libc::O_DSYNC,
         };
-        match open(libc::O_DIRECT | sync) {
+        match open(direct | sync) {
             Ok(file) => return Ok((file, true)),
             Err(e) if e.raw_os_error() == Some(libc::EINVAL) => {}
             Err(e) => return Err(e),
@@ -67,9 +56,7 @@ pub fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)
 /// The end of the blocks of a file that have been written before. A recycled file has fresh blocks
 /// too, if references or a restart ended it early. File systems report such blocks as holes.
 pub fn initialized_end(file: &File, bytes: u64) -> u64 {
-    // Cached pages count as data, and recovery may have read the whole file.
-    let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
-    let hole = rustix::fs::seek(file, SeekFrom::Hole(0)).unwrap_or(0);
+    let hole = platform::first_fresh_position(file);
     (hole.min(bytes) / BLOCK as u64).max(1) * BLOCK as u64
 }
 
@@ -132,6 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     fn journal_files_are_opened_with_o_dsync_and_not_o_sync() {
         let Some(dir) = crate::test_disk::on_disk() else {
             return;

@@ -1,8 +1,7 @@
 //! Creates, prepares and recycles the journal's files.
 
 use super::device::{
-    Aligned, copies_on_write, disable_copy_on_write, fill_if_unsupported, initialized_end,
-    open_for_writing,
+    Aligned, disable_copy_on_write, fill_if_unsupported, initialized_end, open_for_writing,
 };
 use super::format::{BLOCK, FileHeader};
 use super::overflow::Overflow;
@@ -10,8 +9,8 @@ use super::recovery::{Position, SUFFIX};
 use super::{FILES_PER_CHECKPOINT, JournalConfig};
 use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
+use crate::platform::{self, copies_on_write};
 use parking_lot::Mutex;
-use rustix::fs::FallocateFlags;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -319,7 +318,7 @@ impl FileSet {
         };
         // Zeros need not be durable: a fresh block reads as zeros too. A sync for each write would
         // commit the file system's journal each time.
-        let flags = if is_direct { libc::O_DIRECT } else { 0 };
+        let flags = platform::DIRECT_IO.filter(|_| is_direct).unwrap_or(0);
         let mut options = OpenOptions::new();
         let file = options.write(true).custom_flags(flags).open(path)?;
         Ok(Some(PreparedFile { file, sequence }))
@@ -389,7 +388,7 @@ impl FileSet {
         bytes: u64,
     ) -> io::Result<ActiveFile> {
         let (file, synchronous) = open_for_writing(working, self.direct_io)?;
-        let allocated = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
+        let allocated = platform::allocate(&file, bytes);
         fill_if_unsupported(allocated, &file, bytes)?;
         let key = random_key()?;
         let aligned = Aligned::copy_of(&FileHeader { sequence, key }.block());
@@ -415,13 +414,7 @@ impl FileSet {
         let _guard = self.create_lock.lock();
         let prepared = self.state.lock().prepared.take();
         for file in prepared.iter().chain([active]) {
-            // Not every file system supports this.
-            let _ = rustix::fs::fallocate(
-                &file.file,
-                FallocateFlags::ZERO_RANGE,
-                file.position,
-                file.remaining(),
-            );
+            platform::mark_fresh(&file.file, file.position, file.remaining());
         }
     }
 

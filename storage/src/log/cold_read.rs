@@ -4,12 +4,9 @@ use super::PartitionLog;
 use super::index::{INDEX_STEP_MAX, Lookup};
 use super::segment::Segment;
 use crate::ids::Offset;
+use crate::platform;
 use crate::volume::{PendingOperation, Priority, StepSize};
-use rustix::fs::{Advice, fadvise};
-use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use std::fs::File;
-use std::io::IoSliceMut;
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -39,12 +36,10 @@ impl Residency {
     pub(super) fn of(file: &File, range: Range<u64>) -> Residency {
         // The start of the range is often cached, because the previous read has ended there.
         for position in range.rev().step_by(PROBE_INTERVAL_BYTES) {
-            let mut byte = [0];
-            let buffers = &mut [IoSliceMut::new(&mut byte)];
-            match preadv2(file, buffers, position, ReadWriteFlags::NOWAIT) {
-                Ok(1) => {}
-                Err(Errno::AGAIN) => return Residency::Evicted,
-                _ => return Residency::Unknown,
+            match platform::is_cached(file, position) {
+                Some(true) => {}
+                Some(false) => return Residency::Evicted,
+                None => return Residency::Unknown,
             }
         }
         Residency::Cached
@@ -174,7 +169,7 @@ impl PartitionLog {
                 .volume
                 .admit_read_ahead(wanted.min(segment.bytes().saturating_sub(from)));
             for at in (from..from + bytes).step_by(HINT_BYTES as usize) {
-                let _ = fadvise(&**file, at, NonZeroU64::new(HINT_BYTES), Advice::WillNeed);
+                platform::read_ahead(&file, at, HINT_BYTES);
             }
         }
     }

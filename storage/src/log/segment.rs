@@ -18,11 +18,11 @@ use crate::defect::Defect;
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::platform;
 use crate::volume::Volume;
 use parking_lot::{Mutex, RwLock};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -174,9 +174,7 @@ impl Segment {
         // Opening a log checks the tail of each segment. Page faults would read one segment at a
         // time, and of each the device's whole read-ahead window.
         let tail = segment.index.read().last_position();
-        if let Some(length) = NonZeroU64::new(bytes.saturating_sub(tail)) {
-            let _ = rustix::fs::fadvise(&file, tail, Some(length), rustix::fs::Advice::WillNeed);
-        }
+        platform::read_ahead(&file, tail, bytes.saturating_sub(tail));
         if !closed || !intact {
             segment.reindex(interval)?;
         }
@@ -260,12 +258,7 @@ impl Segment {
             .create(!self.is_on_disk())
             .truncate(false)
             .open(&self.path)?;
-        // The kernel would read megabytes ahead of a cold reader, past the pacing of `cold_read`.
-        // This is only a hint.
-        let _ = rustix::fs::fadvise(&opened, 0, None, rustix::fs::Advice::Random);
-        // Updating the access time would make a read of cached pages wait for the file system's
-        // journal. Only the file's owner may turn that off.
-        let _ = rustix::fs::fcntl_setfl(&opened, rustix::fs::OFlags::NOATIME);
+        platform::tune_segment(&opened);
         Ok(opened)
     }
 

@@ -11,39 +11,10 @@
 //! such as Btrfs, may commit only the range, and get an ordinary sync.
 
 use super::write::sync_range;
-use super::write_back::{call_sync_file_range, reopen};
 use std::fs::File;
 use std::io;
-use std::ops::Range;
-use std::sync::LazyLock;
 
-const EXT4_MAGIC: u32 = 0xEF53;
-const XFS_MAGIC: u32 = 0x5846_5342;
-/// Before this version of Linux, `sync_file_range` may skip pages even if it is told to wait.
-const KERNEL_MIN: (u32, u32) = (5, 2);
-
-static IS_KERNEL_SUPPORTED: LazyLock<bool> = LazyLock::new(|| {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease");
-    release.is_ok_and(|release| kernel_version(&release) >= Some(KERNEL_MIN))
-});
-
-fn kernel_version(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-}
-
-/// Writes the dirty pages of `range` to the device, and waits for them. Returns false if the range
-/// needs an ordinary sync, which then also reports a failed write.
-pub fn write_out(file: &File, range: Range<u64>) -> bool {
-    const FLAGS: u32 = libc::SYNC_FILE_RANGE_WAIT_BEFORE
-        | libc::SYNC_FILE_RANGE_WRITE
-        | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    let is_known =
-        |system: rustix::fs::StatFs| [EXT4_MAGIC, XFS_MAGIC].contains(&(system.f_type as u32));
-    *IS_KERNEL_SUPPORTED
-        && rustix::fs::fstatfs(file).is_ok_and(is_known)
-        && reopen(file).is_ok_and(|other| call_sync_file_range(&other, range, FLAGS))
-}
+pub use crate::platform::write_out;
 
 /// Makes the ranges durable for which [`write_out`] has returned true.
 pub fn commit(file: &File) -> io::Result<()> {
@@ -86,13 +57,10 @@ mod tests {
     }
 
     #[test]
-    fn other_file_systems_and_old_kernels_get_an_ordinary_sync() {
+    fn other_file_systems_get_an_ordinary_sync() {
         let memory = scratch();
         if memory.path().starts_with("/dev/shm") {
             assert!(!write_out(&file_in(memory.path()), 0..MIB));
         }
-        let is_supported = |release| kernel_version(release) >= Some(KERNEL_MIN);
-        assert!(is_supported("5.10.0-28-amd64\n") && is_supported("6.1-rc1"));
-        assert!(!is_supported("4.18.0-513.el8.x86_64") && !is_supported("unknown"));
     }
 }

@@ -4,11 +4,11 @@
 
 use super::slice::Slice;
 use crate::deferred_delete::SharedFile;
+use crate::platform;
 use bytes::Bytes;
-use memmap2::{Advice, Mmap, MmapOptions};
+use memmap2::{Mmap, MmapOptions};
 use parking_lot::RwLock;
 use std::io;
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -56,21 +56,13 @@ impl View {
     /// immediately. The range must lie within the view.
     pub fn populate(&self, from: u64, to: u64) {
         let begin = from - from % PAGE_BYTES;
-        let Some(length) = NonZeroU64::new(to - begin) else {
+        if begin == to {
             return;
-        };
+        }
         // If the kernel supports neither call, the pages are faulted in one at a time.
-        let _ = rustix::fs::fadvise(
-            &self.file,
-            begin,
-            Some(length),
-            rustix::fs::Advice::WillNeed,
-        );
+        platform::read_ahead(&self.file, begin, to - begin);
         let (at, length) = ((begin - self.base) as usize, (to - begin) as usize);
-        let _ = self
-            .mapping
-            .bytes
-            .advise_range(Advice::PopulateRead, at, length);
+        platform::populate(&self.mapping.bytes, at, length);
     }
 
     fn covers(&self, from: u64, to: u64) -> bool {

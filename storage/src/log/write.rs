@@ -1,7 +1,6 @@
 //! Segment writes and their page cache policy.
 
-use memmap2::MmapOptions;
-use rustix::fs::{Advice, fadvise};
+use crate::platform;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
@@ -50,9 +49,9 @@ pub fn write_all(file: &File, slices: &[IoSlice<'_>], at: u64) -> io::Result<u64
     Ok(total as u64)
 }
 
-/// Makes a range of a file durable, including the metadata that locates it. Other dirty pages stay
-/// in memory, whereas `fdatasync` writes the whole file. `fdatasync` is cheaper, and is used if the
-/// range `is_last` in the file.
+/// Makes a range of a file durable, including the metadata that locates it. On Linux, other dirty
+/// pages stay in memory, whereas `fdatasync` writes the whole file. `fdatasync` is cheaper, and is
+/// used if the range `is_last` in the file.
 pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<()> {
     let length = (range.end - range.start) as usize;
     if length == 0 {
@@ -65,16 +64,7 @@ pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<(
     if is_last {
         return file.sync_data();
     }
-    // The mapping is never accessed. It must be writable, because the kernel treats all pages of a
-    // read-only mapping as clean.
-    let mapping = MmapOptions::new()
-        .offset(range.start)
-        .len(length)
-        .map_raw(file);
-    match mapping {
-        Ok(mapping) => mapping.flush(),
-        Err(_) => file.sync_data(),
-    }
+    platform::sync_range(file, range.start, length)
 }
 
 /// The start of the page that holds `position`.
@@ -87,8 +77,7 @@ pub fn page_start(position: u64) -> u64 {
 pub fn evict_pages(file: &File, range: Range<u64>) {
     let (start, end) = (range.start.max(DROP_FROM), page_start(range.end));
     if let Some(length) = end.checked_sub(start).and_then(NonZeroU64::new) {
-        // This is only a hint, so errors are ignored.
-        let _ = fadvise(file, start, Some(length), Advice::DontNeed);
+        platform::evict(file, start, Some(length));
     }
 }
 

@@ -5,11 +5,10 @@
 
 use super::write::page_start;
 use crate::deferred_delete::SharedFile;
+use crate::platform::{start_write_back, wait_for_write_back};
 use crate::volume::{Priority, StepSize, Volume};
-use std::ffi::{c_int, c_uint};
 use std::fs::File;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock, Weak};
@@ -24,12 +23,6 @@ const FIRST_BYTES_MIN: u64 = 64 * 1024;
 const PARTS_MAX: usize = 4096;
 /// Maximum number of files in one step.
 const STEP_FILES_MAX: u64 = 64;
-
-unsafe extern "C" {
-    /// Linux: starts writeback of the dirty pages in a file range, or waits for it. It reads no
-    /// memory of this process, and makes nothing durable.
-    safe fn sync_file_range(file: c_int, offset: i64, bytes: i64, flags: c_uint) -> c_int;
-}
 
 /// A range of a file with dirty pages. Speculative writes in it are clean, because they are synced.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -170,32 +163,6 @@ fn write_back_in_steps(volume: &Volume, priority: Priority, file: &File, mut dir
             wait_for_write_back(file, range);
         });
     }
-}
-
-/// Starts writeback of a range of a file. Blocks only for space in the disk's queue.
-pub fn start_write_back(file: &File, range: Range<u64>) {
-    call_sync_file_range(file, range, libc::SYNC_FILE_RANGE_WRITE);
-}
-
-/// Waits for the writeback of a range that has been started.
-fn wait_for_write_back(file: &File, range: Range<u64>) {
-    if let Ok(other) = reopen(file) {
-        call_sync_file_range(&other, range, libc::SYNC_FILE_RANGE_WAIT_BEFORE);
-    }
-}
-
-/// Opens a file again, to wait for its writeback. The kernel reports a failed write once to each
-/// open file. Waiting on `file` itself would consume the error, and its next sync would then
-/// succeed although the data is lost.
-pub fn reopen(file: &File) -> std::io::Result<File> {
-    File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
-/// Returns whether the call has succeeded.
-pub fn call_sync_file_range(file: &File, range: Range<u64>, flags: c_uint) -> bool {
-    let (from, bytes) = (range.start as i64, (range.end - range.start) as i64);
-    // The kernel interprets a length of 0 as the rest of the file.
-    bytes == 0 || sync_file_range(file.as_raw_fd(), from, bytes, flags) == 0
 }
 
 /// Tracks how far writeback of a growing file has been requested. The data is not durable until a

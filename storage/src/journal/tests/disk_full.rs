@@ -144,8 +144,12 @@ fn a_start_without_space_for_a_whole_file_uses_a_smaller_one() {
 }
 
 #[test]
+#[cfg_attr(
+    any(not(target_os = "linux"), feature = "portable"),
+    ignore = "needs the file flags of Linux"
+)]
 fn journal_files_on_btrfs_are_overwritten_in_place() {
-    use crate::journal::device::copies_on_write;
+    use crate::platform::copies_on_write;
     let Some(disk) = SmallDisk::btrfs() else {
         return;
     };

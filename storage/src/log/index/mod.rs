@@ -14,9 +14,9 @@ pub use load::Lookup;
 
 use super::files::sync_data;
 use super::segment::file_name;
-use super::write_back::start_write_back;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::platform::start_write_back;
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;

@@ -12,9 +12,8 @@ use crate::log::read::LogRead;
 use crate::log::slice::Slice;
 use crate::log::txn_index::AbortedTransaction;
 use crate::log::window::Windows;
+use crate::platform;
 use bytes::Bytes;
-use rustix::fs::{Mode, OFlags};
-use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -101,8 +100,7 @@ impl RemoteChunk {
     /// Fails if the file cannot be written. The chunk then stays in memory.
     pub fn move_to_disk(&mut self, dir: &Path) -> io::Result<()> {
         if let Data::Memory(bytes) = &self.data {
-            let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-            let mut file = File::from(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?);
+            let mut file = platform::unnamed_file(dir)?;
             file.write_all(bytes)?;
             self.data = Data::File(Arc::new(file.into()));
         }

@@ -17,6 +17,7 @@ fn listed(log: &PartitionLog, from: Offset, until: Offset) -> Vec<(Offset, Offse
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_fetch_reads_only_its_blocks_of_the_aborted_transactions() {
     let dir = scratch();
     let log = opened(dir.path(), None);

@@ -121,7 +121,7 @@ fn opening_a_log_reads_only_the_tail_of_a_closed_segment() {
     let file = File::open(&log.segments()[0].path).expect("the segment");
     drop(log);
     file.sync_all().expect("synced");
-    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("dropped");
+    crate::platform::evict(&file, 0, None);
 
     let log = open_with(dir.path(), config, Some(&state)).expect("the log opens");
     let Some(read) = pages(&log, 0..1 << 20) else {
@@ -141,7 +141,7 @@ fn the_kernel_reads_nothing_ahead_of_a_cold_reader() {
     }
     flush(&log);
     let file = File::open(&log.segments()[0].path).expect("the segment");
-    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("dropped");
+    crate::platform::evict(&file, 0, None);
 
     let mut next = 0;
     while next < 200 {

@@ -40,6 +40,7 @@ fn assert_finds(log: &PartitionLog, offset: Offset) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_start_reads_only_the_end_of_an_index_and_the_first_lookup_reads_the_rest() {
     for is_closed in [false, true] {
         let dir = scratch();

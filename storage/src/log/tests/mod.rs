@@ -17,6 +17,7 @@ mod inspect;
 mod lazy_index;
 mod lookup;
 mod mirror;
+#[cfg(target_os = "linux")]
 mod open_files;
 mod producers;
 mod read;

@@ -254,7 +254,7 @@ fn evicted_pages_are_detected() {
     let file = log.segments_from(0)[0].file().expect("its file");
     assert_eq!(log.residency(0, u64::MAX), Residency::Cached);
     file.sync_all().expect("synced");
-    rustix::fs::fadvise(&*file, 0, None, rustix::fs::Advice::DontNeed).expect("dropped");
+    crate::platform::evict(&file, 0, None);
     assert_eq!(log.residency(0, u64::MAX), Residency::Evicted);
     assert_eq!(log.residency(3, 1), Residency::Evicted);
 }

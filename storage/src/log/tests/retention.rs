@@ -300,6 +300,7 @@ fn deleting_up_to_the_log_end_empties_the_log_durably() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_large_segment_that_is_removed_is_not_held_open() {
     let dir = scratch();
     let config = LogConfig {
