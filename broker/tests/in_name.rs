@@ -166,6 +166,7 @@ async fn a_forwarded_request_is_authorized_as_the_client() -> Result<(), Box<dyn
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 async fn requests_fail_if_a_required_audit_log_is_full() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     // Writes to `/dev/full` fail as on a full disk.

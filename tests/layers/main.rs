@@ -15,8 +15,8 @@ const CYCLE_FILES_MAX: usize = 15;
 /// The top-level modules of each crate, lowest first. A module may import only earlier ones. The
 /// crates without a list consist of one layer.
 const BROKER: &[(&str, Option<&str>)] = &[
-    ("broker/metadata", Some("background blocking escape log_levels re2 sorted api_error topic_name acl config metadata
-        settings")),
+    ("broker/metadata", Some("platform background blocking escape log_levels re2 sorted api_error topic_name acl config
+        metadata settings")),
     ("broker/cluster", Some("memory security data_dir start_error remote cluster rpc controller quotas budget listeners audit
         connections partitions health")),
     ("broker/coordinator", None),

@@ -1,12 +1,13 @@
 //! Sizes the budget of the broker's clients, and sets the terms of each listener.
 
-use crate::memory::{machine_bytes, memory_bytes, process_limit_bytes, window_bytes};
+use crate::memory::{memory_bytes, process_limit_bytes, warn_if_unknown, window_bytes};
 use crate::quotas::QuotaTracker;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::config::{BrokerConfig, Service};
+use tidelog_broker_metadata::platform::machine_bytes;
 use tidelog_budget::{Budget, Owner, Terms};
 
 const CONFIGURED_BYTES_MIN: usize = 64 << 20;
@@ -76,6 +77,7 @@ pub fn owner_of(principal: &Principal, address: IpAddr) -> Owner {
 }
 
 pub fn new(config: &BrokerConfig, quotas: Arc<QuotaTracker>) -> Budget {
+    warn_if_unknown();
     let limit_bytes = match config.fixed.client_memory_max_bytes {
         0 => derived_bytes(
             (process_limit_bytes(), machine_bytes()),

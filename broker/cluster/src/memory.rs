@@ -4,6 +4,7 @@ use rustix::process::{Resource, getrlimit};
 use std::fs;
 use std::path::Path;
 use tidelog_broker_metadata::config::BrokerConfig;
+use tidelog_broker_metadata::platform::machine_bytes;
 
 /// The limit of the batches that wait for their replication through remote storage.
 pub fn relay_bytes(config: &BrokerConfig) -> usize {
@@ -77,13 +78,14 @@ fn control_group_limit(root: &Path, groups: &str) -> Option<usize> {
     limits.into_iter().min()
 }
 
-pub(crate) fn machine_bytes() -> Option<usize> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: usize = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib << 10)
+/// Says at a broker's start if all sizes fall back to their minimums.
+pub(crate) fn warn_if_unknown() {
+    if memory_bytes() == 0 {
+        tracing::warn!(
+            "cannot find out how much memory this machine has, so the broker's buffers have their \
+             smallest default sizes; set client.memory.max.bytes to give clients more"
+        );
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! deprioritizes when CPU is scarce. These threads still get a tenth of the CPU share of a request
 //! thread, so that a busy broker keeps accepting clients.
 
-use rustix::process::{getpid, getpriority_process, setpriority_process};
+use crate::platform;
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
@@ -30,10 +30,7 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 });
 
 fn lower_priority() {
-    // On Linux, priorities are per thread. The main thread's is the reference, because this thread
-    // may have inherited that of another background thread.
-    let main = getpriority_process(Some(getpid()));
-    if let Err(error) = main.and_then(|main| setpriority_process(None, main + NICENESS)) {
+    if let Err(error) = platform::lower_thread_priority(NICENESS) {
         tracing::debug!("cannot lower the priority of a background thread: {error}");
     }
 }
@@ -70,6 +67,7 @@ pub async fn in_background<T: Send + 'static>(work: impl Future<Output = T> + Se
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::process::getpriority_process;
     use std::sync::Arc;
     use std::time::Duration;
     use tokio::time::timeout;
@@ -79,6 +77,10 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[cfg_attr(
+        any(not(target_os = "linux"), feature = "portable"),
+        ignore = "needs a priority for each thread"
+    )]
     async fn only_background_threads_have_lower_priority() {
         let usual = niceness();
         let here = tokio::spawn(async { niceness() });
@@ -92,6 +94,10 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(
+        any(not(target_os = "linux"), feature = "portable"),
+        ignore = "needs a priority for each thread"
+    )]
     fn the_priority_is_relative_to_that_of_the_process() {
         let output = std::process::Command::new("nice")
             .args(["-n", "3"])

@@ -11,6 +11,7 @@
 //! | [`log_levels`], [`escape`] | the levels of the process's log, and users' text in its lines |
 //! | [`sorted`], [`re2`] | small sorted collections, and the regular expressions of subscriptions |
 //! | [`blocking`], [`background`] | work that must not occupy an asynchronous worker |
+//! | [`platform`] | what the broker asks the operating system about the machine |
 //!
 //! This is the lowest crate of the broker. It may use `proto`, `storage`, `replication` and the
 //! interface crates `broker/api`, `broker/budget` and `broker/messaging`.
@@ -23,6 +24,7 @@ pub mod config;
 pub mod escape;
 pub mod log_levels;
 pub mod metadata;
+pub mod platform;
 pub mod re2;
 pub mod settings;
 pub mod sorted;

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::fs::{read_dir, read_to_string};
+use tidelog_broker_metadata::platform::boot_time;
 
 /// The unit of process times on Linux, on every machine.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -25,9 +26,8 @@ pub fn render(text: &mut String) {
     let stat = read_to_string("/proc/self/stat").unwrap_or_default();
     let status = read_to_string("/proc/self/status").unwrap_or_default();
     let limits = read_to_string("/proc/self/limits").unwrap_or_default();
-    let system = read_to_string("/proc/stat").unwrap_or_default();
     let (used, started) = times(&stat).unzip();
-    let booted = number_after(&system, "btime");
+    let booted = boot_time().map(|time| time.as_secs() as f64);
     let values = [
         used,
         number_after(&status, "VmRSS:").map(|kib| kib * 1024.0),
@@ -76,6 +76,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn all_process_metrics_are_reported() {
         let mut text = String::new();
         render(&mut text);

@@ -102,6 +102,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
     fn unwritten_lines_stay_in_the_list() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut file = LogFile::new(&dir.path().join("none/audit"));

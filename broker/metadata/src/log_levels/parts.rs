@@ -10,8 +10,8 @@ const BROKER: &str = "tidelog_broker";
 const MODULES: &[(&str, &str)] = &[
     (
         "metadata",
-        "acl api_error background blocking config escape log_levels metadata re2 settings sorted \
-         topic_name",
+        "acl api_error background blocking config escape log_levels metadata platform re2 settings \
+         sorted topic_name",
     ),
     (
         "cluster",

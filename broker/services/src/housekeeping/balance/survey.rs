@@ -13,6 +13,7 @@ use std::time::Duration;
 use tidelog_broker_cluster::data_dir::set_aside::LOST;
 use tidelog_broker_cluster::rpc::{self, DiskRecord, GroupSize, PeerCall, PeerReply, ReplicaSizes};
 use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::platform::boot_id;
 use tidelog_replication::{BrokerId, GroupId, Partition};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -95,9 +96,8 @@ impl Survey {
 
 /// Identifies the file system of `dir` among all machines. Empty if that is not possible.
 pub fn file_system_of(dir: &Path) -> String {
-    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    match (boot, std::fs::metadata(dir)) {
-        (Ok(boot), Ok(dir)) => format!("{}/{}", boot.trim(), dir.dev()),
+    match (boot_id(), std::fs::metadata(dir)) {
+        (Some(boot), Ok(dir)) => format!("{boot}/{}", dir.dev()),
         _ => String::new(),
     }
 }
