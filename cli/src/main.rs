@@ -3,7 +3,6 @@
 //! It has the commands that run a broker or read its files, and connects the broker, the front ends
 //! and `tidelog-commands`. It may depend on any other crate of the product.
 
-mod allocator;
 mod cert;
 mod config;
 mod dev;
@@ -13,6 +12,7 @@ mod frontends;
 mod health;
 mod journal;
 mod log;
+mod platform;
 #[cfg(target_env = "gnu")]
 mod resolver;
 mod start;

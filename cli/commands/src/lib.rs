@@ -33,6 +33,7 @@ mod names;
 pub mod output;
 mod partitions;
 mod paused_forwarders;
+mod platform;
 pub mod produce;
 pub mod profile;
 pub mod progress;

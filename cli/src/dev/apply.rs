@@ -9,7 +9,7 @@ use tokio::process::Command;
 /// The command gets explicit addresses, so that no profile or variable selects another cluster.
 pub async fn run(dev: &Dev, broker: &Member, secure: Option<&SecureSetup>) -> Result<()> {
     let http = format!("http://127.0.0.1:{}", broker.ports.http);
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = Command::new(crate::platform::executable()?);
     command
         .args(["apply", "--execute", "--bootstrap"])
         .arg(broker.address());

@@ -110,7 +110,7 @@ impl Member {
             .open(self.log())
             .with_context(|| format!("open {}", self.log().display()))?;
         self.log_start = log.metadata()?.len();
-        let mut command = std::process::Command::new(std::env::current_exe()?);
+        let mut command = std::process::Command::new(crate::platform::executable()?);
         command.arg("start").arg("--config").arg(self.config());
         command.args(set.iter().flat_map(|assignment| ["--set", assignment]));
         match on_parent_exit {

@@ -1,13 +1,12 @@
 //! `tidelog start`: runs one broker in this process.
 
-mod freed_memory;
 mod log_fields;
 mod panic_report;
 mod remedy;
-mod startup_memory;
 
 use crate::dev::temporary::ParentPipe;
 use crate::frontends;
+use crate::platform;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use std::os::unix::process::CommandExt as _;
@@ -64,14 +63,14 @@ pub struct Start {
 
 impl Start {
     pub fn run(self) -> Result<()> {
-        crate::allocator::adapt_to_data_limit();
+        platform::adapt_to_data_limit();
         let config = self.settings.load()?;
         frontends::check(&config)?;
         panic_report::install();
         let stop_logging = start_logging();
         log_ignored_kafka_settings(&config.kafka_lines);
         if self.stop_with_parent {
-            stop_with_parent()?;
+            platform::stop_with_parent()?;
         }
         raise_file_limit();
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -99,7 +98,7 @@ enum Ending {
 
 /// Replaces this process with a new one, which keeps its process id. Returns only if that fails.
 fn restart() -> anyhow::Error {
-    let error = match std::env::current_exe() {
+    let error = match platform::executable() {
         Ok(binary) => {
             let arguments = std::env::args_os().skip(1);
             std::process::Command::new(binary).args(arguments).exec()
@@ -132,8 +131,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<Endin
         _ = interrupt.recv(), if may_wait => return Ok(Ending::Stopped),
     };
     let mut running = started.map_err(|error| remedy::explain(&error))?;
-    let tasks = &running.broker.cluster.tasks;
-    tasks.periodic("freed-memory", &running.broker.budget, freed_memory::watch);
+    platform::watch_freed_memory(&running);
     frontends::serve_adapters(&mut running);
     tracing::info!(
         "broker {} listens for clients on {listener}",
@@ -145,7 +143,7 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<Endin
     if let Some(registry) = registry {
         tracing::info!("the schema registry is at {registry}");
     }
-    startup_memory::release();
+    platform::release_startup_memory();
     let failure = tokio::select! {
         _ = terminate.recv() => None,
         _ = interrupt.recv() => None,
@@ -229,22 +227,12 @@ fn without_openraft(filter: &str) -> String {
     }
 }
 
-fn stop_with_parent() -> Result<()> {
-    use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-    let parent = getppid();
-    set_parent_process_death_signal(Some(Signal::TERM)).context("set the parent-death signal")?;
-    if getppid() != parent {
-        bail!("the parent process of this broker has exited");
-    }
-    Ok(())
-}
-
-/// Every segment and connection uses a file descriptor, so the usual soft limit of 1,024 is soon
-/// reached.
+/// Every segment and connection uses a file descriptor, so the usual soft limit of 1,024, or 256 on
+/// macOS, is soon reached.
 fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    limit.current = platform::open_files_max(&limit);
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!("cannot raise the open file limit: {error}");
     }

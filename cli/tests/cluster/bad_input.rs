@@ -452,6 +452,7 @@ async fn out_of_range_offsets_return_an_error() -> Result<()> {
 
 /// Clients that connect and send nothing use no more resources than the limits allow.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn slow_clients_are_bounded() -> Result<()> {
     let cluster = start().await?;
     let broker = cluster.broker(1).kafka;

@@ -207,8 +207,14 @@ struct Temporary {
 impl Temporary {
     /// Starts the broker with its temporary directory inside `env`.
     fn start(env: &Path) -> Result<Self> {
+        Self::start_through("", env)
+    }
+
+    /// `wrapper` is a shell command that runs its arguments.
+    fn start_through(wrapper: &str, env: &Path) -> Result<Self> {
+        let script = format!("{wrapper} \"$0\" dev --brokers 1 --temporary & wait");
         let shell = Command::new("sh")
-            .args(["-c", "\"$0\" dev --brokers 1 --temporary & wait"])
+            .args(["-c", &script])
             .arg(binary()?)
             .env("TMPDIR", env)
             .stdin(Stdio::null())
@@ -271,6 +277,47 @@ async fn a_temporary_broker_leaves_nothing_however_it_ends() -> Result<()> {
         .await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
+async fn a_broker_without_proc_learns_its_memory_and_raises_its_file_limit() -> Result<()> {
+    use std::io::Write as _;
+    const WRAPPER: &str = r#"unshare --map-root-user --mount sh -c '
+        mount -t tmpfs none /proc && ulimit -Sn 256 && exec "$@"' sh"#;
+    let probe = Command::new("sh")
+        .args(["-c", &format!("{WRAPPER} true")])
+        .status()?;
+    if !probe.success() {
+        eprintln!("SKIPPED: cannot create a mount namespace");
+        return Ok(());
+    }
+    let number_after = |text: &str, name: &str| -> Result<f64> {
+        let rest = text.lines().find_map(|line| line.strip_prefix(name));
+        let number = rest.and_then(|rest| rest.split_whitespace().next());
+        Ok(number
+            .with_context(|| format!("{name} in {text}"))?
+            .parse()?)
+    };
+    let env = TempDir::with_prefix("tidelog-without-proc-")?;
+    let started = Temporary::start_through(WRAPPER, env.path())?;
+    let broker = &started.info["brokers"][0];
+    let limits = fs::read_to_string(format!("/proc/{}/limits", broker["pid"]))?;
+    ensure!(number_after(&limits, "Max open files")? > 256.0, "{limits}");
+
+    let url = broker["http"].as_str().context("http")?;
+    let mut http = TcpStream::connect(url.trim_start_matches("http://"))?;
+    http.write_all(b"GET /metrics HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")?;
+    let metrics = std::io::read_to_string(http)?;
+    let budget = number_after(&metrics, "tidelog_client_memory_limit_bytes ")?;
+    let machine_kib = number_after(&fs::read_to_string("/proc/meminfo")?, "MemTotal:")?;
+    ensure!(budget >= machine_kib * 1024.0 / 4.0, "{budget}");
+
+    drop(started);
+    wait::until("the broker's end", RECOVERY_TIMEOUT, async || {
+        Ok((files_in(env.path()) == 0).then_some(()))
+    })
+    .await
 }
 
 /// Returns the error output of a command that must fail.

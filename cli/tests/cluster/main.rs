@@ -70,6 +70,7 @@ mod kafka_responses;
 mod kafka_settings;
 mod leaders;
 mod link;
+#[cfg(target_os = "linux")]
 mod listener_limits;
 mod listeners;
 mod log_commands;
@@ -80,6 +81,7 @@ mod lost_majority;
 mod maintenance;
 #[cfg(feature = "mqtt")]
 mod mqtt;
+#[cfg(target_os = "linux")]
 mod open_files;
 mod operator_commands;
 mod outage_reports;
@@ -110,6 +112,7 @@ mod redis;
 mod redrive;
 mod registry;
 mod released;
+#[cfg(target_os = "linux")]
 mod request_limits;
 #[cfg(feature = "rest")]
 mod rest;
@@ -129,6 +132,7 @@ mod shedding;
 mod sizes;
 mod sqs;
 mod stale_replicas;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod startup_memory;
 mod state_files;
 mod stomp;

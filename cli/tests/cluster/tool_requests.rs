@@ -599,6 +599,7 @@ async fn log_levels_are_described_and_altered() -> Result<()> {
 
 /// Configs that Kafka brokers can change dynamically.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn dynamic_broker_configs_take_effect_immediately() -> Result<()> {
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;

@@ -52,6 +52,7 @@ impl Drop for Busy {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use std::fs;

@@ -97,6 +97,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
     fn a_program_sees_the_shifted_clock() {
         if let Err(error) = Clock::library() {
             eprintln!("skipped: {error}");

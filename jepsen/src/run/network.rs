@@ -312,6 +312,7 @@ pub(super) fn run_command(command: &mut Command) -> Result<()> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};

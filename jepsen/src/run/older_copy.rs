@@ -1,6 +1,6 @@
 //! Takes a snapshot of a running broker's directories, and restores it later.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -47,7 +47,10 @@ impl Snapshot {
         for (volume, saved) in self.volumes(directories) {
             fs::remove_dir_all(volume).context("delete a broker's directory")?;
             copy(&saved, volume)?;
-            rustix::fs::syncfs(File::open(volume)?).context("sync a restored directory")?;
+            #[cfg(target_os = "linux")]
+            rustix::fs::syncfs(fs::File::open(volume)?).context("sync a restored directory")?;
+            #[cfg(not(target_os = "linux"))]
+            rustix::fs::sync();
         }
         Ok(())
     }
@@ -99,6 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs GNU's cp")]
     fn both_volumes_return_to_their_state_at_the_snapshot() {
         let parent = tempfile::tempdir().unwrap();
         let (data, journal) = (parent.path().join("data"), parent.path().join("volume"));

@@ -13,7 +13,10 @@
 //! `shape` draws a cluster from the seed. `formation`, `recovery` and `liveness` are each a `script`, which
 //! starts and kills whole brokers as a cluster test does, and can read their `logs`.
 //!
-//! It is only a test, and may depend on any crate.
+//! It is only a test, and may depend on any crate. It needs Linux, where `entropy` can replace functions
+//! of the C library.
+
+#![cfg(target_os = "linux")]
 
 mod broker;
 mod cancellation;

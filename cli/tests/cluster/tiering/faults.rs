@@ -257,7 +257,8 @@ async fn a_broker_stops_although_the_store_hangs() -> Result<()> {
     .await?;
     // Opening a pipe without a writer blocks forever.
     let pipe = tiered.store.dir.path().join("pipe");
-    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RUSR)?;
+    let made = std::process::Command::new("mkfifo").arg(&pipe).status()?;
+    ensure!(made.success(), "mkfifo: {made}");
     fs::rename(pipe, tiered.store.root().join("cluster.json"))?;
     let broker = tiered.cluster.broker_mut(1);
     wait_for_metric(broker, "remote_storage_unavailable", |is_set| is_set == 1).await?;

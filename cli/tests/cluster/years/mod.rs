@@ -2,6 +2,7 @@
 
 mod frozen_disks;
 mod hanging_syncs;
+#[cfg(target_os = "linux")]
 mod many_segments;
 mod voters;
 

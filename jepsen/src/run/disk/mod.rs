@@ -16,6 +16,7 @@
 mod device;
 mod setup;
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 
 use std::fs::{self, File};
@@ -26,14 +27,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::fs::FallocateFlags;
-use rustix::ioctl::{Setter, ioctl};
+use rustix::ioctl::{Opcode, Setter, ioctl};
 
 use device::Device;
 pub use device::{Loss, LostBlocks};
 pub use setup::{DiskKind, DiskOptions, FileSystem};
 
 /// `FS_IOC_SHUTDOWN`: `_IOR('X', 125, __u32)`.
-const SHUTDOWN: u32 = 0x8004_587d;
+const SHUTDOWN: Opcode = 0x8004_587d;
 /// `FS_SHUTDOWN_FLAGS_NOLOGFLUSH`: not even the file system's journal is flushed.
 const WITHOUT_FLUSH: u32 = 2;
 /// The unit in which a power loss can tear a write.

@@ -2,6 +2,7 @@
 //! of a journal file, and appends to segments that `fdatasync` follows.
 
 use crate::bench::latencies::Latencies;
+use crate::platform;
 use crate::progress::ProgressLine;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -198,12 +199,14 @@ impl JournalFile {
     /// Falls back to buffered writes if the file system does not support direct I/O.
     fn create(path: &Path, tries_direct_io: bool) -> io::Result<JournalFile> {
         let buffered = File::create_new(path)?;
-        let mut direct = OpenOptions::new();
-        // rustix defines `OFlags::DSYNC` as `O_SYNC`, which also commits the modification time.
-        direct
-            .write(true)
-            .custom_flags(libc::O_DIRECT | libc::O_DSYNC);
-        let (file, is_direct_io) = match tries_direct_io.then(|| direct.open(path)) {
+        let flags = platform::DURABLE_DIRECT_IO.filter(|_| tries_direct_io);
+        let open = |flags| {
+            OpenOptions::new()
+                .write(true)
+                .custom_flags(flags)
+                .open(path)
+        };
+        let (file, is_direct_io) = match flags.map(open) {
             Some(Ok(file)) => (file, true),
             Some(Err(error)) if error.kind() != ErrorKind::InvalidInput => return Err(error),
             _ => (buffered, false),
@@ -258,6 +261,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn direct_writes_sync_the_data_but_not_the_modification_time() {
         let dir = tempfile::tempdir().unwrap();
         for tries_direct_io in [true, false] {

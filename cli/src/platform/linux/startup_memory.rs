@@ -1,6 +1,6 @@
 //! Releases the memory that only the start of a broker needs.
 
-use crate::allocator::flush_thread_cache;
+use super::allocator::flush_thread_cache;
 use rustix::mm::{Advice, madvise};
 use std::io;
 use std::ops::Range;

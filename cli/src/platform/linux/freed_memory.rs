@@ -4,7 +4,7 @@
 //! cannot use them for allocations of other sizes, so clients that release their share of the budget and
 //! take it again would occupy it twice.
 
-use crate::allocator;
+use super::allocator;
 use tidelog_budget::Budget;
 
 /// The freed memory that a process may keep even if it is larger than the budget without it. Otherwise,
