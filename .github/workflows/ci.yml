@@ -15,6 +15,21 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  # A release does not wait for this job, because the macOS build is only for development.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Add the tests' second loopback address
+        run: sudo ifconfig lo0 alias 127.0.0.2
+      - name: Run the tests
+        run: |
+          ulimit -Sn 10240
+          cargo test --workspace --no-fail-fast
+
   check:
     name: ${{ matrix.parts }}
     runs-on: ubuntu-24.04
