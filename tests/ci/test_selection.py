@@ -60,8 +60,12 @@ def functions(script: str) -> dict[str, str]:
 
 def ignored_tests() -> list[tuple[str, str, str]]:
     """The file, the name and the runner of each ignored test."""
-    # The scripts run the tests in a build with debug assertions.
-    attribute = r"^ *#\[(cfg_attr\((?!not\(debug_assertions\))[^]]*)?ignore"
+    # The scripts run the tests on Linux, with debug assertions and the default features.
+    never = (
+        r'not\(debug_assertions\)|not\(target_os = "linux"\)'
+        r'|any\(not\(target_os = "linux"\), feature = "portable"\)'
+    )
+    attribute = rf"^ *#\[(cfg_attr\((?!\s*(?:{never}))[^]]*)?ignore"
     return [
         (path, name, reason.partition("run by ")[2].removesuffix('"]'))
         for path in files_with(r"#\[(ignore|cfg_attr)", "*.rs")
