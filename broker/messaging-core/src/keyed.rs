@@ -135,6 +135,7 @@ fn fields(changes: Vec<FieldChange>, partition: u32) -> Vec<Field> {
         value: change.value,
         expires_ms: change.expires_ms,
         ttl_ms: change.ttl_ms,
+        tombstone: change.tombstone,
         origin: change.precedence.map(|precedence| Origin {
             partition,
             rank: precedence.rank,

@@ -31,6 +31,8 @@ pub struct FieldChange {
     pub expires_ms: Option<i64>,
     /// The longest time that a leader waits for `expires_ms`, which a fast clock may have set.
     pub ttl_ms: Option<i64>,
+    /// The value that a field without `expires_ms` gets after `ttl_ms`. It keeps its precedence.
+    pub tombstone: Option<Vec<u8>>,
     /// The precedence of a view's field, from `metadata.version` 8 on.
     pub precedence: Option<Precedence>,
 }

@@ -91,6 +91,9 @@ pub struct Field {
     /// Ignored below `metadata.version` 10.
     #[prost(int64, optional, tag = "5")]
     pub ttl_ms: Option<i64>,
+    /// See [`tidelog_messaging::FieldChange::tombstone`]. Ignored below `metadata.version` 10.
+    #[prost(bytes = "vec", optional, tag = "6")]
+    pub tombstone: Option<Vec<u8>>,
 }
 
 /// The partition that a view's field is from, and its [`tidelog_messaging::Precedence`]. This is

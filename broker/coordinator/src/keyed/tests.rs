@@ -201,6 +201,36 @@ fn a_field_from_a_fast_clock_lasts_only_its_time_to_live() {
 }
 
 #[test]
+fn a_field_with_a_tombstone_gets_that_value_after_its_time_to_live() {
+    for has_new_leader in [false, true] {
+        for (waited_ms, expected) in [(499, change(1).value), (500, Some("gone".into()))] {
+            let mut store = Store::new(Listeners::default());
+            let image = Arc::make_mut(&mut store.turn.image);
+            image.features.insert(METADATA_VERSION.to_owned(), 10);
+            store.claim(1, 0);
+            store.call(KeyedCall::Write(WriteCall {
+                owner: owner(1),
+                sequence: 1,
+                changes: vec![Field {
+                    ttl_ms: Some(500),
+                    tombstone: Some(b"gone".to_vec()),
+                    origin: Some(Origin::default()),
+                    ..change(1)
+                }],
+                release_until_ms: Some(2000),
+                deletes: false,
+            }));
+            if has_new_leader {
+                store.reload();
+            }
+            store.wait(waited_ms);
+            store.reload();
+            assert_eq!(store.claim(2, 0).fields[0].value, expected);
+        }
+    }
+}
+
+#[test]
 fn a_view_keeps_the_later_value_of_two_partitions_whichever_it_reads_first() {
     let (mut store, topic_id) = (Store::new(Listeners::default()), vec![7]);
     let mut ends = [0; 2];
@@ -218,6 +248,7 @@ fn a_view_keeps_the_later_value_of_two_partitions_whichever_it_reads_first() {
             value: Some(step.to_string().into()),
             expires_ms: None,
             ttl_ms: None,
+            tombstone: None,
             origin: Some(Origin {
                 partition,
                 rank,

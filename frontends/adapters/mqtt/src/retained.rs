@@ -72,6 +72,14 @@ impl Stored {
     }
 }
 
+/// Returns the fields of a tombstone.
+fn key_only(name: &str) -> Bytes {
+    record::encode(&Message {
+        key: Some(Bytes::copy_from_slice(name.as_bytes())),
+        ..Message::default()
+    })
+}
+
 /// The last record of a name in one scan.
 struct Latest {
     stored: Stored,
@@ -250,11 +258,14 @@ impl Retained {
                 expires_ms,
                 ..
             } = latest;
+            let ttl_ms = expires_ms
+                .filter(|_| has_value)
+                .map(|at_ms| at_ms.saturating_sub(stored.timestamp_ms));
             let newest = elsewhere.newest.get(&name);
             let (is_stored, expires_ms) = match has_value {
                 _ if newest.is_some_and(|newest| *newest > stored.precedence()) => (false, None),
                 // This field is kept without an expiry, because its removal would uncover the value
-                // in the other topic.
+                // in the other topic. It becomes a tombstone instead.
                 _ if newest.is_some() || may_uncover => (true, None),
                 true => (true, expires_ms),
                 false => (
@@ -268,13 +279,16 @@ impl Retained {
                 rank: stored.rank,
                 time_ms: stored.timestamp_ms.min(now_ms),
             };
+            let tombstone = (ttl_ms.is_some() && expires_ms.is_none()).then(|| {
+                let fields = key_only(&name);
+                Stored { fields, ..stored }.encode_to_vec()
+            });
             changes.push(FieldChange {
                 name,
                 value: is_stored.then(|| stored.encode_to_vec().into()),
                 expires_ms: expires_ms.filter(|_| is_stored),
-                ttl_ms: expires_ms
-                    .filter(|_| has_value)
-                    .map(|at_ms| at_ms.saturating_sub(stored.timestamp_ms)),
+                ttl_ms,
+                tombstone,
                 precedence: layout.is_recorded().then_some(precedence),
             });
         }
@@ -339,6 +353,7 @@ impl Retained {
                 value: None,
                 expires_ms: None,
                 ttl_ms: None,
+                tombstone: None,
             };
             let update = ViewUpdate {
                 partition: ViewUpdate::OTHER_TOPIC,
@@ -500,10 +515,7 @@ fn latest(
             timestamp_ms: log_record.timestamp_ms,
             fields: match has_value {
                 true => log_record.fields,
-                false => record::encode(&Message {
-                    key: Some(Bytes::copy_from_slice(name.as_bytes())),
-                    ..Message::default()
-                }),
+                false => key_only(name),
             },
             rank: match layout.is_recorded() {
                 true => layout.rank((topic, partition), offset),

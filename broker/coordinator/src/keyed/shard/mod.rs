@@ -106,13 +106,18 @@ struct Content {
     origin: Option<Origin>,
     #[prost(int64, optional, tag = "4")]
     ttl_ms: Option<i64>,
+    #[prost(bytes = "vec", optional, tag = "5")]
+    tombstone: Option<Vec<u8>>,
 }
 
 impl Content {
     /// An expiry that is further away than the whole time to live comes from a fast clock.
     fn removal_ms(&self, turn: &Turn) -> Option<i64> {
         let latest_ms = turn.now_ms.saturating_add(self.ttl_ms.unwrap_or(i64::MAX));
-        Some(self.expires_ms?.min(latest_ms))
+        match self.tombstone {
+            Some(_) => self.ttl_ms.and(Some(latest_ms)),
+            None => Some(self.expires_ms?.min(latest_ms)),
+        }
     }
 }
 
@@ -259,12 +264,14 @@ impl KeyedShard {
 
     fn set_fields(&mut self, turn: &Turn, key: &str, changes: Vec<Field>, output: &mut Output) {
         let entry = self.entries.entry(key.to_owned()).or_default();
+        let keeps_ttls = turn.image.metadata_version() >= FIRST_WITH_FIELD_TTLS;
         for Field {
             name,
             value,
             expires_ms,
             origin,
             ttl_ms,
+            tombstone,
         } in changes
         {
             let stored = entry.fields.get(&name).and_then(|content| content.origin);
@@ -279,7 +286,8 @@ impl KeyedShard {
                 value: Bytes::copy_from_slice(&value),
                 expires_ms,
                 origin,
-                ttl_ms: ttl_ms.filter(|_| turn.image.metadata_version() >= FIRST_WITH_FIELD_TTLS),
+                ttl_ms: ttl_ms.filter(|_| keeps_ttls),
+                tombstone: tombstone.filter(|_| keeps_ttls),
             });
             if entry.fields.get(&name) != content.as_ref() {
                 let address = address(key, Some(&name));
@@ -547,7 +555,7 @@ impl Shard for KeyedShard {
             for (name, content) in entry
                 .fields
                 .iter()
-                .filter(|field| field.1.expires_ms.is_some())
+                .filter(|field| field.1.removal_ms(turn).is_some())
             {
                 set_timer(
                     &mut self.timers,
@@ -587,7 +595,14 @@ impl Shard for KeyedShard {
                 return;
             };
             if let Some(name) = due.field {
+                let content = self
+                    .entries
+                    .get(&due.key)
+                    .and_then(|it| it.fields.get(&name));
+                let kept = content.filter(|it| it.tombstone.is_some());
                 let removal = vec![Field {
+                    value: kept.and_then(|it| it.tombstone.clone()).map(Bytes::from),
+                    origin: kept.and_then(|it| it.origin),
                     name,
                     ..Field::default()
                 }];

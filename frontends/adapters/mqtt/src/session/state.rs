@@ -215,6 +215,7 @@ impl State {
             value: value.map(Bytes::from),
             expires_ms: None,
             ttl_ms: None,
+            tombstone: None,
             precedence: None,
         }
     }
