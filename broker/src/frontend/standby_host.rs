@@ -212,7 +212,11 @@ impl StandbyHost for FrontEnd {
                 ..listed
             };
         };
-        QueueProgress { state, ..listed }
+        QueueProgress {
+            last_move: state.as_deref().and_then(copies::last_move),
+            state,
+            ..listed
+        }
     }
 
     fn import_progress(&self, progress: QueueProgress) -> Change<'_> {

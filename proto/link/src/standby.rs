@@ -193,6 +193,10 @@ pub struct QueueProgress {
     /// `state`, the import changes nothing else.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub later_state: Option<Bytes>,
+    /// Identifies the last message in an exported `state` that the broker has finished by moving it
+    /// elsewhere. It is 0 if there is none, and `None` if that is unknown.
+    #[prost(int64, optional, tag = "8")]
+    pub last_move: Option<i64>,
 }
 
 /// A position in one partition of the keyed store, which has MQTT's sessions and retained messages.

@@ -153,6 +153,7 @@ impl Store {
         let settled = self.core.broker.queues.change(key, move |engine| {
             for offset in redriven {
                 if engine.lease_of(&holder, offset).is_some() {
+                    engine.note_move();
                     engine.settle(offset, Disposition::Accept);
                 }
             }

@@ -32,8 +32,8 @@ use tidelog_broker_cluster::partitions::find::LocalReplica;
 use tidelog_broker_cluster::rpc::{Push, QueueCall, QueueReply};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::version::{
-    FIRST_WITH_CALL_RESULTS, FIRST_WITH_CORRECTED_TIMERS, FIRST_WITH_QUEUE_GROUPS,
-    FIRST_WITH_QUEUE_OUTCOMES,
+    FIRST_WITH_CALL_RESULTS, FIRST_WITH_CORRECTED_TIMERS, FIRST_WITH_LAST_MOVES,
+    FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_QUEUE_OUTCOMES,
 };
 use tidelog_budget::Charge;
 use tidelog_messaging::Discards;
@@ -208,6 +208,7 @@ fn follow_version(engine: &mut Engine, queues: &QueueManager) {
     engine.replicates_outcomes = version >= FIRST_WITH_QUEUE_OUTCOMES;
     engine.replicates_timers = version >= FIRST_WITH_CORRECTED_TIMERS;
     engine.replicates_results = version >= FIRST_WITH_CALL_RESULTS;
+    engine.replicates_moves = version >= FIRST_WITH_LAST_MOVES;
 }
 
 fn refuse(command: Command) {

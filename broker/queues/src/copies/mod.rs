@@ -13,7 +13,7 @@ use super::named::ACK_RECORD;
 use bytes::Bytes;
 use tidelog_broker_cluster::rpc::CountsRecord;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_GROUPS;
+use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LAST_MOVES, FIRST_WITH_QUEUE_GROUPS};
 use tidelog_messaging::catalog::{Queue, Storage};
 use tidelog_replication::Partition;
 use tidelog_storage::log::{
@@ -81,6 +81,7 @@ fn portable(progress: &ShareProgress, is_subscription: bool) -> ShareStep {
             first_offset: info.first_offset,
             restored_ms: info.restored_ms,
             restored_below: info.restored_below,
+            last_move: info.last_move,
             ..QueueInfo::default()
         }),
         sessions: sessions.filter(|session| !session.is_vacant()).collect(),
@@ -109,7 +110,7 @@ fn decode(state: &[u8]) -> Result<ShareStep, String> {
 
 /// Returns the portable progress, which is empty if the queue has not started in the partition. The
 /// totals of a former source may be ahead of those that it copies, so a comparison must leave them
-/// out.
+/// out. It also leaves out the last move, which an older standby does not store.
 pub fn export(partition: &Partition, queue: &Queue, has_totals: bool) -> Bytes {
     let Some(progress) = own_progress(partition, queue) else {
         return Bytes::new();
@@ -117,8 +118,20 @@ pub fn export(partition: &Partition, queue: &Queue, has_totals: bool) -> Bytes {
     let mut step = portable(&progress, subscription_id(queue) != 0);
     if !has_totals {
         step.totals = ShareTotals::default();
+        forget_moves(&mut step);
     }
     encode(step)
+}
+
+fn forget_moves(step: &mut ShareStep) {
+    if let Some(info) = &mut step.queue {
+        info.last_move = None;
+    }
+}
+
+/// Returns [`QueueInfo::last_move`] of a result of [`export`].
+pub fn last_move(state: &[u8]) -> Option<i64> {
+    decode(state).ok()?.queue?.last_move
 }
 
 /// Returns the single step that turns `current` into the portable progress `wanted`.
@@ -248,6 +261,9 @@ pub async fn import(
         (None, Some(current)) => portable(current, subscription_id(queue) != 0),
         (None, None) => return Ok(()),
     };
+    if image.metadata_version() < FIRST_WITH_LAST_MOVES {
+        forget_moves(&mut step);
+    }
     let later = later.filter(|it| !it.is_empty()).map(decode).transpose()?;
     let has_reopened = later.is_some_and(|later| reopen(&mut step, &later));
     if state.is_none() && !has_reopened {

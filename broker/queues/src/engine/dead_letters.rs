@@ -270,6 +270,7 @@ impl<S: Source> Engine<S> {
         for (span, outcome) in spans.into_iter().zip(report.outcomes) {
             match outcome {
                 RepublishOutcome::Committed => {
+                    self.note_move();
                     match span.reason {
                         None => self.index.totals().acknowledged += 1,
                         Some(_) => self.index.totals().dead_letters += 1,

@@ -168,6 +168,7 @@ impl<S: Source> Engine<S> {
         let is_deferred = entry.is_deferred || disposition == Disposition::Defer;
         match disposition {
             Disposition::Accept => {
+                self.note_acceptance();
                 self.index.totals().acknowledged += 1;
                 return self.index.finish(offset);
             }

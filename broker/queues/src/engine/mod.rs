@@ -18,6 +18,7 @@ mod forwarding;
 mod groups;
 mod leases;
 mod lifetime;
+mod moves;
 mod named;
 mod peek;
 mod read_ahead;
@@ -91,6 +92,10 @@ pub struct Engine<S> {
     pub replicates_timers: bool,
     /// Whether the counts of named calls are kept.
     pub replicates_results: bool,
+    /// Whether [`QueueInfo::last_move`] is kept.
+    pub replicates_moves: bool,
+    /// Whether a message has moved elsewhere since the last step.
+    has_moved: bool,
     /// False if `delete.topic.enable` protects the topic that an idle expiry would delete.
     pub may_expire: bool,
     /// A jump of the clock that the deadlines have not followed yet.
@@ -191,6 +196,8 @@ impl<S: Source> Engine<S> {
             replicates_outcomes: true,
             replicates_timers: true,
             replicates_results: true,
+            replicates_moves: false,
+            has_moved: false,
             may_expire: true,
             clock_jump_ms: 0,
             has_append_time: true,
@@ -346,6 +353,7 @@ impl<S: Source> Engine<S> {
         }
         self.record_last_use();
         self.record_clock(&step);
+        self.record_moves(&step);
         self.totals.add(step.totals);
         let mut info = self.info;
         if self.replicates_outcomes {

@@ -200,6 +200,21 @@ async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> R
     client.until_count("dead", 261).await?;
     west.start_all().await?;
     wait_for_warning(&west, "is not copied until topic dead is").await?;
+    client.declare("other", &[]).await?;
+    client.publish("other", &["finished"]).await?;
+    client.until_count("other", 1).await?;
+    client.drain("other").await?;
+    let standby = admin(&west).await?;
+    wait::until(
+        "the progress of another queue",
+        RECOVERY_TIMEOUT,
+        async || {
+            let progress = standby.share_group_progress("other").await?;
+            let mut partitions = progress.into_values().flatten();
+            Ok(partitions.any(|it| it.start == Some(1)).then_some(()))
+        },
+    )
+    .await?;
 
     east.broker_mut(1).kill()?;
     assert_fails(&west, "link failover l", "the change is made")?;

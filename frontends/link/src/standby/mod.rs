@@ -76,6 +76,27 @@ struct Snapshot {
     barrier: Barrier,
 }
 
+impl Snapshot {
+    /// Applies the progress of the queues that have moved no message, and reads the next progress. The
+    /// time of the last sync stays, so the mirrors keep the unfinished messages of the other queues.
+    async fn apply_without_moves(
+        &mut self,
+        context: &Context,
+        link: &Link,
+        local: &[TopicStatus],
+    ) -> Result<()> {
+        let states = progress::without_moves(context, &self.progress.states).await?;
+        ensure!(context.host.is_controller(), "the controller has changed");
+        progress::write(context, &states).await?;
+        // The older parts of the snapshot may wait behind a later barrier, and need not be read again.
+        let (source, topology) = context.source(link).await?;
+        let next = progress::read(context, &source, &topology, false).await?;
+        self.barrier = Barrier::at_ends(context, link, local, 0).await?;
+        self.progress = next;
+        Ok(())
+    }
+}
+
 /// The periodic sync.
 #[derive(Default)]
 pub struct StateSync {
@@ -176,7 +197,8 @@ impl StateSync {
                 self.warnings.insert(format!("the queues' progress waits while the link searches topic {name}, which it cannot copy, for dead letters"));
             }
             Passage::Held(name) => {
-                self.warnings.insert(format!("the queues' progress is not copied until topic {name} is, because that has dead letters"));
+                self.warnings.insert(format!("the progress of the queues that have moved messages is not copied until topic {name} is, because that has dead letters"));
+                Box::pin(snapshot.apply_without_moves(context, link, local)).await?;
             }
             Passage::Blocked(names)
                 if snapshot.barrier.has_records(&names) && context.host.view().supports_checks =>

@@ -182,6 +182,29 @@ async fn read_changed(source: &Peer, listed: Listed, own: &Listed) -> Result<Vec
     Ok(states)
 }
 
+/// Returns the states of the queues from which no message has moved since this cluster's copy. Whatever
+/// those finish has ended in its queue, so they depend on the records of no other topic.
+pub async fn without_moves(
+    context: &Context,
+    states: &[QueueProgress],
+) -> Result<Vec<QueueProgress>> {
+    let known = BTreeMap::from_iter(states.iter().map(|it| (key(it), it)));
+    let local = context.peer(None).await?;
+    let leaders = local.topology(None).await?.leaders();
+    let mut listed = list(&local, Vec::from_iter(leaders)).await?;
+    listed.retain(|key, (own, _)| own.digest.is_some() && known.contains_key(key));
+    let copies = read_changed(&local, listed, &Listed::new()).await?;
+    let unmoved = copies.iter().filter_map(|own| {
+        let source = *known.get(&key(own))?;
+        has_same_moves(source, own).then(|| source.clone())
+    });
+    Ok(unmoved.collect())
+}
+
+fn has_same_moves(source: &QueueProgress, own: &QueueProgress) -> bool {
+    source.original_id == own.original_id && source.last_move == own.last_move.or(Some(0))
+}
+
 /// Sends the states to the leaders of their partitions. A queue whose topic is not mirrored is skipped.
 pub async fn write(context: &Context, states: &[QueueProgress]) -> Result<()> {
     if states.is_empty() {
@@ -286,6 +309,24 @@ mod tests {
             }
         }
         all
+    }
+
+    #[test]
+    fn a_queue_is_held_unless_it_is_known_to_have_moved_nothing_since_its_copy() {
+        let at = |last_move| QueueProgress {
+            last_move,
+            ..QueueProgress::default()
+        };
+        for (source, own, expected) in [
+            (Some(0), None, true),
+            (Some(7), Some(7), true),
+            (Some(8), Some(7), false),
+            (Some(7), None, false),
+            (Some(0), Some(7), false),
+            (None, None, false),
+        ] {
+            assert_eq!(has_same_moves(&at(source), &at(own)), expected);
+        }
     }
 
     #[test]

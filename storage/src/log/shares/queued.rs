@@ -95,6 +95,10 @@ pub struct QueueInfo {
     /// A recent reading of the clock by which the deadlines were set, from `metadata.version` 9.
     #[prost(int64, tag = "12")]
     pub clock_ms: i64,
+    /// Changes with each step that finishes a message because the broker has moved it elsewhere. It is 0
+    /// if that has never happened, and unknown below `metadata.version` 10.
+    #[prost(int64, optional, tag = "13")]
+    pub last_move: Option<i64>,
 }
 
 impl QueueInfo {
