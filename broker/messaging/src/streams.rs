@@ -118,6 +118,9 @@ pub struct Trim {
     /// trims less if some of those have been deleted.
     #[prost(int64, tag = "4")]
     pub kept: i64,
+    /// Identifies the attempts of a trim whose count is needed. [`Streams::trim`] sets it.
+    #[prost(fixed64, optional, tag = "5")]
+    pub call_id: Option<u64>,
 }
 
 /// The entries that [`Streams::delete_entries`] has removed from a stream.
@@ -181,9 +184,15 @@ pub trait Streams: Send + Sync + 'static {
         ids: Range<EntryId>,
     ) -> BoxFuture<'a, Result<Range<i64>>>;
 
-    /// Trims a stream, and returns the number of entries that were removed. Concurrent trims share
-    /// one change. The number is `None` if it may have been lost with the reply to an attempt.
-    fn trim<'a>(&'a self, stream: &'a Stream, trim: Trim) -> BoxFuture<'a, Result<Option<i64>>>;
+    /// Trims a stream, and returns the number of entries that were removed. The number is `None` if
+    /// it may have been lost with the reply to an attempt. A trim that `is_counted` replicates the number
+    /// to prevent that, while other concurrent trims share one change.
+    fn trim<'a>(
+        &'a self,
+        stream: &'a Stream,
+        trim: Trim,
+        is_counted: bool,
+    ) -> BoxFuture<'a, Result<Option<i64>>>;
 
     /// Hides entries from scans and named leases, and returns how many existed. The log start
     /// follows the deleted entries at the stream's beginning. Needs `metadata.version` 8.

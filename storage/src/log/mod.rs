@@ -92,9 +92,9 @@ pub use remote::{
 pub use repair::ByteRange;
 pub use shares::{
     ArchiveReason, ConsumerRecord, DISCARD_REASONS_MAX, DeadReason, DeletedRange, DeletedRecords,
-    Deletion, LastDeleted, NamedRecord, QueueInfo, QueuedPhase, QueuedState, SessionRecord,
-    ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals, ShareVersion, Span, Spans,
-    StateBatch, StateCounts,
+    Deletion, LastDeleted, NamedRecord, QueueInfo, QueuedPhase, QueuedState, RemovalCall, Removals,
+    SessionRecord, ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals, ShareVersion,
+    Span, Spans, StateBatch, StateCounts,
 };
 pub use slice::Slice;
 pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};
@@ -426,6 +426,11 @@ impl PartitionLog {
     /// Calls `read` with the records that clients have deleted singly. Appends wait meanwhile.
     pub fn with_deleted<T>(&self, read: impl FnOnce(&DeletedRecords) -> T) -> T {
         read(self.writer.read().shares.deleted())
+    }
+
+    /// Reads the results of the recent deletions and trims.
+    pub fn with_removals<T>(&self, read: impl FnOnce(&Removals) -> T) -> T {
+        read(&self.writer.read().shares.removals)
     }
 
     /// The share groups that have started on this partition.

@@ -33,13 +33,13 @@ pub enum TopicCall {
     /// after each id.
     #[prost(message, tag = "7")]
     Locate(tidelog_messaging::EntryIds),
-    /// Trims a stream. The reply's `next_offset` is the number of removed entries.
+    /// Trims a stream. The reply's `next_offset` is the number of removed entries. Its `offsets` has
+    /// that number too if it is known to cover all attempts of the call.
     #[prost(message, tag = "8")]
     Trim(tidelog_messaging::Trim),
-    /// Deletes single entries. The reply's `next_offset` is the number of deleted entries. Needs
-    /// `metadata.version` 8.
+    /// Deletes single entries. The reply is like that for `Trim`. Needs `metadata.version` 8.
     #[prost(message, tag = "9")]
-    Delete(tidelog_messaging::EntryIds),
+    Delete(DeleteEntries),
     /// Counts deleted entries. The reply's `next_offset` is the number of deleted entries from this
     /// offset on, and its `offsets` has the offset and the timestamp of the last deleted one. Needs
     /// `metadata.version` 8.
@@ -55,6 +55,15 @@ pub struct AppendOnce {
     pub since: i64,
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub records: Vec<Bytes>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DeleteEntries {
+    #[prost(message, repeated, tag = "1")]
+    pub ids: Vec<tidelog_messaging::EntryId>,
+    /// The same for all attempts. Needs `metadata.version` 10.
+    #[prost(fixed64, optional, tag = "2")]
+    pub call_id: Option<u64>,
 }
 
 /// A scan of a range of offsets. An empty condition selects every record.

@@ -1,11 +1,11 @@
 //! Deletes single entries of a stream at its leader.
 
-use super::Log;
+use super::{Log, removals};
 use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_queues::{LogSource, Source as _};
 use tidelog_messaging::EntryId;
-use tidelog_storage::log::{DeletedRange, DeletedRecords, Deletion, LastDeleted, ShareChange};
+use tidelog_storage::log::{DeletedRange, DeletedRecords, Deletion, LastDeleted};
 
 /// The most ranges of deleted entries between the remaining ones. The number is limited because
 /// each checkpoint stores all ranges.
@@ -16,19 +16,21 @@ const TRIM_STEP: i64 = 100;
 const INLINE_IDS_MAX: usize = 64;
 
 impl Log {
-    pub(super) async fn delete(self, ids: Vec<EntryId>) -> Option<QueueReply> {
+    pub(super) async fn delete(
+        self,
+        ids: Vec<EntryId>,
+        call_id: Option<u64>,
+    ) -> Option<QueueReply> {
         if let Some(reason) = self.trim_refusal() {
             return Some(QueueReply::of(QueueStatus::Invalid, reason));
         }
         let (replica, mut source) = self.open().await?;
-        let deletion = match ids.len() <= INLINE_IDS_MAX {
+        let mut deletion = match ids.len() <= INLINE_IDS_MAX {
             true => self.deletion_of(ids, &mut source),
             false => blocking(|| self.deletion_of(ids, &mut source)),
         }?;
         let (partition, log) = (&replica.partition, replica.partition.log());
-        if deletion.ranges.is_empty() {
-            return Some(QueueReply::ok());
-        }
+        deletion.call = call_id.map(removals::call);
         if !log.with_deleted(|deleted| has_room(deleted, &deletion)) {
             let reason = format!(
                 "the stream has {RANGES_MAX} gaps of deleted entries; trim it, or delete its oldest \
@@ -36,18 +38,14 @@ impl Log {
             );
             return Some(QueueReply::of(QueueStatus::Invalid, reason));
         }
-        let change = ShareChange::DeleteRecords(deletion);
-        let count = partition.propose_share(&change).await.ok()?;
+        let reply = removals::commit(partition, deletion).await?;
         let start = log.log_start_offset();
         let first_kept = log.with_deleted(|deleted| deleted.first_kept(start));
         if first_kept - start >= TRIM_STEP {
             // If this proposal is lost, the next deletion repeats it.
             drop(partition.propose_log_start(first_kept - (first_kept - start) % TRIM_STEP));
         }
-        Some(QueueReply {
-            next_offset: count as i64,
-            ..QueueReply::ok()
-        })
+        Some(reply)
     }
 
     /// Returns the deletion of the ids that name records. Returns `None` if the log is unreadable.

@@ -1,6 +1,6 @@
 //! The leader's part of [`tidelog_messaging::Streams`]: append times, ids and trims.
 
-use super::Log;
+use super::{Log, removals};
 use crate::serve::{offset_at, produce_in_epoch};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -9,6 +9,7 @@ use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_queues::{Source as _, gaps};
 use tidelog_messaging::{EntryId, Trim};
+use tidelog_storage::log::{DeletedRange, Deletion};
 
 /// The name of the writer whose lock makes the trims of a partition run one at a time.
 const TRIMMER: &str = "\0trim";
@@ -121,6 +122,22 @@ impl Log {
             has_gaps |= !gaps.is_empty();
         }
         let target = trim.start_of(start..end);
+        if let Some(mut call) = trim.call_id.map(removals::call) {
+            call.trim_below = target;
+            if has_gaps && target - start <= COUNTED_MAX {
+                let gaps = blocking(|| gaps::find(&mut source, start..target)).unwrap_or_default();
+                call.gaps = Vec::from_iter(gaps.into_iter().map(|gap| DeletedRange {
+                    start: gap.start,
+                    end: gap.end,
+                }));
+            }
+            let deletion = Deletion {
+                log_start: start,
+                call: Some(call),
+                ..Deletion::default()
+            };
+            return removals::commit(&replica.partition, deletion).await;
+        }
         if target == start {
             return Some(QueueReply::ok());
         }

@@ -2,6 +2,7 @@
 
 mod deletions;
 mod entries;
+mod removals;
 
 use super::serve::produce_in_epoch;
 use super::traces::TracedAppend;
@@ -77,7 +78,7 @@ pub fn handle(broker: &Arc<Broker>, request: TopicRequest) -> BoxFuture<'static,
         TopicCall::Offsets(()) => log.offsets().boxed(),
         TopicCall::Locate(list) => log.locate(list.ids).boxed(),
         TopicCall::Trim(trim) => tasks::spawn(log.trim(trim)).map(|done| done.ok()?).boxed(),
-        TopicCall::Delete(list) => log.delete(list.ids).boxed(),
+        TopicCall::Delete(list) => log.delete(list.ids, list.call_id).boxed(),
         TopicCall::CountDeleted(from) => log.count_deleted(from).boxed(),
         TopicCall::Scan(scan) => log.scan(scan).boxed(),
     };

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_broker_cluster::controller::catalog::delete_queue;
-use tidelog_broker_cluster::rpc::topics::TopicCall;
+use tidelog_broker_cluster::rpc::topics::{DeleteEntries, TopicCall};
 use tidelog_broker_cluster::rpc::{NamedRequest, QueueCall, QueueStatus};
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_DELETED_ENTRIES};
@@ -207,7 +207,13 @@ impl Streams for Core {
         })
     }
 
-    fn trim<'a>(&'a self, stream: &'a Stream, trim: Trim) -> BoxFuture<'a, Result<Option<i64>>> {
+    fn trim<'a>(
+        &'a self,
+        stream: &'a Stream,
+        mut trim: Trim,
+        is_counted: bool,
+    ) -> BoxFuture<'a, Result<Option<i64>>> {
+        trim.call_id = is_counted.then(|| self.new_removal_id()).flatten();
         Box::pin(self.remove_entries(stream, TopicCall::Trim(trim)))
     }
 
@@ -219,7 +225,10 @@ impl Streams for Core {
         Box::pin(async move {
             version::require(&*self.image().await?, FIRST_WITH_DELETED_ENTRIES)
                 .map_err(Error::Invalid)?;
-            let call = TopicCall::Delete(EntryIds { ids });
+            let call = TopicCall::Delete(DeleteEntries {
+                ids,
+                call_id: self.new_removal_id(),
+            });
             self.remove_entries(stream, call).await
         })
     }

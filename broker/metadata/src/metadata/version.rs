@@ -145,7 +145,7 @@ pub const FIRST_WITH_EARLY_DOWNGRADES: u32 = 10;
 pub const FIRST_WITH_DELAYED_PUBLISHERS: u32 = 10;
 /// The first version in which a cluster can take its object store back from a copy.
 pub const FIRST_WITH_RECLAIMED_STORES: u32 = 10;
-/// The first version in which a Redis consumer group replicates the counts of its recent calls.
+/// The first version in which Redis streams and their groups replicate the counts of their recent calls.
 pub const FIRST_WITH_CALL_RESULTS: u32 = 10;
 /// The first version in which dead letters wait for a named exchange, unless AMQP has declared their
 /// queue.

@@ -4,6 +4,7 @@
 //! for this set skip it. The set is replicated and stored with the progress of the share groups,
 //! and requires `metadata.version` 8.
 
+use super::RemovalCall;
 use super::spans::Spans;
 use crate::ids::Offset;
 use std::ops::Range;
@@ -23,6 +24,9 @@ pub struct Deletion {
     /// Requires `metadata.version` 9.
     #[prost(bool, tag = "4")]
     pub is_copy: bool,
+    /// Requires `metadata.version` 10.
+    #[prost(message, optional, tag = "5")]
+    pub call: Option<RemovalCall>,
 }
 
 /// The offsets from `start` to before `end`.
@@ -81,6 +85,7 @@ impl DeletedRecords {
             ranges: ranges.collect(),
             last: self.last,
             is_copy: false,
+            call: None,
         })
     }
 
@@ -168,6 +173,7 @@ mod tests {
                     ranges: vec![DeletedRange { start, end: start + length }],
                     last: Some(LastDeleted { offset: start + length - 1, timestamp_ms: 7 }),
                     is_copy: false,
+                    call: None,
                 });
                 let change = ShareChange::from_bytes(&change.to_bytes()).unwrap();
                 prop_assert_eq!(shares.apply(1, &change), Some(added as u64));

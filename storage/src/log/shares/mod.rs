@@ -11,6 +11,7 @@
 mod deleted;
 mod queued;
 mod record;
+mod removals;
 mod spans;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ pub use queued::{
     ConsumerRecord, DeadReason, NamedRecord, QueueInfo, QueuedPhase, QueuedState, SessionRecord,
 };
 pub use record::{ProgressRecord, ShareChange, ShareStep};
+pub use removals::{RemovalCall, Removals};
 pub use spans::{Span, Spans};
 
 use crate::ids::Offset;
@@ -326,6 +328,7 @@ fn state_batch((first, last, state): (Offset, Offset, &ShareState)) -> StateBatc
 pub struct Shares {
     groups: BTreeMap<String, ShareProgress>,
     deleted: DeletedRecords,
+    pub removals: Removals,
 }
 
 impl Shares {
@@ -340,7 +343,9 @@ impl Shares {
             .as_ref()
             .map_or_else(Default::default, |p| p.version);
         match (change, present) {
-            (ShareChange::DeleteRecords(deletion), _) => Some(self.deleted.apply(deletion)),
+            (ShareChange::DeleteRecords(deletion), _) => {
+                Some(self.removals.apply(&mut self.deleted, deletion))
+            }
             _ if version != follows => None,
             (ShareChange::Begin { start, .. }, _) => {
                 let progress = ShareProgress::begin(index, *start);

@@ -2,7 +2,8 @@
 
 use super::{
     ArchiveReason, DeadReason, Deletion, NamedRecord, QueueInfo, QueuedPhase, QueuedState,
-    SessionRecord, ShareProgress, ShareState, ShareTotals, ShareVersion, Shares, StateBatch,
+    Removals, SessionRecord, ShareProgress, ShareState, ShareTotals, ShareVersion, Shares,
+    StateBatch,
 };
 use crate::ids::Offset;
 use bytes::Bytes;
@@ -222,6 +223,9 @@ pub struct ProgressRecord {
     /// The deleted records of the log. A record with this field has no other field.
     #[prost(message, optional, tag = "11")]
     deleted: Option<Deletion>,
+    /// A record with this field has no other field either.
+    #[prost(message, optional, tag = "12")]
+    removals: Option<Removals>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -467,12 +471,17 @@ impl Shares {
             sessions: progress.sessions.values().cloned().collect(),
             named: progress.named.iter().map(named).collect(),
             deleted: None,
+            removals: None,
         });
         let deleted = self.deleted.to_deletion().map(|deletion| ProgressRecord {
             deleted: Some(deletion),
             ..ProgressRecord::default()
         });
-        each.chain(deleted).collect()
+        let removals = (self.removals != Removals::default()).then(|| ProgressRecord {
+            removals: Some(self.removals.clone()),
+            ..ProgressRecord::default()
+        });
+        each.chain(deleted).chain(removals).collect()
     }
 
     /// Decodes the result of [`Shares::to_records`].
@@ -482,6 +491,10 @@ impl Shares {
     pub fn from_records(records: &[ProgressRecord]) -> Result<Shares, String> {
         let mut shares = Shares::default();
         for record in records {
+            if let Some(removals) = &record.removals {
+                shares.removals.clone_from(removals);
+                continue;
+            }
             if let Some(deletion) = &record.deleted {
                 shares.deleted.apply(deletion);
                 continue;

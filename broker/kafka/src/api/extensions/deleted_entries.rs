@@ -107,6 +107,7 @@ async fn add(partition: &Partition, entries: &DeletedEntries) -> Result<(), ApiE
             timestamp_ms: entries.last_timestamp_ms,
         }),
         is_copy: false,
+        call: None,
     });
     partition
         .propose_share(&change)

@@ -67,7 +67,7 @@ impl Trims {
             done += count;
             if let Reply::Id(id) = replies[done - 1]
                 && let Err(refusal) = trimming
-                    .apply(context, stream, id.offset() + 1, count)
+                    .apply(context, stream, id.offset() + 1, count, false)
                     .await
             {
                 replies[done - 1] = Reply::Error(failure(format!(

@@ -75,6 +75,7 @@ impl Trimming {
         stream: &Stream,
         end: i64,
         commands: usize,
+        is_counted: bool,
     ) -> Result<Option<i64>> {
         let before = match self.threshold {
             Some(Threshold::Length(length)) if length < end => end - length,
@@ -89,8 +90,9 @@ impl Trimming {
             },
             granularity: if self.is_approximate { NODE_ENTRIES } else { 1 },
             limit: self.limit.unwrap_or(0).saturating_mul(commands as i64),
+            call_id: None,
         };
-        Ok(context.core().trim(stream, trim).await?)
+        Ok(context.core().trim(stream, trim, is_counted).await?)
     }
 }
 
@@ -104,7 +106,7 @@ pub async fn trim(context: &Context, mut arguments: Arguments<'_>) -> Result<Rep
     };
     let end = context.core().offsets(stream.log()).await?.end;
     trimming
-        .apply(context, &stream, end, 1)
+        .apply(context, &stream, end, 1, true)
         .await?
         .map(Reply::Integer)
         .ok_or_else(unknown_count)
