@@ -169,3 +169,23 @@ fn a_queue_does_not_expire_while_its_topic_is_protected() {
         assert_eq!(leader.iteration(|engine| engine.is_abandoned()), may_expire);
     }
 }
+
+#[test]
+fn the_last_move_changes_for_dead_letters_and_forwarded_messages_but_not_for_consumed_ones() {
+    let mut leader = limited(10, Overflow::DropOldest);
+    leader.engine.replicates_moves = true;
+    let last_move = |leader: &Leader| leader.progress.queue.and_then(|info| info.last_move);
+    leader.publish_keys(b"abc");
+    for (offset, disposition) in [(0, Disposition::Accept), (1, Disposition::Reject)] {
+        assert_eq!(leader.receive(), Some((offset, 1)));
+        leader.iteration(|engine| engine.settle(offset, disposition));
+        assert_eq!(last_move(&leader), Some(0));
+    }
+    let batch = leader.take_batch();
+    leader.report(&batch.lane, vec![RepublishOutcome::Committed]);
+    let first = last_move(&leader);
+    assert!(first > Some(0));
+    leader.iteration(|engine| engine.lease_to_forwarder((1, 1000), i64::MAX, false));
+    leader.iteration(|engine| engine.settle(2, Disposition::Accept));
+    assert!(last_move(&leader) > first);
+}
