@@ -29,7 +29,7 @@ pub struct Contents {
 }
 
 impl Contents {
-    fn add(&mut self, path: String, text: Result<String>) {
+    pub fn add(&mut self, path: String, text: Result<String>) {
         match text {
             Ok(text) => self.files.push((path, text)),
             Err(error) => self.missing.push(format!("{path}: {error:#}")),

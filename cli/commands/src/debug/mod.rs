@@ -4,12 +4,14 @@
 //! the archive.
 
 mod collect;
+mod http;
 mod redact;
 
 use crate::color::{plain, plain_json};
 use crate::date_time::rfc3339;
 use crate::output::{self, Target, ids};
-use crate::units;
+use crate::profile::registry::Urls;
+use crate::{lost_majority, units};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use collect::Contents;
@@ -37,8 +39,8 @@ enum Command {
     /// Write the settings, status, metrics and recent log lines of every reachable broker to an archive
     ///
     /// The archive has no secrets and no records, but it names topics, groups, users and addresses. The
-    /// command needs Alter and DescribeConfigs on the cluster, and works without a quorum, unless a
-    /// secured broker has had none since its start.
+    /// command needs Alter and DescribeConfigs on the cluster, and works without a quorum. If secured
+    /// brokers have had none since their start, it writes only their health and metrics, and fails.
     #[command(
         after_help = "Examples:\n  tidelog debug bundle\n  tidelog debug bundle outage.tar.gz --profile prod"
     )]
@@ -52,6 +54,10 @@ struct Bundle {
     /// Seconds to wait for each response
     #[arg(long, default_value_t = 15, value_name = "SECONDS", value_parser = units::positive_seconds)]
     timeout: u64,
+    /// A broker's HTTP port, for a cluster that cannot authenticate users; repeatable. Defaults to port
+    /// 9292 of the bootstrap brokers
+    #[arg(long, value_name = "URL")]
+    http_url: Vec<Urls>,
 }
 
 impl Diagnostics {
@@ -75,11 +81,21 @@ impl Bundle {
             bail!("{shown} exists already; name another file");
         }
         let limit = Duration::from_secs(self.timeout);
+        let (contents, failure) = match collect::all(target.client()?, limit).await {
+            Err(error) if lost_majority::remedy(&error).is_some() => {
+                let mut contents = http::pages(target, &self.http_url, limit).await?;
+                contents.missing.push(format!(
+                    "the settings, topics and logs, which need an authorized user: {error:#}"
+                ));
+                (contents, Some(error))
+            }
+            collected => (collected?, None),
+        };
         let Contents {
             mut files,
             brokers,
             missing,
-        } = collect::all(target.client()?, limit).await?;
+        } = contents;
         let manifest = json!({
             "created": time, "command_version": env!("CARGO_PKG_VERSION"),
             "brokers": brokers, "missing": missing,
@@ -88,6 +104,9 @@ impl Bundle {
         create(&path, &files).with_context(|| format!("cannot write {shown}"))?;
         for part in &missing {
             eprintln!("tidelog: the bundle lacks {}", plain(part));
+        }
+        if let Some(error) = failure {
+            return Err(error.context(format!("wrote only a partial bundle to {shown}")));
         }
         let noun = if brokers.len() == 1 {
             "broker"

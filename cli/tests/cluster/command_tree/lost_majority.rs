@@ -61,6 +61,21 @@ async fn every_command_names_a_lost_majority() -> Result<()> {
         names_cause("cluster status").map(Some)
     })
     .await?;
+    names_cause(&format!("debug bundle partial.tar.gz --http-url {http}"))?;
+    for (name, part) in [
+        ("manifest.json", "no majority"),
+        ("http-1/readyz.txt", "majority"),
+        ("http-1/metrics.txt", "tidelog_"),
+    ] {
+        let file = std::process::Command::new("tar")
+            .args(["-xzOf", "partial.tar.gz", &format!("tidelog-debug/{name}")])
+            .current_dir(workspace.0.path())
+            .output()?;
+        ensure!(
+            String::from_utf8_lossy(&file.stdout).contains(part),
+            "{name}: {file:?}"
+        );
+    }
     let mut wrong = Vec::new();
     for leaf in leaves()? {
         let mut line = leaf.line(&http.replace("//", "//ann:secret@"))?;
