@@ -36,6 +36,17 @@ const OPERATION_BY_PREFIX: &[(&str, Operation)] = &[
     ("add a partition to the transaction", Operation::Write),
     ("InitProducerId", Operation::IdempotentWrite),
     ("create topic", Operation::Create),
+    ("create queue", Operation::Create),
+    ("create subscription", Operation::Create),
+    ("create exchange", Operation::Create),
+    ("create webhook", Operation::Create),
+    ("alter queue", Operation::AlterConfigs),
+    ("alter subscription", Operation::AlterConfigs),
+    ("alter webhook", Operation::AlterConfigs),
+    ("delete queue", Operation::Delete),
+    ("delete subscription", Operation::Delete),
+    ("delete exchange", Operation::Delete),
+    ("delete webhook", Operation::Delete),
     ("delete topic", Operation::Delete),
     ("delete records", Operation::Delete),
     ("delete group", Operation::Delete),
@@ -78,6 +89,13 @@ fn parse_denial(message: &str) -> Option<(&str, Operation, ResourceType, &str)> 
         parse_resource_type(kind)?,
         name,
     ))
+}
+
+/// Parses the refusal of a queue or an exchange: `write access to queue 'failed' is refused`.
+fn parse_refusal(message: &str) -> Option<(&str, &str)> {
+    let (access, entry) = message.split_once(" access to ")?;
+    let (_, name) = entry.strip_suffix("' is refused")?.split_once(" '")?;
+    Some((access, name))
 }
 
 /// Extracts the resource name from an error: a quoted name or the topic of a partition.
@@ -131,14 +149,36 @@ pub fn remedy(error: &Error) -> Option<String> {
             };
             let attempted = attempted.map(|(_, operation)| *operation);
             let attempted = attempted.filter(|operation| operations(kind).contains(operation));
-            match attempted.unwrap_or(fallback) {
+            let own_name = name_in(what).unwrap_or(name);
+            let refusal = message.as_deref().and_then(parse_refusal);
+            // The refusal may concern another entry, such as a dead-letter target. It omits the prefix of
+            // a virtual host.
+            let name = match refusal {
+                Some((_, refused)) if !own_name.ends_with(&format!(".{refused}")) => refused,
+                _ => own_name,
+            };
+            let operation = match refusal {
+                Some(("write", _)) => Operation::Write,
+                Some(("read", _))
+                    if what.contains("subscription \"") || what.contains("webhook \"") =>
+                {
+                    let topic = grant_command(me, Operation::Read, kind, "TOPIC");
+                    let group = grant_command(me, Operation::Read, ResourceType::Group, name);
+                    return Some(format!(
+                        "a cluster administrator can grant these permissions with `{topic}` and `{group}`"
+                    ));
+                }
+                Some(("read", _)) => Operation::Read,
+                _ => attempted.unwrap_or(fallback),
+            };
+            match operation {
                 // Write permission on any topic implies IdempotentWrite.
                 Operation::IdempotentWrite => {
                     grant_command(me, Operation::Write, ResourceType::Topic, "TOPIC")
                 }
                 operation => {
                     let operation = with_purpose(operation, kind);
-                    grant_command(me, operation, kind, name_in(what).unwrap_or(name))
+                    grant_command(me, operation, kind, name)
                 }
             }
         }
@@ -159,6 +199,36 @@ mod tests {
             message: message.map(str::to_owned),
         };
         remedy(&error).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_refused_queue_names_the_permission_that_is_missing() {
+        for (what, access, name, expected) in [
+            (
+                "create queue \"v.q\"",
+                "configure",
+                "q",
+                "--topic v.q --create",
+            ),
+            (
+                "create queue \"q\"",
+                "write",
+                "dead",
+                "--topic dead --write",
+            ),
+            ("create subscription \"q\"", "read", "q", "--group q --read"),
+            (
+                "alter queue \"q\"",
+                "configure",
+                "q",
+                "--topic q --alter-configs",
+            ),
+            ("delete queue \"q\"", "configure", "q", "--topic q --delete"),
+        ] {
+            let message = format!("{access} access to queue '{name}' is refused");
+            let hint = hint_for(what, ErrorCode::TOPIC_AUTHORIZATION_FAILED, Some(&message));
+            assert!(hint.contains(expected), "{hint}");
+        }
     }
 
     #[test]
