@@ -75,6 +75,7 @@ impl Broker {
         command
             .env("USER_PASSWORD_SHOP", SECRET)
             .env("WEBHOOK_SECRET_SHOP_BILLING", SECRET);
+        command.stdin(fs::File::open(self.dir.path().join("a.toml"))?);
         Ok(command.current_dir(self.dir.path()).output()?)
     }
 
@@ -229,6 +230,7 @@ async fn nothing_changes_until_everything_is_valid_and_allowed() -> Result<()> {
     let file = "scope.topic=['a*']\n[[topic]]\nname='a2'\n";
     broker.apply(file, "", 0)?;
     broker.apply(file, "--check", 3)?;
+    assert_eq!(broker.run("apply -")?, broker.run("apply a.toml")?);
     let acl = "[[acl]]\nprincipal='User:a'\nresource='topic'\nname='a*'\nprefix=true\n\
                operations=['read']";
     assert!(broker.apply(acl, "", 0)?.contains("no wildcard"));

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Endpoints, batches, check_secrets};
 use super::entry::{Entry, report};
-use super::file::Declaration;
+use super::file::{Declaration, STANDARD_INPUT};
 use super::kind::{Kind, Rule, Type};
 use super::plan::risks::data_loss;
 use super::plan::{Action, Change, Plan};
@@ -24,7 +24,7 @@ pub type FilterCheck = fn(&str) -> Result<()>;
 #[command(after_help = "Examples:\n  tidelog apply cluster.toml\n  \
                   tidelog apply cluster.toml --execute\n  tidelog apply teams/shop --prune --check")]
 pub struct Apply {
-    /// TOML files, or directories of them
+    /// TOML files, or directories of them; - is standard input
     #[arg(value_name = "PATH", required = true)]
     paths: Vec<PathBuf>,
     /// Apply the changes
@@ -59,6 +59,11 @@ pub struct Apply {
 /// # Errors
 /// Lists each problem with its file and line.
 pub fn check_files(paths: &[PathBuf], check_filter: FilterCheck) -> Result<()> {
+    // The files are read again when they are applied.
+    ensure!(
+        paths.iter().all(|path| path.as_os_str() != STANDARD_INPUT),
+        "only `tidelog apply` reads standard input; name a file"
+    );
     load(paths, check_filter).map(drop)
 }
 

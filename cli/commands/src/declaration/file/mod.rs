@@ -12,6 +12,7 @@ use super::kind::{Kind, Type};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use toml_edit::{Document, Item, TableLike};
@@ -19,6 +20,7 @@ pub use values::QUEUE_SETTINGS;
 use values::{to_json, unknown};
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
+pub const STANDARD_INPUT: &str = "-";
 
 /// The contents of all files of one run.
 #[derive(Debug, Default)]
@@ -32,6 +34,11 @@ impl Declaration {
     pub fn load(paths: &[PathBuf]) -> Result<Declaration> {
         let (mut declaration, mut problems) = (Declaration::default(), Vec::new());
         for path in paths {
+            if path == Path::new(STANDARD_INPUT) {
+                let text = read_input().context("read standard input")?;
+                problems.extend(declaration.add(Path::new("<stdin>"), &text));
+                continue;
+            }
             let files = find(path).with_context(|| format!("read {}", path.display()))?;
             ensure!(!files.is_empty(), "{} has no .toml files", path.display());
             for file in files {
@@ -92,6 +99,20 @@ fn read(file: &Path) -> Result<String> {
         context()
     );
     tidelog_values::text::read(file).with_context(context)
+}
+
+fn read_input() -> Result<String> {
+    let mut bytes = Vec::new();
+    std::io::stdin()
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    ensure!(
+        bytes.len() as u64 <= FILE_BYTES_MAX,
+        "the limit is {FILE_BYTES_MAX} bytes"
+    );
+    // The failure of an earlier command in a pipeline must not make a run prune its entries.
+    ensure!(!bytes.is_empty(), "it is empty");
+    Ok(tidelog_values::text::decode(&bytes)?)
 }
 
 fn find(path: &Path) -> Result<Vec<PathBuf>> {
