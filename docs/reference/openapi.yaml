@@ -378,6 +378,34 @@ paths:
         "429": { $ref: "#/components/responses/TooManyRequests" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
+  /webhooks/{name}/check:
+    parameters:
+      - $ref: "#/components/parameters/WebhookName"
+    post:
+      operationId: checkWebhook
+      tags: [Webhooks]
+      summary: Validate the URL and the settings of a webhook
+      description: |
+        The webhook need not exist. The broker changes nothing, and does not contact the receiver. The user needs
+        AlterConfigs on the topic name `webhook.NAME`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              $ref: "#/components/schemas/WebhookSettings"
+              unevaluatedProperties: false
+      responses:
+        "204":
+          description: The settings are valid, and `webhook.targets` lists the receiver.
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "422": { $ref: "#/components/responses/Invalid" }
+        "429": { $ref: "#/components/responses/TooManyRequests" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
   /webhooks/{name}/test:
     parameters:
       - $ref: "#/components/parameters/WebhookName"

@@ -73,6 +73,8 @@ pub trait Definitions: Send + Sync + 'static {
         client: &'a Client,
         definition: QueueDefinition,
     ) -> BoxFuture<'a, Result<Declared<Queue>>>;
+    /// Begins a dry run on the current metadata. A broker has one at a time, to bound their memory.
+    fn dry_run(&self) -> BoxFuture<'_, Result<Box<dyn crate::DryRun>>>;
     /// Validates and authorizes a declaration, but creates nothing.
     fn check_declaration<'a>(
         &'a self,

@@ -29,7 +29,7 @@ impl Broker {
         let options = format!(
             "--temporary --brokers 1 --enable amqp,registry,rest --set webhook.targets={} \
              --set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
-             --set super.users=User:ANONYMOUS --apply",
+             --set max.broker.replicas=1000 --set super.users=User:ANONYMOUS --apply",
             receiver.local_addr()?
         );
         let options = Vec::from_iter(options.split(' ').chain([file.as_str()]));
@@ -243,6 +243,36 @@ async fn nothing_changes_until_everything_is_valid_and_allowed() -> Result<()> {
         let error = broker.apply(&format!("{file}{mistake}"), "--execute", 1)?;
         assert!(error.contains("a.toml:6: "), "{error}");
     }
+    let unlisted = TcpListener::bind("127.0.0.1:0")?;
+    let webhook = format!(
+        "[[webhook]]\nname='w'\ntopic='a2'\nsecret.env='USER_PASSWORD_SHOP'\nurl='http://{}/'",
+        unlisted.local_addr()?
+    );
+    for (mistake, reason) in [
+        (&*webhook, "webhook.targets"),
+        (
+            "[[topic]]\nname='y'\npartitions=600\n[[queue]]\nname='z'\npartitions=600",
+            "max.broker.replicas",
+        ),
+        (
+            "[[topic]]\nname='b1'\npartitions=10001",
+            "max.topic.partitions",
+        ),
+        (
+            "[[policy]]\nname='p'\npattern='('\ndefinition.max-length=1",
+            "a.toml:",
+        ),
+        (
+            "[[queue]]\nname='z'\narguments={}\ntopic_settings.retension=1",
+            "retension",
+        ),
+    ] {
+        let error = broker.apply(&format!("{file}{mistake}"), "--execute", 1)?;
+        assert!(
+            error.contains(reason) && error.contains("nothing was changed"),
+            "{error}"
+        );
+    }
     assert!(
         broker
             .apply(file, "--execute --prune", 1)?
@@ -298,6 +328,15 @@ async fn a_team_needs_no_permission_on_the_cluster() -> Result<()> {
         ("scope.queue=['user-f']", "what --prune would delete"),
         ("scope.group=['user-*']", "--skip group"),
         ("[[queue]]\nname='other'", "nothing was changed"),
+        (
+            "[[subscription]]\nname='other'\ntopic='user-t'",
+            "--topic other --create",
+        ),
+        (
+            "[[exchange]]\nname='other'\ntype='direct'",
+            "--topic other --create",
+        ),
+        ("[[vhost]]\nname='other'", "--cluster --create"),
     ] {
         fs::write(&file, format!("scope.topic=['user-t.dlq']\n{text}"))?;
         let output = Command::new(binary()?)
@@ -322,5 +361,20 @@ async fn an_incompatible_history_and_a_hidden_topic_converge() -> Result<()> {
     broker.apply(&file, "--check", 0)?;
     let error = broker.apply(&[file, version("boolean")].concat(), "", 1)?;
     assert!(error.contains("incompatible"), "{error}");
+
+    let record = |fields: &str| {
+        format!(
+            "[[schema.version]]\nformat='AVRO'\ntext='{{\"type\":\"record\",\"name\":\"R\",\"fields\":[{fields}]}}'\n"
+        )
+    };
+    let first = format!(
+        "[[schema]]\nname='t'\ncompatibility='BACKWARD_TRANSITIVE'\n{}",
+        record("")
+    );
+    broker.apply(&first, "--execute", 0)?;
+    let optional = record(r#"{"name":"a","type":"int","default":0}"#);
+    let required = record(r#"{"name":"a","type":"int"}"#);
+    let error = broker.apply(&[first, optional, required].concat(), "", 1)?;
+    assert!(error.contains("an earlier one"), "{error}");
     Ok(())
 }

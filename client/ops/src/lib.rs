@@ -24,6 +24,7 @@ pub mod queue_declaration;
 pub mod reader;
 pub mod reserve;
 pub mod reset;
+pub mod validation;
 
 /// Makes an async function return a boxed future, so that its code is compiled once in this crate
 /// instead of in every crate that awaits it.

@@ -5,6 +5,7 @@
 //! extension responds without the field.
 
 mod copies;
+pub mod validation;
 
 pub use copies::{CopyReport, Outlook};
 

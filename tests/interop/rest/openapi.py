@@ -117,6 +117,7 @@ def webhooks(client: Client, receiver: str) -> None:
         "url": f"{receiver}/failing",
         "from": "earliest",
     }
+    client.call("checkWebhook", 204, name="billing", body={"url": created["url"]})
     secret = client.call("createWebhook", 201, body=created)["secret"]
     until(
         "a failed delivery",

@@ -367,7 +367,7 @@ pub async fn delete_topic(cluster: &Cluster, id: Uuid) -> Result<(), ApiError> {
 }
 
 /// Validates growing a topic to `count` partitions, and places the replicas of the new ones.
-pub(super) fn plan_partitions(
+pub fn plan_partitions(
     cluster: &Cluster,
     name: &str,
     count: i32,

@@ -69,13 +69,33 @@ impl RequestContext {
         if self.is_authorized(operation, resource, name) {
             return Ok(());
         }
+        Err(self.denial(operation, resource, name))
+    }
+
+    /// As [`authorize`](Self::authorize), for a request that the client plans to send. It is not audited.
+    ///
+    /// # Errors
+    /// Returns the error that the request would get.
+    pub fn predict_authorization(
+        &self,
+        operation: Operation,
+        resource: ResourceType,
+        name: &str,
+    ) -> Result<(), ApiError> {
+        if self.is_allowed(operation, resource, name) {
+            return Ok(());
+        }
+        Err(self.denial(operation, resource, name))
+    }
+
+    fn denial(&self, operation: Operation, resource: ResourceType, name: &str) -> ApiError {
         let permission = Permission {
             operation,
             resource,
         };
         let (caller, name) = (shortened(self.session.principal.as_text()), shortened(name));
         let message = format!("{caller} may not {permission} {name}.");
-        Err(ApiError::new(error_for(resource), message))
+        ApiError::new(error_for(resource), message)
     }
 
     /// As [`authorize`](Self::authorize), for a topic that the client named only by id. The error

@@ -144,7 +144,7 @@ impl Gate<'_> {
     }
 
     /// Authorizes Read on the subject's topic and group.
-    pub(super) fn authorize_read(&self, queue: &Subject) -> Result<()> {
+    pub fn authorize_read(&self, queue: &Subject) -> Result<()> {
         self.authorize(Operation::Read, queue)?;
         match self.allows(
             Operation::Read,

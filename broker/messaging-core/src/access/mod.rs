@@ -88,13 +88,25 @@ impl Core {
         api: &str,
         decide: impl FnOnce(&Gate) -> T,
     ) -> T {
-        let (image, audit) = (self.broker.cluster.metadata.load(), &self.broker.audit);
+        let image = self.broker.cluster.metadata.load();
+        self.with_gate_on(&image, client, api, decide)
+    }
+
+    /// Like [`Core::with_gate`], but looks the entries up in `image`.
+    pub(super) fn with_gate_on<T>(
+        &self,
+        image: &MetadataImage,
+        client: &Client,
+        api: &str,
+        decide: impl FnOnce(&Gate) -> T,
+    ) -> T {
+        let audit = &self.broker.audit;
         let record = |request: (Permission, &str), decision: &Decision| {
             if audit.records(decision) {
                 audit.record_authorization(&self.audited_session(client), api, request, decision);
             }
         };
-        let mut gate = self.gate(&image, &client.user);
+        let mut gate = self.gate(image, &client.user);
         if audit.is_enabled() {
             gate.audit = Some(&record);
         }

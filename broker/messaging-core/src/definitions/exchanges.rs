@@ -43,12 +43,13 @@ pub async fn declare(
     }
 }
 
-async fn create(
+/// Validates and authorizes a new exchange.
+pub(super) fn check_new(
     core: &Core,
     client: &Client,
     image: &MetadataImage,
     exchange: &Exchange,
-) -> Result<Proposed> {
+) -> Result<()> {
     let (namespace, name) = (&*exchange.namespace, &*exchange.name);
     limits::check_name(Kind::Exchange, name)?;
     limits::check_table(&exchange.attributes)?;
@@ -61,6 +62,17 @@ async fn create(
         core.authorize(client, DECLARE, Operation::Read, &subject)?;
         core.authorize(client, DECLARE, Operation::Write, &target)?;
     }
+    Ok(())
+}
+
+async fn create(
+    core: &Core,
+    client: &Client,
+    image: &MetadataImage,
+    exchange: &Exchange,
+) -> Result<Proposed> {
+    check_new(core, client, image, exchange)?;
+    let (namespace, name) = (&*exchange.namespace, &*exchange.name);
     let cluster = &core.broker.cluster;
     let mut log = None;
     if exchange.is_logged {
@@ -190,7 +202,7 @@ pub async fn set_binding(
 
 /// Checks that the client may read the source and write to the destination. Returns the first of
 /// them that does not exist.
-fn check_ends<'a>(
+pub(super) fn check_ends<'a>(
     core: &Core,
     client: &Client,
     api: &str,

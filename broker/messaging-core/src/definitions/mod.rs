@@ -2,6 +2,7 @@
 //! decided by the metadata state machine.
 
 mod deletion;
+mod dry_run;
 mod exchanges;
 mod limits;
 mod namespaces;
@@ -33,8 +34,8 @@ use tidelog_messaging::catalog::{
     QueueDefinition, QueueSettings, namespace_prefix,
 };
 use tidelog_messaging::{
-    Client, Declared, Definitions, DeleteConditions, Error, Result, Shortened, Table, Topic,
-    Topics as _, User,
+    Client, Declared, Definitions, DeleteConditions, DryRun, Error, Result, Shortened, Table,
+    Topic, Topics as _, User,
 };
 use tokio::sync::RwLock;
 
@@ -43,6 +44,7 @@ use tokio::sync::RwLock;
 pub(super) struct State {
     pub freshness: Arc<Freshness>,
     pool: Pool,
+    dry_run: Arc<tokio::sync::Mutex<()>>,
     /// The connections that have declared queues of their own. Each declaration in flight holds a
     /// read lock, so that the deletion at the connection's end follows it.
     owners: Mutex<HashMap<ConnectionId, Arc<RwLock<()>>>>,
@@ -78,6 +80,10 @@ impl Core {
 }
 
 impl Definitions for Core {
+    fn dry_run(&self) -> BoxFuture<'_, Result<Box<dyn DryRun>>> {
+        dry_run::begin(self).boxed()
+    }
+
     fn has_namespace<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool>> {
         async move { Ok(self.image().await?.catalog.has_namespace(name)) }.boxed()
     }

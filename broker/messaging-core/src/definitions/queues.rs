@@ -168,7 +168,7 @@ async fn note_redeclaration(core: &Core, image: &MetadataImage, queue: &Queue) -
 }
 
 /// Chooses the derived name and the kind of storage, and authorizes the declaration.
-fn plan(
+pub(super) fn plan(
     core: &Core,
     client: &Client,
     image: &MetadataImage,
@@ -220,9 +220,9 @@ fn plan(
         || definition.settings.forwarding.is_some()
     {
         // The queue takes over the share group of its name, and its settings can discard messages.
-        core.authorize_read(client, DECLARE, &subject)?;
+        core.with_gate_on(image, client, DECLARE, |gate| gate.authorize_read(&subject))?;
     }
-    core.with_gate(client, DECLARE, |gate| {
+    core.with_gate_on(image, client, DECLARE, |gate| {
         if definition.role == Role::ServiceBusSubscription
             && let Some(topic) = queue.subscribed_exchange()
         {

@@ -24,14 +24,21 @@ pub async fn provide_topic(
     (client, api): (&Client, &str),
     queue: &Queue,
 ) -> Result<bool> {
+    let is_needed = needs_topic(core, (client, api), queue)?;
+    if is_needed {
+        Box::pin(core.open_unknown_topic(&queue.resource, true)).await?;
+    }
+    Ok(is_needed)
+}
+
+/// Returns whether [`provide_topic`] creates a topic, and fails if the queue may not have its name.
+pub fn needs_topic(core: &Core, (client, api): (&Client, &str), queue: &Queue) -> Result<bool> {
     let is_shareable = queue.storage == Storage::Own && !queue.definition.is_temporary;
     match core.feature_topics.find(&queue.resource) {
         _ if queue.storage == Storage::Adopted => Ok(false),
         Some((topic, Feature::Mqtt)) if is_shareable && *topic == queue.resource => {
             core.authorize_read(client, api, &Subject::of(queue))?;
-            Box::pin(core.open_unknown_topic(topic, true))
-                .await
-                .map(|_| true)
+            Ok(true)
         }
         _ => check_free(core, &queue.resource).map(|()| false),
     }

@@ -124,6 +124,7 @@ impl Apply {
         // The brokers validate only for a user who may make the change, and a check only reads.
         if !self.check {
             report(&cluster.validate(&plan.changes, &declared.entries).await)?;
+            report(&cluster.dry_run(&plan.changes).await?)?;
         }
         let caller = cluster.caller(&plan.changes).await?;
         plan.changes.sort_by_key(|change| caller.is(change.entry));
@@ -202,11 +203,7 @@ fn shown(entry: &Entry, path: &str) -> Value {
 /// Describes a change as JSON and as text.
 fn describe(change: &Change<'_>) -> (Value, String) {
     let entry = change.entry;
-    let action = match change.action {
-        Action::Create => "create",
-        Action::Alter => "alter",
-        Action::Delete => "delete",
-    };
+    let action = change.action.name();
     let mut object = json!({"action": action, "kind": entry.kind.name(), "fields": {}});
     let mut text = format!("{action} {entry}");
     for field in entry

@@ -150,6 +150,10 @@ impl RegistryOptions {
 
 /// How a command reaches its registry.
 pub(crate) struct Access {
+    /// Whether the URL has no credentials other than those for the brokers.
+    pub is_cluster_user: bool,
+    /// Whether the URL has the host of a bootstrap broker.
+    pub is_at_broker: bool,
     pub config: RegistryConfig,
     /// Why the SASL credentials are not sent, if there are any.
     pub withheld: Option<&'static str>,
@@ -194,6 +198,11 @@ pub(crate) fn access(
 
     let own = own.filter(|_| !typed.uses_sasl());
     let own_credentials = own.map(RegistryProfile::credentials).transpose()?.flatten();
+    let is_cluster_user = own_credentials.is_none() && needs_credentials;
+    let is_at_broker = config
+        .urls()
+        .iter()
+        .all(|url| is_on_a_broker(url, bootstrap));
     let (credentials, withheld) = match &profile.sasl {
         _ if own_credentials.is_some() || !needs_credentials => (own_credentials, None),
         None => (None, None),
@@ -205,7 +214,12 @@ pub(crate) fn access(
     if let Some(credentials) = credentials {
         config = config.with_credentials(credentials);
     }
-    Ok(Access { config, withheld })
+    Ok(Access {
+        config,
+        withheld,
+        is_cluster_user,
+        is_at_broker,
+    })
 }
 
 /// Whether the command line supplies the password or the tokens of `sasl`. Options such as

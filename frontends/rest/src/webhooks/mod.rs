@@ -103,6 +103,12 @@ impl Webhooks {
             ("POST", [name, "secret"]) => {
                 with_secret(&rotate(&catalog, name, fields).boxed().await?, is_held)
             }
+            ("POST", [name, "check"]) => {
+                self.authorize(call.user, Operation::AlterConfigs, name)?;
+                return self
+                    .checked(&Settings::default(), fields)
+                    .map(|_| Reply::EMPTY);
+            }
             ("POST", [name, "test"]) => self.test(call.user, name).boxed().await?,
             _ => return Err(ApiError::unknown_call()),
         };

@@ -75,8 +75,21 @@ pub async fn change(
 pub async fn change_as(
     cluster: &Cluster,
     user: &str,
-    (mut change, topic): (CatalogChange, Option<TopicRecord>),
+    change: (CatalogChange, Option<TopicRecord>),
 ) -> Result<Proposed> {
+    let command = command_as(cluster, user, change)?;
+    alter(cluster, command).await
+}
+
+/// Returns the command that [`change_as`] proposes.
+///
+/// # Errors
+/// Fails if the catalog is full, and the state machine is too old to notice that.
+pub fn command_as(
+    cluster: &Cluster,
+    user: &str,
+    (mut change, topic): (CatalogChange, Option<TopicRecord>),
+) -> Result<AlterCatalog> {
     let (image, fixed) = (cluster.metadata.load_full(), &cluster.config.fixed);
     let bytes_max = fixed.catalog_max_bytes;
     let has_owners = version::require(&image, FIRST_WITH_OWNERS).is_ok();
@@ -114,12 +127,11 @@ pub async fn change_as(
             false => fixed.catalog_max_bytes_per_user,
         },
     });
-    let command = AlterCatalog {
+    Ok(AlterCatalog {
         topic,
         change: Some(change),
         author,
-    };
-    alter(cluster, command).await
+    })
 }
 
 #[boxed]

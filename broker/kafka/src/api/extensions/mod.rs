@@ -16,6 +16,7 @@ mod links;
 mod release;
 mod response;
 mod restored_progress;
+mod validation;
 
 use super::context::RequestContext;
 use bytes::Bytes;
@@ -81,6 +82,7 @@ extensions! {
     Describe, kafka::cluster_balance::TAG, cluster_balance, Some(Operation::Describe), None;
     Describe, kafka::cluster_check::TAG, cluster_check, None, None;
     Describe, tidelog_proto_inspection::TAG, inspection, None, None;
+    Describe, tidelog_proto_inspection::validation::TAG, validation, None, None;
     Describe, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Describe, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);
     Describe, link::TAG, links, Some(Operation::Describe), None;

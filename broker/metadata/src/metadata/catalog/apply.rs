@@ -55,6 +55,11 @@ pub fn alter(image: &mut MetadataImage, command: AlterCatalog) -> Reply {
     }
 }
 
+/// Adds a topic to the image of a dry run, so that later queues can read it. Returns whether it is new.
+pub fn add_planned_topic(image: &mut MetadataImage, topic: &TopicRecord) -> bool {
+    create_topic(image, topic).refusal() == Rejection::None
+}
+
 /// Applies a change unless it would exceed a limit. A catalog that already exceeds a limit accepts
 /// every change that does not add to it.
 fn apply_within_limits(

@@ -28,6 +28,8 @@ mod subscriptions;
 mod tests;
 mod usage;
 
+pub use apply::{add_planned_topic, alter};
+pub use growth::check_growth;
 pub use policy::check_pattern;
 pub use snapshot::CatalogRecord;
 pub use usage::Usage;

@@ -1,6 +1,8 @@
 //! Finds and calls the HTTP APIs of a cluster.
 
 use super::Cluster;
+use crate::declaration::entry::Entry;
+use crate::declaration::kind::Kind;
 use crate::profile::registry::Urls;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
@@ -65,6 +67,24 @@ impl Cluster<'_> {
             }
             (registry, _) => registry,
         }
+    }
+
+    /// Whether the brokers authorize the entry's changes for the same user as Kafka's requests.
+    pub(super) fn has_same_user(&self, entry: &Entry) -> bool {
+        let url = match entry.kind {
+            Kind::Schema => match self.target.registry_access() {
+                Ok(access) => return access.is_cluster_user && access.is_at_broker,
+                Err(_) => self.rest_url(),
+            },
+            Kind::Webhook => self.rest_url(),
+            kind if kind.is_routing() || entry.has("arguments") => self.management_url(),
+            _ => return true,
+        };
+        let access = url
+            .ok()
+            .flatten()
+            .and_then(|url| self.target.http_access(&url).ok());
+        access.is_some_and(|access| access.is_cluster_user)
     }
 
     /// Calls the management API for a path under `/api/`, and otherwise the REST API.

@@ -3,6 +3,7 @@
 
 mod access;
 mod dependents;
+mod dry_run;
 mod http;
 mod queues;
 mod routing;
@@ -141,8 +142,12 @@ impl Cluster<'_> {
                     continue;
                 }
                 (Kind::Quota, _) => self.change_quota(change, true).await,
+                (Kind::Group, _) => {
+                    self.change_settings(change, change.entry.name(), true)
+                        .await
+                }
                 (_, Action::Delete) => Ok(()),
-                (Kind::Topic | Kind::Group, _) => {
+                (Kind::Topic, _) => {
                     self.change_settings(change, &change.kafka_name(), true)
                         .await
                 }
@@ -150,7 +155,7 @@ impl Cluster<'_> {
                     self.validate_queue(change, declared).await
                 }
                 (Kind::Schema, _) => self.validate_schema(change, declared).await,
-                (Kind::Webhook, _) => self.validate_webhook().await,
+                (Kind::Webhook, _) => self.validate_webhook(change.entry).await,
                 (Kind::Exchange | Kind::Policy, _) => self.validate_definition(change.entry).await,
                 _ => Ok(()),
             };

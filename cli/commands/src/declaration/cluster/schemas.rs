@@ -108,6 +108,18 @@ async fn parse(
     ))
 }
 
+fn check_level(level: &str, old: &Schema, new: &Schema) -> Result<()> {
+    for (direction, reader, writer) in [("BACKWARD", new, old), ("FORWARD", old, new)] {
+        if level.starts_with(direction) || level.starts_with("FULL") {
+            ensure!(
+                reader.check_reads(writer)?.is_empty(),
+                "a new version is not {level} compatible with an earlier one"
+            );
+        }
+    }
+    Ok(())
+}
+
 async fn configure(registry: &Registry, entry: &Entry, level: Option<&str>) -> Result<()> {
     let mut config = Config::default();
     config.compatibility = level.map(str::parse::<Compatibility>).transpose()?;
@@ -194,38 +206,43 @@ impl Cluster<'_> {
                 own.or(global).map_or("NONE", Compatibility::as_str)
             }
         };
-        let mut previous: Option<Schema> = None;
-        for schema in missing_versions(change)? {
-            let (parsed, is_resolved) = parse(&registry, &schema, declared).await?;
-            if previous.is_none() && change.current.is_some() {
-                if is_resolved && !change.touches("compatibility") {
-                    let check = registry.check(subject, None, &schema, false).await?;
-                    ensure!(
-                        check.is_compatible,
-                        "a new version is incompatible: {}",
-                        check.messages.join("; ")
-                    );
-                } else {
-                    let latest = registry
-                        .version(subject, Version::Latest, Deleted::Exclude)
-                        .await?;
-                    previous = Some(registry.parse(&latest.definition).await?);
+        let (missing, is_transitive) = (missing_versions(change)?, level.ends_with("TRANSITIVE"));
+        let mut earlier: Vec<Schema> = Vec::new();
+        if change.current.is_some() && !missing.is_empty() && level != "NONE" {
+            let numbers = registry.versions(subject, Deleted::Exclude).await?;
+            for number in numbers
+                .into_iter()
+                .rev()
+                .take(if is_transitive { usize::MAX } else { 1 })
+            {
+                let found = registry
+                    .version(subject, Version::Number(number), Deleted::Exclude)
+                    .await?;
+                earlier.push(registry.parse(&found.definition).await?);
+            }
+        }
+        for (index, schema) in missing.iter().enumerate() {
+            let (parsed, is_resolved) = parse(&registry, schema, declared).await?;
+            if index == 0
+                && change.current.is_some()
+                && is_resolved
+                && !change.touches("compatibility")
+            {
+                let check = registry.check(subject, None, schema, false).await?;
+                ensure!(
+                    check.is_compatible,
+                    "a new version is incompatible: {}",
+                    check.messages.join("; ")
+                );
+            } else {
+                for old in &earlier {
+                    check_level(level, old, &parsed)?;
                 }
             }
-            if let Some(previous) = &previous {
-                for (direction, reader, writer) in [
-                    ("BACKWARD", &parsed, previous),
-                    ("FORWARD", previous, &parsed),
-                ] {
-                    if level.starts_with(direction) || level.starts_with("FULL") {
-                        ensure!(
-                            reader.check_reads(writer)?.is_empty(),
-                            "a new version is not {level} compatible with the one before it"
-                        );
-                    }
-                }
+            if !is_transitive {
+                earlier.clear();
             }
-            previous = Some(parsed);
+            earlier.push(parsed);
         }
         Ok(())
     }

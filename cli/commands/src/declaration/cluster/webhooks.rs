@@ -44,14 +44,23 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    pub(super) async fn validate_webhook(&self) -> Result<()> {
+    pub(super) async fn validate_webhook(&self, entry: &Entry) -> Result<()> {
         if let Ok([Some(targets)]) = settings(self.admin, ["webhook.targets"]).await {
             ensure!(
                 !targets.is_empty(),
                 "add the receiver to the broker setting webhook.targets"
             );
         }
-        Ok(())
+        let mut body = entry.fields.clone();
+        for field in ["name", "topic", "secret", "url_query", "from", "paused"] {
+            body.remove(field);
+        }
+        let path = format!("/webhooks/{}/check", entry.name());
+        match self.call(Method::Post, &path, Some(json!(body))).await {
+            // An older broker lacks this call.
+            Err(error) if error.to_string().ends_with("(HTTP status 404)") => Ok(()),
+            checked => checked.map(drop),
+        }
     }
 
     pub(super) async fn change_webhook(&self, change: &Change<'_>) -> Result<()> {

@@ -19,6 +19,16 @@ pub enum Action {
     Delete,
 }
 
+impl Action {
+    pub fn name(self) -> &'static str {
+        match self {
+            Action::Create => "create",
+            Action::Alter => "alter",
+            Action::Delete => "delete",
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct Change<'a> {
     pub action: Action,

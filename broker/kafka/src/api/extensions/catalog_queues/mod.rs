@@ -1,7 +1,7 @@
 //! The tagged field that manages the queues of the catalog
 //! ([`tidelog_proto_kafka::catalog_queues`]). The messaging core authorizes and audits each action.
 
-mod settings;
+pub(super) mod settings;
 mod targets;
 
 use crate::api::context::RequestContext;

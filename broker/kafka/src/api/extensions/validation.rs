@@ -1,0 +1,271 @@
+//! The tagged field that validates a series of changes ([`tidelog_proto_inspection::validation`]).
+//! Each step needs the permissions of its change.
+
+use super::catalog_queues::{client_in, invalid, rejection, settings};
+use crate::api::context::RequestContext;
+use crate::wire::text::text;
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use prost::Message as _;
+use std::time::Duration;
+use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
+use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
+use tidelog_messaging::catalog::{
+    Binding, Destination, Exchange, ExchangeKind, Policy, QueueDefinition, QueueKind,
+    QueueSettings, Subscription,
+};
+use tidelog_messaging::{DryRun, Error, Filter, Table, TopicOptions, Value};
+use tidelog_proto_inspection::validation::{
+    PROBLEMS_MAX, Problem, STEP_BYTES_MAX, Step, StepKind, ValidationResponse,
+};
+use tidelog_proto_kafka::catalog_queues::QueueSetting;
+use tokio::time::Instant;
+
+/// The requests of other users wait for this one.
+const TIME_MAX: Duration = Duration::from_secs(20);
+
+pub async fn respond(
+    context: &RequestContext,
+    field: Bytes,
+    _is_read: bool,
+) -> Result<ValidationResponse, ApiError> {
+    let supported = version::require(
+        &context.broker.cluster.metadata.load_full(),
+        FIRST_WITH_MESSAGING,
+    );
+    supported.map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
+    let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
+    let core = context.broker.messaging().ok_or_else(starting)?;
+    let mut run = core.dry_run().await.map_err(rejection)?;
+    blocking(|| validate_all(context, &mut *run, field))
+}
+
+fn next_step(field: &mut Bytes) -> Option<Step> {
+    let length = prost::decode_length_delimiter(&mut *field).ok()?;
+    let encoded = (length <= field.len().min(STEP_BYTES_MAX)).then(|| field.split_to(length))?;
+    Step::decode(encoded).ok()
+}
+
+fn validate_all(
+    context: &RequestContext,
+    run: &mut dyn DryRun,
+    mut field: Bytes,
+) -> Result<ValidationResponse, ApiError> {
+    let (mut response, mut index, began) = (ValidationResponse::default(), 0, Instant::now());
+    while !field.is_empty() && response.problems.len() < PROBLEMS_MAX {
+        if began.elapsed() > TIME_MAX {
+            return Err(invalid(
+                "the validation takes too long; apply fewer changes at once",
+            ));
+        }
+        let step =
+            next_step(&mut field).ok_or_else(|| invalid("a change is malformed or too large"))?;
+        // A newer client may send further kinds.
+        if let Ok(kind) = StepKind::try_from(step.kind)
+            && let Err(refusal) =
+                authorize(context, kind, &step).and_then(|()| validate(context, run, kind, &step))
+        {
+            response.problems.push(Problem {
+                step: index,
+                error_code: refusal.error.code().into(),
+                error_message: refusal.message,
+            });
+        }
+        index += 1;
+    }
+    Ok(response)
+}
+
+/// Checks the permissions that [`DryRun`] leaves to its caller.
+fn authorize(context: &RequestContext, kind: StepKind, step: &Step) -> Result<(), ApiError> {
+    let on_cluster =
+        |operation| context.predict_authorization(operation, ResourceType::Cluster, CLUSTER);
+    let on_topic =
+        |operation| context.predict_authorization(operation, ResourceType::Topic, &step.name);
+    let named = |resource: ResourceType| {
+        let found = resource
+            .operations()
+            .iter()
+            .find(|it| format!("{it:?}") == step.operation);
+        found
+            .copied()
+            .ok_or_else(|| invalid("the operation is unknown"))
+    };
+    match kind {
+        StepKind::ClusterPermission => on_cluster(named(ResourceType::Cluster)?),
+        StepKind::SchemaPermission
+            if !context.broker.cluster.config.fixed.schema_registry_enable =>
+        {
+            Ok(())
+        }
+        StepKind::TopicPermission | StepKind::SchemaPermission => {
+            on_topic(named(ResourceType::Topic)?)
+        }
+        StepKind::CreateTopic => {
+            on_cluster(Operation::Create).or_else(|_| on_topic(Operation::Create))
+        }
+        StepKind::AddPartitions => on_topic(Operation::Alter),
+        StepKind::DeleteTopic => {
+            on_cluster(Operation::Delete).or_else(|_| on_topic(Operation::Delete))
+        }
+        StepKind::CreateNamespace => on_cluster(Operation::Create),
+        StepKind::SetPolicy if step.entry_type == "operator" => on_cluster(Operation::Alter),
+        StepKind::SetPolicy => on_cluster(Operation::AlterConfigs),
+        StepKind::CreateQueue
+        | StepKind::AlterQueue
+        | StepKind::DeleteQueue
+        | StepKind::CreateExchange
+        | StepKind::DeleteExchange
+        | StepKind::Bind
+        | StepKind::Unbind => Ok(()),
+    }
+}
+
+fn validate(
+    context: &RequestContext,
+    run: &mut dyn DryRun,
+    kind: StepKind,
+    step: &Step,
+) -> Result<(), ApiError> {
+    let (client, name) = (&client_in(context, step.namespace.clone()), &*step.name);
+    let result = match kind {
+        StepKind::DeleteTopic if !context.broker.cluster.config.fixed.delete_topic_enable => {
+            Err(Error::Invalid("delete.topic.enable is false".to_owned()))
+        }
+        StepKind::ClusterPermission
+        | StepKind::TopicPermission
+        | StepKind::SchemaPermission
+        | StepKind::DeleteTopic => Ok(()),
+        StepKind::CreateTopic => {
+            let options = TopicOptions {
+                partitions: step.partitions,
+                replication_factor: step
+                    .replication_factor
+                    .map(|it| it.try_into().unwrap_or(i16::MAX)),
+                settings: step.topic_settings.clone(),
+            };
+            run.create_topic(name, options)
+        }
+        StepKind::AddPartitions => run.add_partitions(name, step.partitions()),
+        StepKind::CreateNamespace => run.create_namespace(client),
+        StepKind::CreateQueue => {
+            run.create_queue(client, &queue(step)?, step.topic_settings.clone())
+        }
+        StepKind::AlterQueue => {
+            let current = run.alterable_settings(client, name).map_err(rejection)?;
+            run.alter_queue(client, name, &changed(current, step)?)
+        }
+        StepKind::DeleteQueue => run.delete_queue(client, name),
+        StepKind::CreateExchange => run.create_exchange(client, &exchange(step)),
+        StepKind::DeleteExchange => run.delete_exchange(client, name),
+        StepKind::Bind | StepKind::Unbind => {
+            run.set_binding(client, &binding(step), kind == StepKind::Bind)
+        }
+        StepKind::SetPolicy => {
+            let policy = Policy {
+                namespace: step.namespace.clone(),
+                name: name.to_owned(),
+                pattern: step.pattern().to_owned(),
+                is_operator: step.entry_type == "operator",
+                ..Policy::default()
+            };
+            run.set_policy(client, &policy)
+        }
+    };
+    result.map_err(rejection)
+}
+
+fn changed(current: QueueSettings, step: &Step) -> Result<QueueSettings, ApiError> {
+    let changes = step.queue_settings.iter().map(|it| QueueSetting {
+        name: text(it.name.clone()),
+        value: it.value.clone().map(text),
+    });
+    settings::changed(current, &Vec::from_iter(changes))
+}
+
+fn arguments(step: &Step) -> Table {
+    step.arguments
+        .iter()
+        .map(|(name, value)| (name.clone(), Value::text(value.clone())))
+        .collect()
+}
+
+fn queue(step: &Step) -> Result<QueueDefinition, ApiError> {
+    let filter = step
+        .pattern
+        .as_deref()
+        .map(Filter::parse)
+        .transpose()
+        .map_err(rejection)?;
+    Ok(QueueDefinition {
+        namespace: step.namespace.clone(),
+        name: step.name.clone(),
+        kind: match &*step.entry_type {
+            "stream" => QueueKind::Stream {
+                max_age_ms: None,
+                max_bytes: None,
+            },
+            _ => QueueKind::Queue,
+        },
+        subscription: step
+            .source
+            .clone()
+            .map(|topic| Subscription { topic, filter }),
+        partitions: step.partitions().max(1) as u32,
+        settings: changed(QueueSettings::default(), step)?,
+        attributes: arguments(step),
+        ..QueueDefinition::default()
+    })
+}
+
+fn exchange(step: &Step) -> Exchange {
+    let is_logged = step.entry_type == "x-delayed-message";
+    let routing = step.arguments.get("x-delayed-type").filter(|_| is_logged);
+    Exchange {
+        namespace: step.namespace.clone(),
+        name: step.name.clone(),
+        kind: match routing.unwrap_or(&step.entry_type).as_str() {
+            "fanout" => ExchangeKind::Fanout,
+            "topic" => ExchangeKind::Topic,
+            "headers" => ExchangeKind::Headers,
+            "x-consistent-hash" => ExchangeKind::Hash,
+            _ => ExchangeKind::Direct,
+        },
+        is_logged,
+        alternate: step.arguments.get("alternate-exchange").cloned(),
+        attributes: arguments(step),
+        ..Exchange::default()
+    }
+}
+
+fn binding(step: &Step) -> Binding {
+    Binding {
+        namespace: step.namespace.clone(),
+        source: step.source().to_owned(),
+        destination: match &*step.entry_type {
+            "exchange" => Destination::Exchange(step.name.clone()),
+            _ => Destination::Queue(step.name.clone()),
+        },
+        key: step.pattern().to_owned(),
+        arguments: arguments(step),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_or_oversized_step_is_refused() {
+        let step = |bytes| Step {
+            name: "a".repeat(bytes),
+            ..Step::default()
+        };
+        let encoded = |bytes| Bytes::from(step(bytes).encode_length_delimited_to_vec());
+        assert_eq!(next_step(&mut encoded(9)), Some(step(9)));
+        assert_eq!(next_step(&mut encoded(9).slice(..5)), None);
+        assert_eq!(next_step(&mut encoded(STEP_BYTES_MAX)), None);
+    }
+}

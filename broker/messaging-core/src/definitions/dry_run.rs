@@ -1,0 +1,235 @@
+//! Implements [`DryRun`] with the checks of the real changes, and with the state machine.
+
+use super::{exchanges, limits, queues, reserved};
+use crate::Core;
+use crate::access::{Subject, not_found};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidelog_broker_cluster::controller::catalog::{command_as, storage};
+use tidelog_broker_cluster::controller::changes::{NewTopic, plan_partitions, plan_topic};
+use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, Refusal};
+use tidelog_broker_metadata::metadata::catalog::records::{
+    BindingRecord, ExchangeRecord, PolicyRecord, QueueRecord,
+};
+use tidelog_broker_metadata::metadata::command::TopicRecord;
+use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
+use tidelog_broker_metadata::metadata::{MetadataImage, catalog};
+use tidelog_messaging::catalog::{
+    Binding, Exchange, Kind, Policy, Queue, QueueDefinition, QueueKind, QueueSettings, Storage,
+};
+use tidelog_messaging::{Client, DryRun, Error, Result, TopicOptions};
+use tokio::sync::OwnedMutexGuard;
+
+const API: &str = "ValidateChanges";
+
+struct PrivateCopy {
+    core: Core,
+    image: MetadataImage,
+    replicas: PlannedReplicas,
+    _turn: OwnedMutexGuard<()>,
+}
+
+pub async fn begin(core: &Core) -> Result<Box<dyn DryRun>> {
+    let turn = core.definitions.dry_run.clone().lock_owned().await;
+    let image = Arc::unwrap_or_clone(core.image().await?);
+    Ok(Box::new(PrivateCopy {
+        core: core.clone(),
+        image,
+        replicas: PlannedReplicas::default(),
+        _turn: turn,
+    }))
+}
+
+impl PrivateCopy {
+    fn apply(
+        &mut self,
+        client: &Client,
+        change: CatalogChange,
+        topic: Option<TopicRecord>,
+    ) -> Result<()> {
+        let command = command_as(
+            &self.core.broker.cluster,
+            &client.user.name,
+            (change, topic),
+        )?;
+        let reply = catalog::alter(&mut self.image, command)
+            .catalog
+            .unwrap_or_default();
+        match reply.refusal() {
+            Refusal::Invalid => Err(Error::Invalid(reply.detail)),
+            // An entry is missing only after the failure of an earlier change.
+            _ => Ok(()),
+        }
+    }
+
+    fn plan_topic(&self, name: &str, options: TopicOptions) -> Result<TopicRecord> {
+        let new = NewTopic {
+            name: name.to_owned(),
+            partitions: options.partitions,
+            replication_factor: options.replication_factor,
+            assignments: None,
+            configs: options.settings,
+        };
+        plan_topic(&self.core.broker.cluster, &new, &self.replicas)
+            .map_err(|error| Error::Invalid(error.message))
+    }
+
+    fn queue(&self, client: &Client, operation: Operation, name: &str) -> Result<Arc<Queue>> {
+        let subject = Subject::queue(&self.image.catalog, &client.namespace, name);
+        self.core.authorize(client, API, operation, &subject)?;
+        let queue = self.image.catalog.queue(&client.namespace, name);
+        queue.cloned().ok_or_else(|| not_found(Kind::Queue, name))
+    }
+}
+
+fn own_topic(kind: &QueueKind, partitions: u32) -> TopicOptions {
+    TopicOptions {
+        partitions: Some(partitions.max(1).try_into().unwrap_or(i32::MAX)),
+        replication_factor: None,
+        settings: storage::topic_settings(kind),
+    }
+}
+
+impl DryRun for PrivateCopy {
+    fn create_topic(&mut self, name: &str, options: TopicOptions) -> Result<()> {
+        let topic = self.plan_topic(name, options)?;
+        match catalog::add_planned_topic(&mut self.image, &topic) {
+            true => Ok(()),
+            false => Err(Error::Invalid(format!(
+                "the name '{name}' collides with another topic or queue"
+            ))),
+        }
+    }
+
+    fn add_partitions(&mut self, topic: &str, total: i32) -> Result<()> {
+        let planned = plan_partitions(
+            &self.core.broker.cluster,
+            topic,
+            total,
+            None,
+            &self.replicas,
+        );
+        let (topic, _) = planned.map_err(|error| Error::Invalid(error.message))?;
+        catalog::check_growth(&self.image, &topic).map_err(Error::Invalid)
+    }
+
+    fn create_namespace(&mut self, client: &Client) -> Result<()> {
+        limits::check_name(Kind::Namespace, &client.namespace)?;
+        self.apply(
+            client,
+            CatalogChange::CreateNamespace(client.namespace.clone()),
+            None,
+        )
+    }
+
+    fn set_policy(&mut self, client: &Client, policy: &Policy) -> Result<()> {
+        limits::check_name(Kind::Policy, &policy.name)?;
+        catalog::check_pattern(&policy.pattern).map_err(Error::Invalid)?;
+        self.apply(
+            client,
+            CatalogChange::SetPolicy(Box::new(PolicyRecord::of(policy))),
+            None,
+        )
+    }
+
+    fn create_queue(
+        &mut self,
+        client: &Client,
+        definition: &QueueDefinition,
+        topic_settings: BTreeMap<String, String>,
+    ) -> Result<()> {
+        let namespace = &*client.namespace;
+        if let Some(queue) = self.image.catalog.queue(namespace, &definition.name) {
+            return self
+                .core
+                .authorize_redeclaration(client, API, &Subject::of(queue));
+        }
+        let mut queue = queues::plan(&self.core, client, &self.image, definition, namespace)?;
+        reserved::needs_topic(&self.core, (client, API), &queue)?;
+        let mut topic = None;
+        if queue.storage == Storage::Own {
+            let mut options = own_topic(&definition.kind, definition.partitions);
+            options.settings.extend(topic_settings);
+            let planned = self.plan_topic(&queue.resource, options)?;
+            queue.topic_id = planned.id[..].try_into().unwrap_or_default();
+            topic = Some(planned);
+        }
+        self.apply(
+            client,
+            CatalogChange::CreateQueue(Box::new(QueueRecord::of(&queue))),
+            topic,
+        )
+    }
+
+    fn alterable_settings(&self, client: &Client, name: &str) -> Result<QueueSettings> {
+        let queue = self.queue(client, Operation::AlterConfigs, name)?;
+        Ok(queue.definition.settings.clone())
+    }
+
+    fn alter_queue(&mut self, client: &Client, name: &str, settings: &QueueSettings) -> Result<()> {
+        let queue = self.queue(client, Operation::AlterConfigs, name)?;
+        if settings.forwarding.is_some() {
+            self.core
+                .authorize_read(client, API, &Subject::of(&queue))?;
+        }
+        if queue.definition.settings == *settings {
+            return Ok(());
+        }
+        limits::check_settings(settings)?;
+        let mut changed = Queue::clone(&queue);
+        changed.definition.settings = settings.clone();
+        self.core.with_gate_on(&self.image, client, API, |gate| {
+            gate.authorize_dead_letters(&changed)
+        })?;
+        let update =
+            CatalogChange::update_with_owner(&queue, settings, &queue.definition.attributes, None);
+        self.apply(client, update, None)
+    }
+
+    fn delete_queue(&self, client: &Client, name: &str) -> Result<()> {
+        let queue = self.queue(client, Operation::Delete, name)?;
+        self.core.check_topic_deletion(&queue)
+    }
+
+    fn create_exchange(&mut self, client: &Client, exchange: &Exchange) -> Result<()> {
+        exchanges::check_new(&self.core, client, &self.image, exchange)?;
+        let log = exchange.is_logged.then(|| {
+            let resource =
+                storage::unused_resource(&self.image, &exchange.namespace, &exchange.name);
+            reserved::check_free(&self.core, &resource)?;
+            self.plan_topic(&resource, own_topic(&QueueKind::Queue, 1))
+        });
+        self.apply(
+            client,
+            CatalogChange::CreateExchange(ExchangeRecord::of(exchange)),
+            log.transpose()?,
+        )
+    }
+
+    fn delete_exchange(&self, client: &Client, name: &str) -> Result<()> {
+        let subject = Subject::exchange(&self.image.catalog, &client.namespace, name);
+        self.core
+            .authorize(client, API, Operation::Delete, &subject)?;
+        match self.image.catalog.exchange(&client.namespace, name) {
+            Some(exchange) if exchange.is_logged && !exchange.auto_delete => {
+                self.core.require_topic_deletion(name)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn set_binding(&mut self, client: &Client, binding: &Binding, is_bound: bool) -> Result<()> {
+        exchanges::check_ends(&self.core, client, API, &self.image.catalog, binding)?;
+        if !is_bound {
+            return Ok(());
+        }
+        limits::check_text("a binding key", Some(&binding.key))?;
+        limits::check_table(&binding.arguments)?;
+        self.apply(
+            client,
+            CatalogChange::Bind(BindingRecord::of(binding)),
+            None,
+        )
+    }
+}

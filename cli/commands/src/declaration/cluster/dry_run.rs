@@ -1,0 +1,225 @@
+//! Has a broker run the whole plan on a copy of its metadata, which finds the missing permissions and
+//! the limits that only several changes together exceed.
+
+use super::topics::new_topic;
+use super::{Cluster, located};
+use crate::declaration::entry::{Entry, as_text};
+use crate::declaration::kind::Kind;
+use crate::declaration::plan::{Action, Change};
+use anyhow::Result;
+use std::collections::BTreeMap;
+use tidelog_client::{Error, ErrorCode, Operation};
+use tidelog_ops::validation::{SettingChange, Step, StepKind, problems};
+
+const DEAD_LETTER_EXCHANGE: &str = "dead.letter.exchange";
+const DEAD_LETTER_KEY: &str = "dead.letter.routing.key";
+
+impl Cluster<'_> {
+    /// Returns the problems.
+    pub async fn dry_run(&self, changes: &[Change<'_>]) -> Result<Vec<String>> {
+        let (mut owners, mut steps, mut same_user) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut has_gaps = false;
+        for change in changes {
+            let entry = change.entry;
+            let api = (entry.kind, entry.has("arguments"));
+            if !*same_user
+                .entry(api)
+                .or_insert_with(|| self.has_same_user(entry))
+            {
+                has_gaps |= change.action == Action::Create
+                    && matches!(entry.kind, Kind::Vhost | Kind::Queue);
+                continue;
+            }
+            // Such an entry may depend on one that another user creates.
+            if !(has_gaps && (entry.has("vhost") || entry.has("topic"))) {
+                steps.extend(steps_of(change));
+                owners.resize(steps.len(), change);
+            }
+        }
+        if steps.is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = problems(self.admin, &steps).await?;
+        let found = found.into_iter().filter_map(|problem| {
+            let change = owners.get(problem.step as usize)?;
+            let (action, kind) = (change.action.name(), change.entry.kind.name());
+            let error = Error::Broker {
+                what: format!("{action} {kind} {:?}", change.kafka_name()),
+                code: ErrorCode(problem.error_code as i16),
+                message: Some(problem.error_message),
+            };
+            Some(located(change.entry, error.into()))
+        });
+        Ok(found.collect())
+    }
+}
+
+fn step(kind: StepKind, entry: &Entry) -> Step {
+    let arguments = entry.value("arguments");
+    let arguments = arguments.as_object().into_iter().flatten();
+    let first_of = |fields: &[&str]| {
+        fields
+            .iter()
+            .find_map(|field| entry.text(field))
+            .map(str::to_owned)
+    };
+    Step {
+        kind: kind.into(),
+        namespace: entry.vhost().to_owned(),
+        name: entry.name().to_owned(),
+        entry_type: first_of(&["type", "destination_type"]).unwrap_or_default(),
+        source: first_of(&["topic", "source"]),
+        pattern: first_of(&["filter", "routing_key", "pattern"]),
+        partitions: entry.number("partitions").map(|count| count as i32),
+        replication_factor: entry.number("replication_factor").map(|count| count as i32),
+        topic_settings: new_topic(entry).configs.into_iter().collect(),
+        arguments: arguments
+            .map(|(name, value)| (name.clone(), as_text(value)))
+            .collect(),
+        ..Step::default()
+    }
+}
+
+fn permission(kind: StepKind, operation: Operation, name: &str) -> Step {
+    Step {
+        kind: kind.into(),
+        operation: format!("{operation:?}"),
+        name: name.to_owned(),
+        ..Step::default()
+    }
+}
+
+fn setting(name: &str, value: Option<String>) -> SettingChange {
+    SettingChange {
+        name: name.to_owned(),
+        value,
+    }
+}
+
+fn steps_of(change: &Change<'_>) -> Vec<Step> {
+    let entry = change.entry;
+    let on_cluster = |operation| permission(StepKind::ClusterPermission, operation, "");
+    let only = match (entry.kind, change.action) {
+        (Kind::Topic, Action::Create) => step(StepKind::CreateTopic, entry),
+        (Kind::Topic, Action::Delete) => step(StepKind::DeleteTopic, entry),
+        (Kind::Topic, _) if change.touches("partitions") => step(StepKind::AddPartitions, entry),
+        // Kafka's own requests validate these completely.
+        (Kind::Topic | Kind::Group | Kind::Quota, _) => return Vec::new(),
+        (Kind::Queue | Kind::Subscription, Action::Delete) => step(StepKind::DeleteQueue, entry),
+        (Kind::Queue | Kind::Subscription, _) => return of_queue(change),
+        (Kind::Vhost, Action::Create) => Step {
+            namespace: entry.name().to_owned(),
+            ..step(StepKind::CreateNamespace, entry)
+        },
+        (Kind::Vhost | Kind::Acl | Kind::User, _) => on_cluster(Operation::Alter),
+        (Kind::Exchange, Action::Delete) => step(StepKind::DeleteExchange, entry),
+        (Kind::Exchange, _) => step(StepKind::CreateExchange, entry),
+        (Kind::Binding, Action::Delete) => step(StepKind::Unbind, entry),
+        (Kind::Binding, _) => step(StepKind::Bind, entry),
+        (Kind::Policy, Action::Delete) if entry.has("operator") => on_cluster(Operation::Alter),
+        (Kind::Policy, Action::Delete) => on_cluster(Operation::AlterConfigs),
+        (Kind::Policy, _) if entry.has("operator") => Step {
+            entry_type: "operator".to_owned(),
+            ..step(StepKind::SetPolicy, entry)
+        },
+        (Kind::Policy, _) => step(StepKind::SetPolicy, entry),
+        (Kind::Schema, _) => return of_schema(change),
+        (Kind::Webhook, _) => return of_webhook(change),
+    };
+    vec![only]
+}
+
+fn of_queue(change: &Change<'_>) -> Vec<Step> {
+    let (entry, mut steps) = (change.entry, Vec::new());
+    let on_topic =
+        |operation| permission(StepKind::TopicPermission, operation, &change.kafka_name());
+    let changed = change.settings("settings").into_iter();
+    let mut settings = Vec::from_iter(changed.map(|(name, value)| SettingChange { name, value }));
+    if change.action == Action::Create {
+        let mut create = step(StepKind::CreateQueue, entry);
+        if entry.has("arguments") {
+            // The management API creates such a queue, and Kafka's requests then complete it.
+            create.entry_type = create
+                .arguments
+                .get("x-queue-type")
+                .cloned()
+                .unwrap_or_default();
+            let target = [DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY]
+                .map(|name| setting(name, entry.argument_for(name)));
+            create.queue_settings = target.into();
+            steps.extend((create.partitions() > 1).then(|| on_topic(Operation::Alter)));
+        } else {
+            create.queue_settings = std::mem::take(&mut settings);
+        }
+        steps.push(create);
+        if !entry.settings("topic_settings").is_empty() {
+            steps.push(on_topic(Operation::AlterConfigs));
+        }
+    } else if change.touches("partitions") {
+        steps.push(Step {
+            name: change.kafka_name(),
+            ..step(StepKind::AddPartitions, entry)
+        });
+    }
+    if !settings.is_empty() {
+        steps.push(Step {
+            queue_settings: settings,
+            ..step(StepKind::AlterQueue, entry)
+        });
+    }
+    steps
+}
+
+fn of_schema(change: &Change<'_>) -> Vec<Step> {
+    let subject = change.entry.name();
+    let topic = subject
+        .strip_suffix("-value")
+        .or(subject.strip_suffix("-key"))
+        .unwrap_or(subject);
+    let needs = |operation| permission(StepKind::SchemaPermission, operation, topic);
+    if change.action == Action::Delete {
+        return vec![needs(Operation::Delete)];
+    }
+    let mut steps = Vec::from_iter(change.touches("version").then(|| needs(Operation::Write)));
+    if change.touches("compatibility") || change.touches("normalize") {
+        steps.push(needs(Operation::AlterConfigs));
+    }
+    steps
+}
+
+/// A webhook is a subscription whose dead letters go to a stream.
+fn of_webhook(change: &Change<'_>) -> Vec<Step> {
+    let (entry, mut steps) = (change.entry, Vec::new());
+    let name = format!("webhook.{}", entry.name());
+    let kind = match change.action {
+        Action::Create => StepKind::CreateQueue,
+        Action::Alter => StepKind::AlterQueue,
+        Action::Delete => StepKind::DeleteQueue,
+    };
+    if change.action == Action::Create {
+        steps.push(permission(
+            StepKind::TopicPermission,
+            Operation::Delete,
+            &name,
+        ));
+    }
+    let mut subscription = Step {
+        name,
+        ..step(kind, entry)
+    };
+    if change.action != Action::Delete && entry.word("on_failure") != "wait" {
+        let target = format!("{}.dlq", entry.word("topic"));
+        subscription.queue_settings = vec![
+            setting(DEAD_LETTER_EXCHANGE, Some(String::new())),
+            setting(DEAD_LETTER_KEY, Some(target.clone())),
+        ];
+        steps.push(Step {
+            name: target,
+            entry_type: "stream".to_owned(),
+            source: None,
+            ..step(StepKind::CreateQueue, entry)
+        });
+    }
+    steps.push(subscription);
+    steps
+}

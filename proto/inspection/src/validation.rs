@@ -1,0 +1,99 @@
+//! Tidelog's extension that validates a series of changes together, and makes none of them.
+//!
+//! The tagged field [`TAG`] of a DescribeConfigs request has length-delimited [`Step`]s, and that of
+//! the response has a [`ValidationResponse`].
+
+use std::collections::BTreeMap;
+
+pub const TAG: i32 = 10_021;
+pub const STEP_BYTES_MAX: usize = 256 << 10;
+/// The broker stops after this many problems.
+pub const PROBLEMS_MAX: usize = 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum StepKind {
+    /// The user needs the `operation` on the cluster.
+    ClusterPermission = 0,
+    TopicPermission = 1,
+    /// The user needs the `operation` on the topic `name` if the brokers serve a schema registry.
+    SchemaPermission = 2,
+    CreateTopic = 3,
+    AddPartitions = 4,
+    DeleteTopic = 5,
+    CreateNamespace = 6,
+    CreateQueue = 7,
+    AlterQueue = 8,
+    DeleteQueue = 9,
+    CreateExchange = 10,
+    DeleteExchange = 11,
+    Bind = 12,
+    Unbind = 13,
+    SetPolicy = 14,
+}
+
+/// A change, or a permission that it needs. Each kind ignores the fields that do not apply to it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Step {
+    #[prost(enumeration = "StepKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub namespace: String,
+    /// For a binding, this is its destination.
+    #[prost(string, tag = "3")]
+    pub name: String,
+    /// Kafka's name of the operation, such as `AlterConfigs`.
+    #[prost(string, tag = "4")]
+    pub operation: String,
+    /// AMQP's type of a queue or an exchange, `exchange` for a binding to one, or `operator` for an
+    /// operator policy.
+    #[prost(string, tag = "5")]
+    pub entry_type: String,
+    /// The topic of a subscription, or the source of a binding.
+    #[prost(string, optional, tag = "6")]
+    pub source: Option<String>,
+    /// The filter of a subscription, the key of a binding, or the pattern of a policy.
+    #[prost(string, optional, tag = "7")]
+    pub pattern: Option<String>,
+    #[prost(int32, optional, tag = "8")]
+    pub partitions: Option<i32>,
+    #[prost(int32, optional, tag = "9")]
+    pub replication_factor: Option<i32>,
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub topic_settings: BTreeMap<String, String>,
+    #[prost(message, repeated, tag = "11")]
+    pub queue_settings: Vec<SettingChange>,
+    /// AMQP's arguments, with their values as text.
+    #[prost(btree_map = "string, string", tag = "12")]
+    pub arguments: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SettingChange {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// `None` restores the default.
+    #[prost(string, optional, tag = "2")]
+    pub value: Option<String>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Problem {
+    /// The index of the step.
+    #[prost(uint32, tag = "1")]
+    pub step: u32,
+    #[prost(int32, tag = "2")]
+    pub error_code: i32,
+    #[prost(string, tag = "3")]
+    pub error_message: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ValidationResponse {
+    #[prost(int32, tag = "1")]
+    pub error_code: i32,
+    #[prost(string, tag = "2")]
+    pub error_message: String,
+    #[prost(message, repeated, tag = "3")]
+    pub problems: Vec<Problem>,
+}
