@@ -124,6 +124,25 @@ async fn with_copied_message(target: &str) -> Result<([Cluster; 2], Amqp)> {
     Ok(([east, west], client))
 }
 
+/// Consumes a message of a new queue, and waits until the standby has finished it too.
+async fn wait_for_another_queue(client: &mut Amqp, west: &Cluster) -> Result<()> {
+    client.declare("other", &[]).await?;
+    client.publish("other", &["finished"]).await?;
+    client.until_count("other", 1).await?;
+    client.drain("other").await?;
+    let standby = admin(west).await?;
+    wait::until(
+        "the progress of another queue",
+        RECOVERY_TIMEOUT,
+        async || {
+            let progress = standby.share_group_progress("other").await?;
+            let mut partitions = progress.into_values().flatten();
+            Ok(partitions.any(|it| it.start == Some(1)).then_some(()))
+        },
+    )
+    .await
+}
+
 async fn wait_until_nothing_is_saved(cluster: &Cluster) -> Result<()> {
     wait::until(
         "the end of the saved topics",
@@ -200,21 +219,7 @@ async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> R
     client.until_count("dead", 261).await?;
     west.start_all().await?;
     wait_for_warning(&west, "is not copied until topic dead is").await?;
-    client.declare("other", &[]).await?;
-    client.publish("other", &["finished"]).await?;
-    client.until_count("other", 1).await?;
-    client.drain("other").await?;
-    let standby = admin(&west).await?;
-    wait::until(
-        "the progress of another queue",
-        RECOVERY_TIMEOUT,
-        async || {
-            let progress = standby.share_group_progress("other").await?;
-            let mut partitions = progress.into_values().flatten();
-            Ok(partitions.any(|it| it.start == Some(1)).then_some(()))
-        },
-    )
-    .await?;
+    wait_for_another_queue(&mut client, &west).await?;
 
     east.broker_mut(1).kill()?;
     assert_fails(&west, "link failover l", "the change is made")?;
@@ -386,4 +391,33 @@ async fn a_redriven_message_is_reopened_before_its_dead_letter_is_removed() -> R
     let mut client = amqp(&west).await?;
     client.until_count("jobs", 1).await?;
     same(client.drain("jobs").await?, ["redriven"])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_redriven_message_that_dies_into_an_uncopied_queue_survives_a_failover() -> Result<()> {
+    let ([mut east, mut west], mut client) = with_copied_message("dead").await?;
+    client.declare("dead", &[]).await?;
+    reject_only_message(&mut client, "jobs").await?;
+    client.until_count("dead", 1).await?;
+    wait_until_complete(&west).await?;
+    run(&west, "topic create uncopied")?;
+    west.broker_mut(1).kill()?;
+    client.declare("uncopied", &[]).await?;
+    run(&east, "queue redrive jobs --execute")?;
+    run(
+        &east,
+        "queue alter jobs -c dead.letter.routing.key=uncopied",
+    )?;
+    reject_only_message(&mut client, "jobs").await?;
+    client.until_count("uncopied", 1).await?;
+    west.start_all().await?;
+    wait_for_warning(&west, "is not copied until topic uncopied is").await?;
+    wait_for_another_queue(&mut client, &west).await?;
+
+    east.broker_mut(1).kill()?;
+    assert_fails(&west, "link failover l", "the change is made")?;
+    let mut client = amqp(&west).await?;
+    client.until_count("dead", 1).await?;
+    same(client.drain("dead").await?, ["copied"])
 }
