@@ -83,6 +83,8 @@ pub use admin::{
     CutTransaction, DeclaredQueue, QueueCounts, QueueDeletion, QueuePosition, QueueSettings,
 };
 pub use batch::TransactionalBatch;
+#[doc(hidden)]
+pub use batch::{RecordFilter, RecordHead};
 pub use config::ClientConfig;
 pub use connector::{ByteStream, Connector};
 pub use consumer::{

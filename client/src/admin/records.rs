@@ -3,7 +3,7 @@
 
 use super::Admin;
 use crate::TopicPartition;
-use crate::batch::FetchedBatch;
+use crate::batch::{FetchedBatch, RecordFilter};
 use crate::boxed;
 use crate::consumer::fetch::{self, FetchDone, PartitionResponse, Target};
 use crate::consumer::{ConsumerConfig, Isolation};
@@ -144,6 +144,26 @@ impl Admin {
         from: &[(i32, i64)],
         bytes_max: usize,
     ) -> Result<Vec<(i32, Result<RecordPage>)>> {
+        self.read_filtered(topic, from, bytes_max, None).await
+    }
+
+    /// Like [`Admin::read`], but with a filter the batches have exactly the records that it keeps,
+    /// which may belong to aborted transactions. This is for Tidelog's own crates.
+    ///
+    /// # Errors
+    /// As [`Admin::read`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. It changes nothing.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn read_filtered(
+        &self,
+        topic: &str,
+        from: &[(i32, i64)],
+        bytes_max: usize,
+        filter: Option<Arc<dyn RecordFilter>>,
+    ) -> Result<Vec<(i32, Result<RecordPage>)>> {
         self.cluster.topic(topic, false).await?;
         let topic: Arc<str> = topic.into();
         let mut config = ConsumerConfig::default()
@@ -171,7 +191,8 @@ impl Admin {
                     Ok(response) => {
                         has_progress = true;
                         let topic_partition = TopicPartition::new(topic.clone(), partition);
-                        reads.finish(partition, page(topic_partition, from, response).await);
+                        let read = page(topic_partition, from, response, filter.clone()).await;
+                        reads.finish(partition, read);
                     }
                     Err(error) => failed.push((partition, error)),
                 }
@@ -234,21 +255,23 @@ async fn page(
     topic_partition: TopicPartition,
     from: i64,
     response: PartitionResponse,
+    filter: Option<Arc<dyn RecordFilter>>,
 ) -> Result<RecordPage> {
     let is_large =
         |batch: &FetchedBatch| batch.is_compressed() && batch.len() >= READ_INLINE_BYTES_MAX;
     if response.batches.iter().any(is_large) {
         let reading =
-            tokio::task::spawn_blocking(move || decode(&topic_partition, from, &response));
+            tokio::task::spawn_blocking(move || decode(&topic_partition, from, &response, filter));
         return reading.await.map_err(|_| Error::Closed)?;
     }
-    decode(&topic_partition, from, &response)
+    decode(&topic_partition, from, &response, filter)
 }
 
 fn decode(
     topic_partition: &TopicPartition,
     from: i64,
     response: &PartitionResponse,
+    filter: Option<Arc<dyn RecordFilter>>,
 ) -> Result<RecordPage> {
     let end_offset = response.last_stable_offset;
     let mut page = RecordPage {
@@ -259,7 +282,12 @@ fn decode(
     };
     for batch in &response.batches {
         let mut records = Vec::new();
-        let read = batch.read(topic_partition, 0, BATCH_BYTES_MAX, &mut records);
+        let read = match filter.as_deref() {
+            Some(filter) => {
+                batch.read_filtered(topic_partition, BATCH_BYTES_MAX, filter, &mut records)
+            }
+            None => batch.read(topic_partition, 0, BATCH_BYTES_MAX, &mut records),
+        };
         read.map_err(|corrupt| Error::DamagedBatch {
             topic: topic_partition.topic.to_string(),
             partition: topic_partition.partition,

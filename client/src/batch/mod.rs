@@ -7,7 +7,10 @@
 //! ```
 //! The CRC covers everything after itself.
 
+mod filter;
 mod legacy;
+
+pub use filter::{RecordFilter, RecordHead};
 
 use crate::TopicPartition;
 use crate::record::{ConsumerRecord, Header, Record};
@@ -398,27 +401,33 @@ impl FetchedBatch {
         if self.attributes & ATTRIBUTE_CONTROL != 0 || self.skip {
             return Ok(());
         }
-        let corrupt = |reason: String| CorruptBatch {
-            offset: self.base_offset,
-            reason,
-        };
-        let codec = Compression::from_id(self.attributes & ATTRIBUTE_COMPRESSION)
-            .ok_or_else(|| corrupt("unknown compression codec".to_owned()))?;
-        let mut bytes = match codec {
-            Compression::None => self.records.clone(),
-            codec => codec
-                .decompress(&self.records, max)
-                .map_err(|e| corrupt(e.to_string()))?
-                .into(),
-        };
+        let mut bytes = self.decompressed(max)?;
         for _ in 0..self.count {
             let record = self.read_record(&mut bytes, topic_partition);
-            let record = record.ok_or_else(|| corrupt("truncated record".to_owned()))?;
+            let record = record.ok_or_else(|| self.corrupt("truncated record"))?;
             if record.offset >= from {
                 out.push(record);
             }
         }
         Ok(())
+    }
+
+    fn corrupt(&self, reason: &str) -> CorruptBatch {
+        CorruptBatch {
+            offset: self.base_offset,
+            reason: reason.to_owned(),
+        }
+    }
+
+    fn decompressed(&self, max: usize) -> Result<Bytes, CorruptBatch> {
+        match self.compression() {
+            None => Err(self.corrupt("unknown compression codec")),
+            Some(Compression::None) => Ok(self.records.clone()),
+            Some(codec) => match codec.decompress(&self.records, max) {
+                Ok(bytes) => Ok(bytes.into()),
+                Err(error) => Err(self.corrupt(&error.to_string())),
+            },
+        }
     }
 
     fn read_record(
