@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use tidelog_commands::{
     acl, arguments, bench, broker, cluster, color, completion, connection, consume, debug,
     declaration, definitions, group, help, link, mqtt, produce, profile, queue, quota, schema,
-    suggestions, token, topic, txn, user, webhook,
+    search, suggestions, token, topic, txn, user, webhook,
 };
 
 /// A replicated commit log that any Kafka client can use.
@@ -54,6 +54,8 @@ enum Command {
     Produce(produce::Produce),
     /// Print the records of a topic
     Consume(consume::Consume),
+    /// Find the records with a key, header or trace id across topics and queues
+    Search(search::Search),
     /// Inspect consumer groups, and reset or delete their offsets
     Group(group::Group),
     /// Create and inspect queues (share groups), send and take records, and redrive dead letters
@@ -164,6 +166,7 @@ fn main() -> ExitCode {
         Command::Topic(topic) => topic.run(),
         Command::Produce(produce) => produce.run(),
         Command::Consume(consume) => consume.run(),
+        Command::Search(search) => search.run(),
         Command::Group(group) => group.run(),
         Command::Queue(queue) => queue.run(),
         Command::Export(export) => export.run(),

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // The console in a real browser: `npm ci`, then
-//   run.mjs --binary target/debug/tidelog [--long] [pages|records|messages|keys|forms|schemas|webhooks|links|large|tail|many ...]
+//   run.mjs --binary target/debug/tidelog [--long] [pages|records|messages|search|keys|forms|schemas|webhooks|links|large|tail|many ...]
 // Starts brokers of its own, prints a line a check and at the end `N passed, N failed`. --long adds what takes
 // minutes: 10,000 topics, and a minute of 5,000 records a second. CHROMIUM names a browser that is not on PATH.
 
@@ -15,6 +15,7 @@ import { link, links } from "./links.mjs";
 import { messages } from "./messages.mjs";
 import { hasWholeWords, isAccessible, isNarrow, walk } from "./pages.mjs";
 import { register, schemas } from "./schemas.mjs";
+import { search } from "./search.mjs";
 import { large, many, tail } from "./sizes.mjs";
 import { isText, watch } from "./text.mjs";
 import { subscribe, WEBHOOK_SETTINGS, webhooks } from "./webhooks.mjs";
@@ -59,7 +60,7 @@ const records = (page, { address }) =>
     }
   });
 
-const PARTS = { pages: everyPage, records, messages, keys, forms: withoutScripts, schemas, webhooks, links, large, tail };
+const PARTS = { pages: everyPage, records, messages, keys, forms: withoutScripts, schemas, webhooks, links, search, large, tail };
 const LONG = { many };
 
 const source = await start(given.binary);

@@ -12,7 +12,7 @@ pub const SHARED: &str = "Shared options";
 pub const AUTH: &str = "Encryption and authentication";
 
 /// The commands whose help shows `--registry`.
-const USE_REGISTRY: [&str; 4] = ["schema", "produce", "consume", "queue"];
+const USE_REGISTRY: [&str; 5] = ["schema", "search", "produce", "consume", "queue"];
 /// Commands keep their examples in `after_help`.
 const TEMPLATE: &str = "{about}{after-help}\n\n{usage-heading} {usage}\n\n{all-args}";
 /// Longer lines are hard to read on any terminal.

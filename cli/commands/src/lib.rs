@@ -41,6 +41,7 @@ pub mod queue;
 pub mod quota;
 mod remedy;
 pub mod schema;
+pub mod search;
 mod settings;
 pub mod suggestions;
 pub mod token;

@@ -122,6 +122,7 @@ mod retention;
 mod revocation;
 mod safe_defaults;
 mod schema_commands;
+mod search;
 mod secure_dev;
 mod secured;
 mod securing;

@@ -8,6 +8,7 @@
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
 //! cluster links. [`inspection`] lists connections and MQTT sessions. [`deleted_entries`] reads and
 //! restores what Redis's `XDEL` has removed. [`reserve`] finds what stopping a broker would interrupt.
+//! [`search`] finds records in the topics and queues whose names match a [`pattern`].
 
 pub mod acl;
 pub mod dead_letters;
@@ -17,6 +18,7 @@ pub mod inspection;
 pub mod lag;
 pub mod link;
 pub mod listing;
+pub mod pattern;
 pub mod peek;
 pub mod position;
 pub mod queue;
@@ -24,6 +26,7 @@ pub mod queue_declaration;
 pub mod reader;
 pub mod reserve;
 pub mod reset;
+pub mod search;
 pub mod validation;
 
 /// Makes an async function return a boxed future, so that its code is compiled once in this crate

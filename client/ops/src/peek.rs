@@ -86,7 +86,7 @@ impl<'a> Partitions<'a> {
 }
 
 /// A copy that was redriven for one queue is not delivered to others.
-fn is_for(record: &ConsumerRecord, group: &str) -> bool {
+pub(crate) fn is_for(record: &ConsumerRecord, group: &str) -> bool {
     let last = record.headers.last();
     let of =
         last.filter(|header| [REDRIVE_GROUP_HEADER, REDRIVE_QUEUE_HEADER].contains(&&*header.key));

@@ -44,7 +44,7 @@ pub async fn declarations(admin: &Admin) -> Option<Vec<DeclaredQueue>> {
     Some(queues)
 }
 
-fn is_unsupported(error: &Error) -> bool {
+pub(crate) fn is_unsupported(error: &Error) -> bool {
     matches!(error, Error::Unsupported { .. })
         || error.code() == Some(ErrorCode::UNSUPPORTED_VERSION)
 }

@@ -31,10 +31,8 @@ impl DecodeOption {
     pub fn decoder(&self, target: &Target) -> Result<Decoder> {
         let registry = self.decode.map(|_| target.registry()).transpose()?;
         Ok(Decoder {
-            deserializer: registry.clone().map(Deserializer::new),
-            registry,
             parts: self.decode.unwrap_or(Parts::All),
-            failures: 0,
+            ..Decoder::new(registry)
         })
     }
 }
@@ -75,6 +73,16 @@ pub struct Decoder {
 }
 
 impl Decoder {
+    /// Decodes keys and values if there is a registry.
+    pub fn new(registry: Option<Registry>) -> Decoder {
+        Decoder {
+            deserializer: registry.clone().map(Deserializer::new),
+            registry,
+            parts: Parts::All,
+            failures: 0,
+        }
+    }
+
     /// Fails if the registry is unreachable or rejects the credentials.
     pub async fn check_registry(&self) -> Result<()> {
         let Some(registry) = &self.registry else {

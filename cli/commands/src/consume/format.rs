@@ -191,7 +191,7 @@ impl Style<'_> {
 
 /// A record as a JSON object, with fields in alphabetical order.
 #[derive(Serialize)]
-struct Printed<'a> {
+pub struct Printed<'a> {
     headers: Vec<PrintedHeader<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<Content<'a>>,
@@ -280,7 +280,7 @@ impl<'a> PrintedPart<'a> {
 }
 
 impl<'a> Printed<'a> {
-    fn new(record: &'a ConsumerRecord, decoded: &'a DecodedRecord) -> Printed<'a> {
+    pub fn new(record: &'a ConsumerRecord, decoded: &'a DecodedRecord) -> Printed<'a> {
         let headers = record.headers.iter().map(|header| {
             let (value, value_base64) = text_or_base64(header.value.as_ref());
             PrintedHeader {

@@ -1,7 +1,7 @@
 //! Selects partitions on the command line as `TOPIC` or `TOPIC:PARTITION,...`, where the topic may
 //! be a [`pattern`], and positions within them ([`position`]).
 
-pub mod pattern;
+pub use tidelog_ops::pattern;
 
 use anyhow::{Result, bail};
 use std::collections::{BTreeMap, BTreeSet};

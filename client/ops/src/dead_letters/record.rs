@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use tidelog_client::{ConsumerRecord, Header, Record, TopicPartition};
+use tidelog_client::{ConsumerRecord, Header, Record, RecordHead, TopicPartition};
 use tidelog_proto_kafka::dead_letters::DeadLetterHistory;
 
 /// A parsed dead letter.
@@ -89,13 +89,27 @@ impl DeadLetter {
         DeadLetter::from_share_group(record).or_else(|| DeadLetter::from_consumer(record))
     }
 
+    /// The topic, partition and offset that a share group's dead letter refers to.
+    pub(crate) fn reference<'a>(head: &RecordHead<'a>) -> Option<(&'a str, i32, i64)> {
+        let text = |name: &str| {
+            let named = head.headers().filter(|(key, _)| *key == name.as_bytes());
+            std::str::from_utf8(named.last()?.1?).ok()
+        };
+        let names = &SHARE_GROUP_HEADERS;
+        Some((
+            text(names.topic)?,
+            text(names.partition)?.parse().ok()?,
+            text(names.offset)?.parse().ok()?,
+        ))
+    }
+
     /// Whether the record claims to be a dead letter that a broker has written.
-    pub(super) fn needs_inspection(record: &ConsumerRecord) -> bool {
+    pub(crate) fn needs_inspection(record: &ConsumerRecord) -> bool {
         let mut names = record.headers.iter().map(|header| &*header.key);
         names.any(|name| name == DEATHS || name == SHARE_GROUP_HEADERS.topic)
     }
 
-    pub(super) fn from_history(record: &ConsumerRecord, history: &DeadLetterHistory) -> DeadLetter {
+    pub(crate) fn from_history(record: &ConsumerRecord, history: &DeadLetterHistory) -> DeadLetter {
         let topic_partition =
             TopicPartition::new(history.topic.as_str(), history.original_partition);
         DeadLetter {

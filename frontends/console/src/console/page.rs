@@ -12,6 +12,7 @@ pub enum Section {
     Topics,
     Groups,
     Queues,
+    Search,
     Exchanges,
     Webhooks,
     Schemas,
@@ -25,11 +26,12 @@ pub enum Section {
 
 impl Section {
     /// The menu entries: section, URL and label.
-    const MENU: [(Section, &'static str, &'static str); 11] = [
+    const MENU: [(Section, &'static str, &'static str); 12] = [
         (Section::Overview, "/ui/", "Overview"),
         (Section::Topics, "/ui/topics", "Topics"),
         (Section::Groups, "/ui/groups", "Groups"),
         (Section::Queues, "/ui/queues", "Queues"),
+        (Section::Search, "/ui/search", "Find"),
         (Section::Exchanges, "/ui/exchanges", "Exchanges"),
         (Section::Webhooks, "/ui/webhooks", "Webhooks"),
         (Section::Schemas, "/ui/schemas", "Schemas"),

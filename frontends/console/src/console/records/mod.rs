@@ -5,7 +5,8 @@
 //! keys and values as text, [`decode`] applies their schemas, and [`row`] builds list rows.
 
 mod condition;
-pub mod cursor;
+#[cfg(test)]
+mod cursor_tests;
 pub mod decode;
 pub mod filter;
 pub mod indent;
@@ -18,14 +19,4 @@ pub mod row;
 pub mod search;
 pub mod spans;
 
-use tidelog_client::{Compression, ConsumerRecord};
-
-/// A record with metadata from its batch.
-#[derive(Debug, Clone)]
-pub struct RecordEntry {
-    pub record: ConsumerRecord,
-    /// `None` if unknown.
-    pub compression: Option<Compression>,
-    /// Whether its timestamp is the log append time.
-    pub has_append_time: bool,
-}
+pub use tidelog_ops::search::cursor::{self, RecordEntry};

@@ -4,6 +4,7 @@
 use super::messages::{TopicPermissions, describe_failures, describe_missing, parse_partition};
 use super::{Tab, TopicHeader};
 use crate::console::format::{counted, size};
+use crate::console::pages::{SearchPermits, too_many_searches};
 use crate::console::records::cursor::Direction;
 use crate::console::records::decode::Decoder;
 use crate::console::records::filter::{Filter, Kind};
@@ -27,10 +28,8 @@ use serde::Deserialize;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
-/// Maximum number of concurrent searches per broker.
-const SEARCHES_MAX: usize = 4;
 const BUDGET: Budget = Budget {
     time: Duration::from_secs(10),
     bytes: 256 << 20,
@@ -43,10 +42,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(400);
 const HITS: &str = "<!--hits-->";
 
 pub fn routes() -> Router<Arc<Console>> {
-    let permits = Arc::new(Semaphore::new(SEARCHES_MAX));
-    Router::new()
-        .route("/ui/topics/{topic}/search", get(search))
-        .layer(Extension(permits))
+    Router::new().route("/ui/topics/{topic}/search", get(search))
 }
 
 #[derive(Deserialize, Default)]
@@ -144,7 +140,7 @@ struct State {
 
 async fn search(
     request: PageRequest,
-    Extension(permits): Extension<Arc<Semaphore>>,
+    Extension(SearchPermits(permits)): Extension<SearchPermits>,
     Path(name): Path<String>,
     Query(query): Query<SearchQuery>,
 ) -> Result<Response> {
@@ -164,11 +160,7 @@ async fn search(
     let mut status = StatusCode::OK;
     let permit = permits.try_acquire_owned().ok();
     if begun.is_some() && permit.is_none() {
-        let text = format!(
-            "This broker is already running the maximum of {SEARCHES_MAX} searches. Try again \
-             in a moment."
-        );
-        frame.notice = Some(error_notice(text));
+        frame.notice = Some(error_notice(too_many_searches()));
         status = StatusCode::SERVICE_UNAVAILABLE;
     }
     let (base, url) = (query.url(&topic), topic.url());

@@ -1,0 +1,100 @@
+//! The conditions that a record must meet.
+
+use crate::position::{Position, position};
+use tidelog_client::{RecordHead, StartPosition};
+use tidelog_values::clock::now_ms;
+
+/// A record matches if it meets all conditions that are set.
+#[derive(Debug, Clone, Default)]
+pub struct Criteria {
+    pub key: Option<Vec<u8>>,
+    /// Names and values. Of a record's headers with the same name, any may have the value.
+    pub headers: Vec<(String, String)>,
+    /// The result of [`trace_id`].
+    pub trace_id: Option<String>,
+    /// The first timestamp in the range.
+    pub since_ms: Option<i64>,
+    /// The first timestamp after the range.
+    pub until_ms: Option<i64>,
+}
+
+impl Criteria {
+    /// # Errors
+    /// Returns a message if the range of time is empty.
+    pub fn check(&self) -> Result<(), String> {
+        match self.since_ms.zip(self.until_ms) {
+            Some((since, until)) if since >= until => {
+                Err("the range of time is empty: its start must be before its end".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn covers(&self, timestamp_ms: i64) -> bool {
+        self.since_ms.is_none_or(|since| timestamp_ms >= since)
+            && self.until_ms.is_none_or(|until| timestamp_ms < until)
+    }
+
+    /// Checks all conditions but the time.
+    pub(super) fn matches(&self, head: &RecordHead<'_>) -> bool {
+        let has_header = |(name, value): &(String, String)| {
+            head.headers()
+                .any(|header| header == (name.as_bytes(), Some(value.as_bytes())))
+        };
+        // W3C Trace Context: the id follows a version of two digits and a hyphen.
+        let has_trace = |id: &str| {
+            head.headers().any(|(name, value)| {
+                let found = value.and_then(|value| value.get(3..35));
+                name.eq_ignore_ascii_case(b"traceparent")
+                    && found.is_some_and(|found| found.eq_ignore_ascii_case(id.as_bytes()))
+            })
+        };
+        self.key.as_deref().is_none_or(|key| head.key == Some(key))
+            && self.headers.iter().all(has_header)
+            && self.trace_id.as_deref().is_none_or(has_trace)
+    }
+}
+
+/// Parses a trace id, or takes it from a whole `traceparent`.
+///
+/// # Errors
+/// Returns a message with the accepted forms.
+pub fn trace_id(text: &str) -> Result<String, String> {
+    let id = text.split('-').nth(1).unwrap_or(text);
+    if id.len() != 32 || !id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Err("expected a trace id of 32 hexadecimal digits, or a traceparent".to_owned());
+    }
+    Ok(id.to_owned())
+}
+
+/// Parses a time or an age to milliseconds since the Unix epoch.
+///
+/// # Errors
+/// Returns a message with the accepted forms. An offset has no meaning across partitions.
+pub fn time(text: &str) -> Result<i64, String> {
+    match position(text) {
+        Ok(Position::At(StartPosition::Timestamp(ms))) => Ok(ms.max(0)),
+        Ok(Position::Ago(ms)) => Ok(now_ms().saturating_sub(ms).max(0)),
+        _ if text == "now" => Ok(now_ms()),
+        _ => Err("expected a time such as 2026-12-20T13:30Z, or an age such as 5m".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trace_id_is_given_alone_or_in_its_header() {
+        let id = "ab".repeat(16);
+        assert_eq!(trace_id(&id), Ok(id.clone()));
+        assert_eq!(trace_id(&format!("00-{id}-0102030405060708-01")), Ok(id));
+        assert!(trace_id("order-17").is_err());
+    }
+
+    #[test]
+    fn an_offset_is_not_a_time() {
+        assert_eq!(time("@17"), Ok(17));
+        assert!(time("17").is_err());
+    }
+}
