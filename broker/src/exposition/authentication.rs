@@ -1,48 +1,41 @@
 //! Authentication metrics of SASL listeners.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use tidelog_broker_cluster::listeners::authentication::SaslListener;
+use tidelog_broker_services::metrics::scrape::MetricType::Counter;
+use tidelog_broker_services::metrics::scrape::{Labels, Metric, Scrape};
 
-type Count = fn(&SaslListener) -> &AtomicU64;
-
-pub const METRICS: [(&str, &str, Count); 4] = [
+pub const METRICS: [Metric<SaslListener>; 4] = [
     (
         "successful_authentications",
+        Counter,
         "Successful authentications",
-        |sasl| &sasl.accepted,
+        |sasl| sasl.accepted.load(Ordering::Relaxed),
     ),
     (
         "reauthentications",
+        Counter,
         "Successful re-authentications on an existing connection",
-        |sasl| &sasl.reauthenticated,
+        |sasl| sasl.reauthenticated.load(Ordering::Relaxed),
     ),
-    ("failed_authentications", "Failed authentications", |sasl| {
-        &sasl.rejected
-    }),
+    (
+        "failed_authentications",
+        Counter,
+        "Failed authentications",
+        |sasl| sasl.rejected.load(Ordering::Relaxed),
+    ),
     (
         "expired_authentications",
+        Counter,
         "Connections closed because the session expired without re-authentication",
-        |sasl| &sasl.expired,
+        |sasl| sasl.expired.load(Ordering::Relaxed),
     ),
 ];
 
-pub fn render(text: &mut String, sasl_listeners: &[Arc<SaslListener>]) {
-    if sasl_listeners.is_empty() {
-        return;
-    }
-    for (name, help, count) in METRICS {
-        let _ = writeln!(
-            text,
-            "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} counter"
-        );
-        for sasl in sasl_listeners {
-            let (listener, count) = (&sasl.listener, count(sasl).load(Ordering::Relaxed));
-            let _ = writeln!(
-                text,
-                "tidelog_{name}_total{{listener=\"{listener}\"}} {count}"
-            );
-        }
-    }
+pub fn collect(scrape: &mut Scrape, listeners: &[Arc<SaslListener>]) {
+    let sources = listeners
+        .iter()
+        .map(|sasl| (Labels::of("listener", &sasl.listener), &**sasl));
+    scrape.read(&METRICS, sources);
 }

@@ -4,7 +4,6 @@
 mod authentication;
 mod budget;
 mod copies;
-mod front_end;
 mod links;
 pub mod page;
 mod peers;

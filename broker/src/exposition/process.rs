@@ -1,28 +1,27 @@
 //! Process metrics, with the names that the Prometheus client libraries use.
 
-use std::fmt::Write as _;
 use std::fs::{read_dir, read_to_string};
 use tidelog_broker_metadata::platform::boot_time;
+use tidelog_broker_services::metrics::scrape::MetricType::{Counter, Gauge};
+use tidelog_broker_services::metrics::scrape::{Descriptor, Labels, Scrape};
 
 /// The unit of process times on Linux, on every machine.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Name, type, series suffix, help text.
-pub const METRICS: [(&str, &str, &str, &str); 5] = [
-    ("cpu_seconds", "counter", "_total", "CPU time used"),
-    ("resident_memory_bytes", "gauge", "", "Resident memory"),
-    ("open_fds", "gauge", "", "Open file descriptors"),
-    ("max_fds", "gauge", "", "Limit on open file descriptors"),
+pub const METRICS: [Descriptor; 5] = [
+    ("cpu_seconds", Counter, "CPU time used"),
+    ("resident_memory_bytes", Gauge, "Resident memory"),
+    ("open_fds", Gauge, "Open file descriptors"),
+    ("max_fds", Gauge, "Limit on open file descriptors"),
     (
         "start_time_seconds",
-        "gauge",
-        "",
+        Gauge,
         "Start time of the process, in seconds since the Unix epoch",
     ),
 ];
 
 /// Omits the metrics that this operating system does not provide.
-pub fn render(text: &mut String) {
+pub fn collect(scrape: &mut Scrape) {
     let stat = read_to_string("/proc/self/stat").unwrap_or_default();
     let status = read_to_string("/proc/self/status").unwrap_or_default();
     let limits = read_to_string("/proc/self/limits").unwrap_or_default();
@@ -35,14 +34,12 @@ pub fn render(text: &mut String) {
         number_after(&limits, "Max open files"),
         booted.zip(started).map(|(booted, after)| booted + after),
     ];
-    for ((name, kind, suffix, help), value) in METRICS.into_iter().zip(values) {
-        if let Some(value) = value {
-            let _ = writeln!(
-                text,
-                "# HELP process_{name} {help}.\n# TYPE process_{name} {kind}\n\
-                 process_{name}{suffix} {value}"
-            );
-        }
+    for (descriptor, value) in METRICS.into_iter().zip(values) {
+        scrape.add_with_prefix(
+            "process_",
+            descriptor,
+            value.map(|value| (Labels::NONE, value)),
+        );
     }
 }
 
@@ -78,9 +75,15 @@ mod tests {
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn all_process_metrics_are_reported() {
-        let mut text = String::new();
-        render(&mut text);
-        for (name, _, suffix, _) in METRICS {
+        let mut scrape = Scrape::default();
+        collect(&mut scrape);
+        let text = scrape.into_text();
+        for (name, kind, _) in METRICS {
+            let suffix = if matches!(kind, Counter) {
+                "_total"
+            } else {
+                ""
+            };
             let line = format!("\nprocess_{name}{suffix} ");
             let (_, value) = text.split_once(&line).expect(name);
             let value = value.lines().next().and_then(|v| v.parse::<f64>().ok());

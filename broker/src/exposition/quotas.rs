@@ -1,51 +1,43 @@
 //! Throttling metrics by quota entity.
 
-use std::fmt::Write as _;
 use tidelog_broker_cluster::quotas::{QuotaTracker, ThrottleTotals};
-pub(super) use tidelog_broker_services::metrics::label::escaped;
+use tidelog_broker_services::metrics::scrape::MetricType::Counter;
+use tidelog_broker_services::metrics::scrape::{Labels, Metric, Scrape};
 
-type Read = fn(&ThrottleTotals) -> String;
-
-/// Name, help text, value.
-pub const METRICS: [(&str, &str, Read); 2] = [
+pub const METRICS: [Metric<ThrottleTotals, f64>; 2] = [
     (
         "quota_throttles",
+        Counter,
         "Times a client or address was throttled for exceeding its quota, for the 200 most \
          recently throttled",
-        |throttles| throttles.count.to_string(),
+        |throttles| throttles.count as f64,
     ),
     (
         "quota_throttle_seconds",
+        Counter,
         "Total throttle time",
-        |throttles| format!("{:.3}", throttles.total_ms as f64 / 1000.0),
+        |throttles| throttles.total_ms as f64 / 1000.0,
     ),
 ];
 
-pub fn render(text: &mut String, quotas: &QuotaTracker) {
+pub fn collect(scrape: &mut Scrape, quotas: &QuotaTracker) {
     let all = quotas
         .throttle_stats
         .all()
         .into_iter()
         .map(|(quota, entity, throttles)| {
-            let mut labels = format!("quota=\"{}\"", quota.name());
+            let mut labels = Labels::of("quota", quota.name());
             for (name, value) in entity.labels() {
-                let _ = write!(labels, ",{name}=\"{}\"", escaped(&value));
+                labels.push(name, &value);
             }
             (labels, throttles)
         });
     let mut all: Vec<_> = all.collect();
     all.sort_by(|(a, _), (b, _)| a.cmp(b));
-    for (name, help, read) in METRICS {
-        if !all.is_empty() {
-            let _ = writeln!(
-                text,
-                "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} counter"
-            );
-        }
-        for (labels, throttles) in &all {
-            let _ = writeln!(text, "tidelog_{name}_total{{{labels}}} {}", read(throttles));
-        }
-    }
+    scrape.read(
+        &METRICS,
+        all.iter().map(|(labels, totals)| (labels.clone(), totals)),
+    );
 }
 
 #[cfg(test)]
@@ -57,21 +49,20 @@ mod tests {
     #[test]
     fn names_cannot_break_out_of_their_labels() {
         let quotas = QuotaTracker::of(&BrokerConfig::default());
-        let mut text = String::new();
-        render(&mut text, &quotas);
-        assert_eq!(text, "");
         let entity = QuotaEntity::UserAndClient("an\"n".to_owned(), "a\n\\".to_owned());
         quotas
             .throttle_stats
             .record(Quota::Produce, entity, 0, 1500);
-        render(&mut text, &quotas);
+        let mut scrape = Scrape::default();
+        collect(&mut scrape, &quotas);
+        let text = scrape.into_text();
         let labels = r#"{quota="producer_byte_rate",user="an\"n",client_id="a\n\\"}"#;
         assert!(
             text.contains(&format!("tidelog_quota_throttles_total{labels} 1\n")),
             "{text}"
         );
         assert!(text.contains(&format!(
-            "tidelog_quota_throttle_seconds_total{labels} 1.500\n"
+            "tidelog_quota_throttle_seconds_total{labels} 1.5\n"
         )));
     }
 }

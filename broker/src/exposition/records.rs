@@ -1,75 +1,41 @@
 //! Consumer lag and topic write rates. The broker tracks only the top groups and topics, which
 //! bounds the number of series.
 
-use super::quotas::escaped;
-use std::fmt::{Display, Write as _};
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_services::metrics::scrape::MetricType::Gauge;
+use tidelog_broker_services::metrics::scrape::{Descriptor, Labels, Scrape};
 use tidelog_broker_services::stats::Stats;
 
-/// Name, help text, label.
-type Gauge = (&'static str, &'static str, &'static str);
-
-const LAG: Gauge = (
+const LAG: Descriptor = (
     "consumer_group_lag",
+    Gauge,
     "Lag in records of the consumer groups that are furthest behind, reported by their \
      coordinator",
-    "group",
 );
-const RECORDS: Gauge = (
+const RECORDS: Descriptor = (
     "topic_records_written_per_second",
+    Gauge,
     "Records written to the busiest topics, in partitions led by this broker",
-    "topic",
 );
-const BYTES: Gauge = (
+const BYTES: Descriptor = (
     "topic_bytes_written_per_second",
+    Gauge,
     "Stored bytes written to the busiest topics, in partitions led by this broker",
-    "topic",
 );
 #[cfg(test)]
-pub const METRICS: [Gauge; 3] = [LAG, RECORDS, BYTES];
+pub const METRICS: [Descriptor; 3] = [LAG, RECORDS, BYTES];
 
-pub fn render(text: &mut String, stats: &Stats, image: &MetadataImage) {
+pub fn collect(scrape: &mut Scrape, stats: &Stats, image: &MetadataImage) {
     let (busiest, most_lagging) = stats.top(image);
-    let lags = most_lagging.iter().map(|lag| (&*lag.group, lag.records));
-    write(text, LAG, lags);
-    let records = busiest.iter().map(|t| (&*t.topic, t.records));
-    write(text, RECORDS, records);
-    let bytes = busiest.iter().map(|t| (&*t.topic, t.bytes));
-    write(text, BYTES, bytes);
-}
-
-fn write<'a, N: Display>(
-    text: &mut String,
-    (name, help, label): Gauge,
-    values: impl Iterator<Item = (&'a str, N)>,
-) {
-    let mut values = values.peekable();
-    if values.peek().is_some() {
-        let _ = writeln!(
-            text,
-            "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} gauge"
-        );
-    }
-    for (of, value) in values {
-        let of = escaped(of);
-        let _ = writeln!(text, "tidelog_{name}{{{label}=\"{of}\"}} {value}");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn metrics_without_series_are_omitted() {
-        let mut text = String::new();
-        write(&mut text, LAG, std::iter::empty::<(&str, i64)>());
-        assert_eq!(text, "");
-        write(&mut text, LAG, [("a\"b", 5), ("c", 2)].into_iter());
-        let (head, series) = text.split_once("gauge\n").expect("a type");
-        assert!(head.ends_with("# TYPE tidelog_consumer_group_lag "));
-        let expected = "tidelog_consumer_group_lag{group=\"a\\\"b\"} 5\n\
-                        tidelog_consumer_group_lag{group=\"c\"} 2\n";
-        assert_eq!(series, expected);
-    }
+    let lags = most_lagging.iter();
+    scrape.add(
+        LAG,
+        lags.map(|lag| (Labels::of("group", &lag.group), lag.records as f64)),
+    );
+    let rate = |topic: &str, rate: f32| (Labels::of("topic", topic), f64::from(rate));
+    scrape.add(
+        RECORDS,
+        busiest.iter().map(|of| rate(&of.topic, of.records)),
+    );
+    scrape.add(BYTES, busiest.iter().map(|of| rate(&of.topic, of.bytes)));
 }

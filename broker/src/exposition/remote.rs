@@ -1,13 +1,14 @@
 //! The metrics of tiered storage. A broker without it has none of them.
 
-use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidelog_broker_cluster::remote::RemoteStorage;
+use tidelog_broker_services::metrics::scrape::MetricType::{Counter, Gauge};
+use tidelog_broker_services::metrics::scrape::{Labels, Scrape};
 
 /// Name, help text, value.
-type Metric = (&'static str, &'static str, fn(&RemoteStorage) -> u64);
+type Scalar = (&'static str, &'static str, fn(&RemoteStorage) -> u64);
 
-pub const GAUGES: [Metric; 5] = [
+pub const GAUGES: [Scalar; 5] = [
     (
         "remote_bytes",
         "Size in remote storage of the partitions led by this broker",
@@ -36,7 +37,7 @@ pub const GAUGES: [Metric; 5] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 9] = [
+pub const COUNTERS: [Scalar; 9] = [
     ("remote_uploads", "Objects uploaded", |remote| {
         load(&remote.status().uploads)
     }),
@@ -70,15 +71,10 @@ pub const COUNTERS: [Metric; 9] = [
     ),
 ];
 
-pub fn render(text: &mut String, remote: &RemoteStorage) {
-    for (metrics, kind, suffix) in [(&GAUGES[..], "gauge", ""), (&COUNTERS, "counter", "_total")] {
-        for (name, help, read) in metrics {
-            let value = read(remote);
-            let _ = writeln!(
-                text,
-                "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}\n\
-                 tidelog_{name}{suffix} {value}"
-            );
+pub fn collect(scrape: &mut Scrape, remote: &RemoteStorage) {
+    for (metrics, kind) in [(&GAUGES[..], Gauge), (&COUNTERS, Counter)] {
+        for &(name, help, read) in metrics {
+            scrape.add((name, kind, help), [(Labels::NONE, read(remote))]);
         }
     }
 }

@@ -17,39 +17,3 @@ pub const RENAMED: [(&str, &str); 14] = [
     ("telemetry_dropped", "telemetry_left_out"),
     ("journal_referenced_bytes", "journal_referred_bytes"),
 ];
-
-/// Appends a copy of each renamed metric family in `text` under its former name.
-pub fn append_former_names(text: &mut String) {
-    let mut copies = [const { String::new() }; RENAMED.len()];
-    for line in text.lines() {
-        let Some((prefix, rest)) = line.split_once("tidelog_") else {
-            continue;
-        };
-        let name = rest.split([' ', '{']).next().unwrap_or_default();
-        let name = name.strip_suffix("_total").unwrap_or(name);
-        if let Some(index) = RENAMED.iter().position(|(current, _)| *current == name) {
-            let (former, rest) = (RENAMED[index].1, &rest[name.len()..]);
-            copies[index].extend([prefix, "tidelog_", former, rest, "\n"]);
-        }
-    }
-    text.extend(copies);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_renamed_family_is_repeated_under_its_former_name() {
-        let family = |name: &str| {
-            format!(
-                "# HELP tidelog_{name} Help.\n# TYPE tidelog_{name} counter\n\
-                 tidelog_{name}_total{{user=\"tidelog_raft_groups\"}} 3\n"
-            )
-        };
-        let rendered = family("quota_throttles") + &family("elections");
-        let mut text = rendered.clone();
-        append_former_names(&mut text);
-        assert_eq!(text, rendered + &family("quota_pauses"));
-    }
-}

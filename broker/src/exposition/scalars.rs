@@ -1,6 +1,5 @@
 //! Broker-wide metrics without labels, read at scrape time.
 
-use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidelog_broker_cluster::audit;
@@ -9,6 +8,8 @@ use tidelog_broker_cluster::connections::adapters::AdapterTotals;
 use tidelog_broker_cluster::health::Health;
 use tidelog_broker_metadata::metadata::image::PartitionMeta;
 use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::metrics::scrape::MetricType::{Counter, Gauge};
+use tidelog_broker_services::metrics::scrape::{Labels, Scrape};
 use tidelog_broker_services::telemetry;
 use tidelog_broker_services::traces::Traces;
 use tidelog_replication::NodeMetrics;
@@ -30,9 +31,9 @@ pub struct Sources<'a> {
 }
 
 /// Name, help text, value.
-type Metric = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
+type Scalar = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Metric; 35] = [
+pub const GAUGES: [Scalar; 35] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -216,7 +217,7 @@ pub const GAUGES: [Metric; 35] = [
 ];
 
 /// Their series names end with `_total`.
-pub const COUNTERS: [Metric; 27] = [
+pub const COUNTERS: [Scalar; 27] = [
     (
         "audit_events",
         "Lines written to the audit log",
@@ -344,7 +345,7 @@ pub const COUNTERS: [Metric; 27] = [
     ),
 ];
 
-pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
+pub fn collect(scrape: &mut Scrape, broker: &Broker, node: &NodeMetrics) {
     let sources = Sources {
         broker,
         node,
@@ -359,14 +360,9 @@ pub fn render(text: &mut String, broker: &Broker, node: &NodeMetrics) {
             .journal_volume_space()
             .unwrap_or_default(),
     };
-    for (metrics, kind, suffix) in [(&GAUGES[..], "gauge", ""), (&COUNTERS, "counter", "_total")] {
-        for (name, help, read) in metrics {
-            let value = read(&sources);
-            let _ = writeln!(
-                text,
-                "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}\n\
-                 tidelog_{name}{suffix} {value}"
-            );
+    for (metrics, kind) in [(&GAUGES[..], Gauge), (&COUNTERS, Counter)] {
+        for &(name, help, read) in metrics {
+            scrape.add((name, kind, help), [(Labels::NONE, read(&sources))]);
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Share group metrics for the partitions that this broker leads. There is one series per group and
 //! topic, regardless of the number of members and partitions.
 
-use super::quotas::escaped;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use tidelog_broker_queues::discards_of;
 use tidelog_broker_services::broker::Broker;
+use tidelog_broker_services::metrics::scrape::MetricType::{Counter, Gauge};
+use tidelog_broker_services::metrics::scrape::{Descriptor, Labels, Metric, Scrape};
 use tidelog_broker_services::shares::SharePartitionStatus;
-use tidelog_messaging::{DiscardReason, Discards};
+use tidelog_messaging::Discards;
 use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
@@ -47,90 +47,65 @@ impl QueueTotals {
     }
 }
 
-type Read = fn(&QueueTotals) -> Vec<(String, String)>;
+pub const COMPLETED: Descriptor = (
+    "share_group_completed",
+    Counter,
+    "Records that a share group has finished, by outcome: rejected and exhausted records were \
+     archived, lost records were deleted before they were acknowledged",
+);
 
-/// Name, type, help text, and the values with their labels in addition to group and topic.
-pub const METRICS: [(&str, &str, &str, Read); 9] = [
+pub const DISCARDED: Descriptor = (
+    "share_group_discarded",
+    Counter,
+    "Confirmed messages that a declared queue has discarded, by reason",
+);
+
+pub const METRICS: [Metric<QueueTotals, f64>; 7] = [
     (
         "share_group_lag",
-        "gauge",
+        Gauge,
         "Records that a share group has not yet acknowledged or archived",
-        |totals| vec![(String::new(), totals.lag.to_string())],
+        |totals| totals.lag as f64,
     ),
     (
         "share_group_in_flight",
-        "gauge",
+        Gauge,
         "Records acquired by members of a share group",
-        |totals| vec![(String::new(), totals.in_flight.to_string())],
+        |totals| totals.in_flight as f64,
     ),
     (
         "share_group_released",
-        "gauge",
+        Gauge,
         "Released records waiting for redelivery",
-        |totals| vec![(String::new(), totals.awaiting_redelivery.to_string())],
+        |totals| totals.awaiting_redelivery as f64,
     ),
     (
         "share_group_oldest_lock_seconds",
-        "gauge",
+        Gauge,
         "Age of the oldest acquisition lock",
-        |totals| {
-            vec![(
-                String::new(),
-                format!("{:.3}", totals.oldest_lock_ms as f64 / 1000.0),
-            )]
-        },
+        |totals| totals.oldest_lock_ms as f64 / 1000.0,
     ),
     (
         "share_group_dead_letters_waiting",
-        "gauge",
+        Gauge,
         "Archived records whose dead letters are not written yet",
-        |totals| vec![(String::new(), totals.pending_dead_letters.to_string())],
+        |totals| totals.pending_dead_letters as f64,
     ),
     (
         "share_group_redeliveries",
-        "counter",
+        Counter,
         "Records redelivered",
-        |totals| vec![(String::new(), totals.redelivered.to_string())],
-    ),
-    (
-        "share_group_completed",
-        "counter",
-        "Records that a share group has finished, by outcome: rejected and exhausted records \
-         were archived, lost records were deleted before they were acknowledged",
-        |totals| {
-            vec![
-                (
-                    ",how=\"acknowledged\"".to_owned(),
-                    totals.acknowledged.to_string(),
-                ),
-                (",how=\"rejected\"".to_owned(), totals.rejected.to_string()),
-                (
-                    ",how=\"exhausted\"".to_owned(),
-                    totals.exhausted.to_string(),
-                ),
-                (",how=\"lost\"".to_owned(), totals.lost.to_string()),
-            ]
-        },
-    ),
-    (
-        "share_group_discarded",
-        "counter",
-        "Confirmed messages that a declared queue has discarded, by reason",
-        |totals| {
-            let label = |reason: DiscardReason| format!(",reason=\"{}\"", reason.name());
-            let all = totals.discarded.iter();
-            Vec::from_iter(all.map(|(reason, count)| (label(reason), count.to_string())))
-        },
+        |totals| totals.redelivered as f64,
     ),
     (
         "share_group_dead_letters",
-        "counter",
+        Counter,
         "Dead letters written",
-        |totals| vec![(String::new(), totals.dead_letters.to_string())],
+        |totals| totals.dead_letters as f64,
     ),
 ];
 
-pub fn render(text: &mut String, broker: &Broker) {
+pub fn collect(scrape: &mut Scrape, broker: &Broker) {
     let (shares, cluster) = (&broker.shares, &broker.cluster);
     let (image, settings, now_ms) = (cluster.metadata.load(), cluster.settings(), now_ms());
     let mut all: BTreeMap<(String, Uuid), QueueTotals> = BTreeMap::new();
@@ -141,32 +116,31 @@ pub fn render(text: &mut String, broker: &Broker) {
     }
     let named = all.into_iter().filter_map(|((group, topic), totals)| {
         let topic = image.topic_by_id(topic)?;
-        let labels = format!(
-            "group=\"{}\",topic=\"{}\"",
-            escaped(&group),
-            escaped(&topic.name)
-        );
-        Some((labels, totals))
+        Some((Labels::of("group", group).and("topic", &topic.name), totals))
     });
-    write(text, &named.collect::<Vec<_>>());
+    add(scrape, &named.collect::<Vec<_>>());
 }
 
-fn write(text: &mut String, all: &[(String, QueueTotals)]) {
-    if all.is_empty() {
-        return;
-    }
-    for (name, kind, help, read) in METRICS {
-        let _ = writeln!(
-            text,
-            "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}"
-        );
-        let end = if kind == "counter" { "_total" } else { "" };
-        for (labels, totals) in all {
-            for (more, value) in read(totals) {
-                let _ = writeln!(text, "tidelog_{name}{end}{{{labels}{more}}} {value}");
-            }
-        }
-    }
+fn add(scrape: &mut Scrape, all: &[(Labels, QueueTotals)]) {
+    scrape.read(
+        &METRICS,
+        all.iter().map(|(labels, totals)| (labels.clone(), totals)),
+    );
+    let completed = all.iter().flat_map(|(labels, totals)| {
+        let outcomes = [
+            ("acknowledged", totals.acknowledged),
+            ("rejected", totals.rejected),
+            ("exhausted", totals.exhausted),
+            ("lost", totals.lost),
+        ];
+        outcomes.map(|(how, count)| (labels.clone().and("how", how), count))
+    });
+    scrape.add(COMPLETED, completed);
+    let discarded = all.iter().flat_map(|(labels, totals)| {
+        let reasons = totals.discarded.iter();
+        reasons.map(move |(reason, count)| (labels.clone().and("reason", reason.name()), count))
+    });
+    scrape.add(DISCARDED, discarded);
 }
 
 #[cfg(test)]
@@ -191,14 +165,13 @@ mod tests {
         totals.add(&status(5, Some(110_000), 1), now);
         totals.add(&status(7, Some(129_000), 2), now);
         totals.add(&status(0, None, 0), now);
-        let mut text = String::new();
-        write(&mut text, &[]);
-        assert_eq!(text, "");
-        write(&mut text, &[("group=\"g\"".to_owned(), totals)]);
+        let mut scrape = Scrape::default();
+        add(&mut scrape, &[(Labels::of("group", "g"), totals)]);
+        let text = scrape.into_text();
         for line in [
             "tidelog_share_group_lag{group=\"g\"} 12\n",
             "tidelog_share_group_in_flight{group=\"g\"} 6\n",
-            "tidelog_share_group_oldest_lock_seconds{group=\"g\"} 20.000\n",
+            "tidelog_share_group_oldest_lock_seconds{group=\"g\"} 20\n",
             "tidelog_share_group_completed_total{group=\"g\",how=\"rejected\"} 3\n",
         ] {
             assert!(text.contains(line), "{line} in {text}");

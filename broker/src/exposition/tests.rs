@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 use tidelog_broker_services::metrics::Metrics;
+use tidelog_broker_services::metrics::scrape::MetricType::{Counter, Gauge};
 
 /// The type and the help text of every metric family, by name.
 fn families() -> BTreeMap<String, (String, String)> {
@@ -23,37 +24,28 @@ fn families() -> BTreeMap<String, (String, String)> {
     for ((name, help), (_, kind)) in lines("# HELP ").zip(lines("# TYPE ")) {
         add("", name, kind, help);
     }
-    add(
-        "",
-        page::JOURNAL_SYNC,
-        "histogram",
-        "Duration of journal syncs",
-    );
-    let own = (scalars::GAUGES.iter().map(|m| (m.0, "gauge", m.1)))
-        .chain(scalars::COUNTERS.iter().map(|m| (m.0, "counter", m.1)))
-        .chain(remote::GAUGES.iter().map(|m| (m.0, "gauge", m.1)))
-        .chain(remote::COUNTERS.iter().map(|m| (m.0, "counter", m.1)))
+    let own = (scalars::GAUGES.iter().map(|m| (m.0, Gauge, m.1)))
+        .chain(scalars::COUNTERS.iter().map(|m| (m.0, Counter, m.1)))
+        .chain(remote::GAUGES.iter().map(|m| (m.0, Gauge, m.1)))
+        .chain(remote::COUNTERS.iter().map(|m| (m.0, Counter, m.1)))
         .chain(registry::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(rest::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(links::LINK_METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(links::TOPIC_METRICS.iter().map(|m| (m.0, m.1, m.2)))
-        .chain(tls::METRICS.iter().map(|m| (m.0, m.1, m.3)))
+        .chain(tls::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(budget::METRICS)
         .chain(copies::METRICS)
         .chain(status::METRICS)
         .chain(transactions::METRICS)
         .chain(peers::METRICS.iter().map(|m| (m.0, m.1, m.2)))
-        .chain(quotas::METRICS.iter().map(|m| (m.0, "counter", m.1)))
-        .chain(
-            authentication::METRICS
-                .iter()
-                .map(|m| (m.0, "counter", m.1)),
-        )
+        .chain(quotas::METRICS.iter().map(|m| (m.0, m.1, m.2)))
+        .chain(authentication::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(shares::METRICS.iter().map(|m| (m.0, m.1, m.2)))
-        .chain(records::METRICS.iter().map(|m| (m.0, "gauge", m.1)));
-    own.for_each(|(name, kind, help)| add("tidelog_", name, kind, help));
-    for (name, kind, _, help) in process::METRICS {
-        add("process_", name, kind, help);
+        .chain(records::METRICS)
+        .chain([page::JOURNAL_SYNC, shares::COMPLETED, shares::DISCARDED]);
+    own.for_each(|(name, kind, help)| add("tidelog_", name, kind.as_str(), help));
+    for (name, kind, help) in process::METRICS {
+        add("process_", name, kind.as_str(), help);
     }
     families
 }

@@ -1,52 +1,35 @@
 //! Metrics of TLS listeners.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidelog_broker_cluster::listeners::tls::Tls;
+use tidelog_broker_services::metrics::scrape::MetricType::{Counter, Gauge};
+use tidelog_broker_services::metrics::scrape::{Labels, Metric, Scrape};
 
-type Read = fn(&Tls) -> i64;
-
-/// Name, type, series suffix, help text, value.
-pub const METRICS: [(&str, &str, &str, &str, Read); 3] = [
+pub const METRICS: [Metric<Tls, f64>; 3] = [
     (
         "tls_certificate_expiry_timestamp_seconds",
-        "gauge",
-        "",
+        Gauge,
         "When the server certificate or its CA expires, in seconds since the Unix epoch",
-        Tls::expires_at,
+        |tls| tls.expires_at() as f64,
     ),
     (
         "tls_failed_reloads",
-        "counter",
-        "_total",
+        Counter,
         "Certificate reloads that failed and left the old certificates in use",
-        |tls| tls.failed_reloads.load(Ordering::Relaxed) as i64,
+        |tls| tls.failed_reloads.load(Ordering::Relaxed) as f64,
     ),
     (
         "tls_rejected_connections",
-        "counter",
-        "_total",
+        Counter,
         "Failed TLS handshakes",
-        |tls| tls.failed_handshakes.load(Ordering::Relaxed) as i64,
+        |tls| tls.failed_handshakes.load(Ordering::Relaxed) as f64,
     ),
 ];
 
-pub fn render(text: &mut String, listeners: &[Arc<Tls>]) {
-    if listeners.is_empty() {
-        return;
-    }
-    for (name, kind, suffix, help, read) in METRICS {
-        let _ = writeln!(
-            text,
-            "# HELP tidelog_{name} {help}.\n# TYPE tidelog_{name} {kind}"
-        );
-        for tls in listeners {
-            let (listener, value) = (&tls.listener, read(tls));
-            let _ = writeln!(
-                text,
-                "tidelog_{name}{suffix}{{listener=\"{listener}\"}} {value}"
-            );
-        }
-    }
+pub fn collect(scrape: &mut Scrape, listeners: &[Arc<Tls>]) {
+    let sources = listeners
+        .iter()
+        .map(|tls| (Labels::of("listener", &tls.listener), &**tls));
+    scrape.read(&METRICS, sources);
 }

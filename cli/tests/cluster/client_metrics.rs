@@ -168,7 +168,7 @@ async fn subscribed_client_metrics_are_pushed_and_exported() -> Result<()> {
     let (_, shown) = http_get(broker.http, "/metrics").await?;
     let lines: Vec<&str> = shown
         .lines()
-        .filter(|l| l.contains("consumer_lag"))
+        .filter(|l| l.contains("consumer_lag") && !l.starts_with("# HELP"))
         .collect();
     ensure!(lines.len() == 2, "{lines:?}");
     ensure!(lines[0] == "# TYPE org_apache_kafka_consumer_lag gauge");
@@ -176,7 +176,7 @@ async fn subscribed_client_metrics_are_pushed_and_exported() -> Result<()> {
         "org_apache_kafka_consumer_lag{client_id=\"tidelog-tests\",client_instance_id=\""
     ));
     ensure!(
-        lines[1].ends_with(",group_id=\"a \\\"b\\\"\\\\\\n} 1\"} 3.0"),
+        lines[1].ends_with(",group_id=\"a \\\"b\\\"\\\\\\n} 1\"} 3"),
         "{}",
         lines[1]
     );

@@ -1,15 +1,16 @@
 //! A broker's counters and histograms, in the Prometheus text format. `tidelog-broker` adds
 //! the values that are read at scrape time.
 
-pub mod label;
+mod labels;
 mod messaging;
 mod mqtt;
+pub mod scrape;
 
 pub use messaging::MessagingCounters;
 pub use mqtt::MqttCounters;
 
 use crate::stats::Counters;
-use prometheus_client::encoding::{EncodeLabelSet, text::encode};
+use prometheus_client::encoding::{EncodeLabelSet, text::encode_registry};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -86,12 +87,10 @@ impl Metrics {
         self.bytes_out.inc_by(bytes_out as u64);
     }
 
-    /// Encodes the registry in the OpenMetrics text format. Empty if encoding fails.
+    /// Encodes the registry in the OpenMetrics text format, without the marker that ends a page.
     pub fn encode(&self) -> String {
         let mut text = String::new();
-        match encode(&mut text, &self.registry) {
-            Ok(()) => text,
-            Err(_) => String::new(),
-        }
+        encode_registry(&mut text, &self.registry).expect("writing to a string cannot fail");
+        text
     }
 }

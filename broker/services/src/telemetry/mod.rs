@@ -14,6 +14,7 @@ mod subscriptions;
 
 pub use subscriptions::{ClientSubscription, Origin};
 
+use crate::metrics::scrape::Scrape;
 use arc_swap::ArcSwap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -156,9 +157,9 @@ impl Telemetry {
     }
 
     /// Appends the client metrics in the OpenMetrics text format.
-    pub fn render(&self, text: &mut String) {
+    pub fn collect(&self, scrape: &mut Scrape) {
         let clients = self.clients.lock().series();
-        series::render(&clients, text);
+        series::collect(&clients, scrape);
     }
 
     /// Expires inactive clients.

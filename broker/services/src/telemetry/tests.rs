@@ -25,9 +25,9 @@ async fn push(codec: Compression, bytes: &[u8]) -> (Result<(), ResponseError>, S
         .with_compression_type(codec.id() as i8)
         .with_metrics(compressed.into());
     let result = telemetry.push(&request, &origin).await;
-    let mut rendered = String::new();
-    telemetry.render(&mut rendered);
-    (result, rendered)
+    let mut scrape = Scrape::default();
+    telemetry.collect(&mut scrape);
+    (result, series::tests::text_of(scrape))
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn pushes_are_decoded_with_every_codec_up_to_the_size_limit() {
         let (result, rendered) = push(codec, &series::tests::bytes_of(JAVA_PAYLOAD)).await;
         assert_eq!(result, Ok(()), "{codec}");
         let line = "record_send_total{client_id=\"c\",\
-            client_instance_id=\"AAAAAAAAAAAAAAAAAAAATQ\",client_rack=\"b\"} 12.0\n";
+            client_instance_id=\"AAAAAAAAAAAAAAAAAAAATQ\",client_rack=\"b\"} 12\n";
         assert!(rendered.contains(line), "{codec}: {rendered}");
         let (result, rendered) = push(codec, b"no metrics").await;
         assert_eq!(result, Err(ResponseError::InvalidRecord), "{codec}");

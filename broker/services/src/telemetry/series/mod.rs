@@ -1,9 +1,8 @@
 //! Converts client metrics into the series exposed on `/metrics`.
 
 use super::otlp::{KeyValue, Metric, MetricsData, Temporality};
-use crate::metrics::label::escaped;
+use crate::metrics::scrape::{self, MetricType, Scrape};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 /// The prefix of Kafka's standard client metrics. Other metrics get a prefix that separates them
@@ -46,10 +45,10 @@ impl Family {
     }
 }
 
-/// Rendered labels with unique names.
+/// Labels with unique names.
 #[derive(Debug, Clone, Default)]
 pub struct Labels {
-    text: String,
+    pairs: scrape::Labels,
     names: Vec<String>,
 }
 
@@ -61,26 +60,23 @@ impl Labels {
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
             name.insert_str(0, "attribute_");
         }
-        if value.is_empty() || self.text.len() > MAX_SERIES_BYTES || self.names.contains(&name) {
+        if value.is_empty() || self.pairs.bytes() > MAX_SERIES_BYTES || self.names.contains(&name) {
             return;
         }
-        if !self.text.is_empty() {
-            self.text.push(',');
-        }
-        let _ = write!(self.text, "{name}=\"{}\"", escaped(value));
+        self.pairs.push(&name, value);
         self.names.push(name);
     }
 
     /// Runs `work` with these attributes added temporarily.
     fn with<T>(&mut self, attributes: &[KeyValue], work: impl FnOnce(&mut Labels) -> T) -> T {
-        let (bytes, names) = (self.text.len(), self.names.len());
+        let (bytes, names) = (self.pairs.bytes(), self.names.len());
         for attribute in attributes {
             let value = attribute.value.as_ref();
             let value = value.map_or(String::new(), ToString::to_string);
             self.add(&attribute.key, &value);
         }
         let done = work(self);
-        self.text.truncate(bytes);
+        self.pairs.truncate(bytes);
         self.names.truncate(names);
         done
     }
@@ -90,7 +86,7 @@ impl Labels {
 #[derive(Debug, Default)]
 pub struct Series {
     /// Values by labels.
-    families: BTreeMap<Family, BTreeMap<String, f64>>,
+    families: BTreeMap<Family, BTreeMap<scrape::Labels, f64>>,
     pub count: usize,
 }
 
@@ -158,35 +154,35 @@ impl Conversion {
                 continue;
             }
             labels.with(&point.attributes, |labels| {
-                let before = before.and_then(|b| b.get(&labels.text));
-                self.insert(&family, &labels.text, value + before.unwrap_or(&0.0));
+                let before = before.and_then(|b| b.get(&labels.pairs));
+                self.insert(&family, &labels.pairs, value + before.unwrap_or(&0.0));
             });
         }
     }
 
-    fn insert(&mut self, family: &Family, labels: &str, value: f64) {
-        if family.name.len() + labels.len() > MAX_SERIES_BYTES {
+    fn insert(&mut self, family: &Family, labels: &scrape::Labels, value: f64) {
+        if family.name.len() + labels.bytes() > MAX_SERIES_BYTES {
             self.dropped += 1;
             return;
         }
         let values = self.series.families.entry(family.clone()).or_default();
-        if values.insert(labels.to_owned(), value).is_none() {
+        if values.insert(labels.clone(), value).is_none() {
             self.series.count += 1;
         }
     }
 }
 
-/// Appends the series of all clients in the OpenMetrics text format.
-pub fn render(clients: &[Arc<Series>], text: &mut String) {
-    let mut families: BTreeMap<&Family, Vec<&BTreeMap<String, f64>>> = BTreeMap::new();
+/// Adds the series of all clients.
+pub fn collect(clients: &[Arc<Series>], scrape: &mut Scrape) {
+    let mut families: BTreeMap<&Family, Vec<&BTreeMap<scrape::Labels, f64>>> = BTreeMap::new();
     for (family, values) in clients.iter().flat_map(|c| &c.families) {
         families.entry(family).or_default().push(values);
     }
     for (family, clients) in &families {
         let name = &family.name;
-        let (kind, suffix) = match family.kind {
-            Kind::Counter => ("counter", "_total"),
-            Kind::Gauge => ("gauge", ""),
+        let kind = match family.kind {
+            Kind::Counter => MetricType::Counter,
+            Kind::Gauge => MetricType::Gauge,
         };
         if family.kind == Kind::Gauge {
             // A metric name can have only one type.
@@ -198,14 +194,13 @@ pub fn render(clients: &[Arc<Series>], text: &mut String) {
                 continue;
             }
         }
-        let _ = writeln!(text, "# TYPE {name} {kind}");
-        for (labels, value) in clients.iter().copied().flatten() {
-            let _ = match *value {
-                f64::INFINITY => writeln!(text, "{name}{suffix}{{{labels}}} +Inf"),
-                f64::NEG_INFINITY => writeln!(text, "{name}{suffix}{{{labels}}} -Inf"),
-                value => writeln!(text, "{name}{suffix}{{{labels}}} {value:?}"),
-            };
-        }
+        let series = clients.iter().copied().flatten();
+        let series = series.map(|(labels, value)| (labels.clone(), *value));
+        scrape.add_with_prefix(
+            "",
+            (name, kind, "A metric that clients have pushed"),
+            series,
+        );
     }
 }
 

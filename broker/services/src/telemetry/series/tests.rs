@@ -77,10 +77,17 @@ fn read(sent: &MetricsData) -> Conversion {
     Series::read(sent, client("c"), &Series::default(), 100)
 }
 
+/// The types and the series, without the other comments.
+pub fn text_of(scrape: Scrape) -> String {
+    let text = scrape.into_text();
+    let is_kept = |line: &&str| line.starts_with("# TYPE ") || !line.starts_with('#');
+    text.split_inclusive('\n').filter(is_kept).collect()
+}
+
 fn rendered(series: Series) -> String {
-    let mut text = String::new();
-    render(&[Arc::new(series)], &mut text);
-    text
+    let mut scrape = Scrape::default();
+    collect(&[Arc::new(series)], &mut scrape);
+    text_of(scrape)
 }
 
 #[test]
@@ -88,9 +95,9 @@ fn renders_the_java_clients_payload() {
     let sent = MetricsData::decode(&bytes_of(JAVA_PAYLOAD)[..]).expect("valid");
     let text = "# TYPE org_apache_kafka_producer_node_request_latency_max gauge\n\
         org_apache_kafka_producer_node_request_latency_max\
-        {client_id=\"c\",client_rack=\"b\",node_id=\"node-1\"} 3.0\n\
+        {client_id=\"c\",client_rack=\"b\",node_id=\"node-1\"} 3\n\
         # TYPE org_apache_kafka_producer_record_send counter\n\
-        org_apache_kafka_producer_record_send_total{client_id=\"c\",client_rack=\"b\"} 12.0\n";
+        org_apache_kafka_producer_record_send_total{client_id=\"c\",client_rack=\"b\"} 12\n";
     assert_eq!(rendered(read(&sent).series), text);
 }
 
@@ -102,9 +109,9 @@ fn delta_sums_are_accumulated() {
     };
     let first = send(&Series::default(), 5.0, Temporality::Delta);
     let second = send(&first, 2.0, Temporality::Delta);
-    assert!(rendered(second).contains("client_sent_total{client_id=\"c\"} 7.0\n"));
+    assert!(rendered(second).contains("client_sent_total{client_id=\"c\"} 7\n"));
     let all = send(&first, 2.0, Temporality::Cumulative);
-    assert!(rendered(all).contains("client_sent_total{client_id=\"c\"} 2.0\n"));
+    assert!(rendered(all).contains("client_sent_total{client_id=\"c\"} 2\n"));
 }
 
 #[test]
@@ -122,8 +129,8 @@ fn invalid_oversized_and_excess_series_are_dropped() {
     let read = Series::read(&sent, client("c"), &Series::default(), 2);
     assert_eq!((read.series.count, read.dropped), (2, 3));
     let text = "# TYPE client_g gauge\n\
-        client_g{client_id=\"c\",a=\"first\"} 2.0\n\
-        client_g{client_id=\"c\",a=\"second\"} -Inf\n";
+        client_g{client_id=\"c\",a=\"first\"} 2\n\
+        client_g{client_id=\"c\",a=\"second\"} -inf\n";
     assert_eq!(rendered(read.series), text);
 }
 
@@ -137,7 +144,10 @@ fn parse(line: &str) -> Option<(String, Pairs, f64)> {
         chars.next().is_some_and(|c| c.is_ascii_alphabetic())
             && chars.all(|c| c.is_ascii_alphanumeric() || c == '_')
     };
-    let (name, mut rest) = line.split_once('{')?;
+    let Some((name, mut rest)) = line.split_once('{') else {
+        let (name, value) = line.split_once(' ').filter(|(name, _)| is_name(name))?;
+        return Some((name.to_owned(), Vec::new(), value.parse().ok()?));
+    };
     let mut labels = Vec::new();
     while !rest.starts_with('}') {
         let (label, after) = rest.trim_start_matches(',').split_once("=\"")?;
