@@ -70,7 +70,9 @@ def run(name, options):
     with peer.Servers(options.work / name) as servers:
         config = servers.folder / "config.toml"
         config.write_text(settings((folder / "config.toml").read_text(), first))
-        for number in range(3):
+        # A server dials those with higher ids. If they are not up yet, the first one loses the
+        # leadership before it dials again, and the tool is then disconnected.
+        for number in reversed(range(3)):
             servers.start(
                 [
                     "env",
@@ -83,7 +85,7 @@ def run(name, options):
                 ],
                 f"{number}.log",
             )
-        servers.await_ports(range(first, first + 3))
+            servers.await_ports([first + number])
 
         def bench(producers, size, batch, batches, *more):
             return peer.tool(
