@@ -14,8 +14,7 @@ const SYMPTOMS: [&str; 4] = [
     "NotLeaderOrFollower",
     "CoordinatorNotAvailable",
 ];
-const REMEDY: &str =
-    "start the other brokers, or see \"A lost majority\" in docs/guides/recovery.md";
+const REMEDY: &str = "start the other brokers, or see docs/runbooks/lost-majority.md";
 
 fn is_named(message: &str) -> bool {
     SIGNS.iter().any(|sign| message.contains(sign))

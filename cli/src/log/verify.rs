@@ -27,11 +27,11 @@ const REMEDY_INDEX: &str =
 const REMEDY_TXN_INDEX: &str =
     "start the broker: it rebuilds this file from the segments; do not delete it";
 const REMEDY_MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
-     whole directory from a backup or see docs/guides/recovery.md";
+     whole directory from a backup or see docs/runbooks/damaged-files.md";
 const REMEDY_NOT_OPENED: &str = "the broker will not open this partition but serves the others; keep the other replicas \
-     running and see docs/guides/recovery.md";
+     running and see docs/runbooks/damaged-files.md";
 const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
-     brokers, which must be up. A single-broker cluster will not start; see docs/guides/recovery.md";
+     brokers, which must be up. A single-broker cluster will not start; see docs/runbooks/damaged-files.md";
 const REMEDY_VOLUME: &str = "the broker does not start like this; if the journal's volume is mounted elsewhere, repeat \
      this command with --journal-dir";
 

@@ -2,7 +2,7 @@
 //!
 //! Only data that the broker can recover from its peers is corrupted: closed segments, their
 //! indexes, and all journal files but the last. Closed segments are not truncated, because the
-//! broker would then serve only its other partitions and wait for an operator (docs/guides/recovery.md).
+//! broker would then serve only its other partitions and wait for an operator (docs/runbooks/damaged-files.md).
 
 use std::fs::{self, File};
 use std::ops::Range;

@@ -11,6 +11,75 @@ pub const TAG: i32 = 10_004;
 /// With this value in the request's field, only rebuilds and lost replicas are reported.
 pub const RECOVERY_ONLY: &[u8] = b"recovery";
 
+/// The name of each check, and the page of the manual that says what to do about its findings.
+pub const CHECKS: [(&str, &str); 33] = [
+    (
+        "replicas",
+        "docs/guides/balancing.md#move-replicas-yourself",
+    ),
+    ("racks", "docs/guides/balancing.md#spread-the-replicas"),
+    ("quorum", "docs/runbooks/broker-down.md"),
+    (
+        "maintenance",
+        "docs/guides/scaling-and-upgrades.md#rolling-restart",
+    ),
+    ("disk-full", "docs/runbooks/disks.md"),
+    ("disk-hangs", "docs/runbooks/disks.md"),
+    ("network", "docs/runbooks/network-faults.md"),
+    ("network-pair", "docs/runbooks/network-faults.md"),
+    ("tls", "docs/guides/tls.md"),
+    ("certificates", "docs/guides/tls.md#replace-certificates"),
+    ("authentication", "docs/guides/authentication.md"),
+    ("authorization", "docs/guides/acls.md"),
+    ("peer-port", "docs/guides/tls.md#tls-between-brokers"),
+    ("syncs", "docs/runbooks/disks.md#a-slow-disk"),
+    ("clocks", "docs/reference/timers.md"),
+    ("disk", "docs/runbooks/disks.md"),
+    ("disk-speed", "docs/runbooks/disks.md#a-slow-disk"),
+    ("space", "docs/runbooks/disks.md#no-space-for-copies"),
+    ("overfill", "docs/runbooks/disks.md#no-space-for-copies"),
+    ("moves-paused", "docs/guides/balancing.md#pause-all-moves"),
+    ("features", "docs/guides/scaling-and-upgrades.md#upgrade"),
+    ("rebuild", "docs/runbooks/lost-broker.md"),
+    (
+        "lost",
+        "docs/runbooks/lost-broker.md#reopen-lost-partitions",
+    ),
+    ("conflict", "docs/runbooks/conflicting-copies.md"),
+    ("recovery", "docs/runbooks/lost-majority.md"),
+    (
+        "absent",
+        "docs/runbooks/lost-majority.md#bring-the-lost-brokers-back",
+    ),
+    (
+        "held",
+        "docs/runbooks/restore-snapshots.md#release-the-cluster",
+    ),
+    (
+        "seeds",
+        "docs/reference/recovery.md#prevent-a-second-cluster",
+    ),
+    (
+        "producer-states",
+        "docs/reference/limits.md#producer-states",
+    ),
+    ("queue-settings", "docs/reference/configuration.md#queue"),
+    (
+        "dead-letters",
+        "docs/runbooks/stuck-consumers.md#dead-letters",
+    ),
+    ("reserved-names", "docs/reference/sharing.md#reserved-names"),
+    ("unchecked", "docs/runbooks/broker-down.md"),
+];
+
+/// The page for the findings of `check`. A check that only a newer broker knows gets the index of
+/// the runbooks.
+#[must_use]
+pub fn page(check: &str) -> &'static str {
+    let known = CHECKS.into_iter().find(|(name, _)| *name == check);
+    known.map_or("docs/runbooks/index.md", |(_, page)| page)
+}
+
 response!(CheckResponse, 0-0, flexible 0+);
 
 tables! {

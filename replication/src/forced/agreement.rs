@@ -137,7 +137,7 @@ impl Facts<'_> {
             return Some(
                 "a survivor runs on an older copy of its data directory, so it is not intact: stop \
                  the survivors, and run the command with --restored on each; see \
-                 docs/guides/volume-snapshots.md"
+                 docs/runbooks/restore-snapshots.md"
                     .to_owned(),
             );
         }

@@ -79,7 +79,7 @@ pub(super) fn remedy<T>(
     Some(format!(
         "the history of {kept} conflicts with that of {others}, and they cannot be merged: stop the \
          brokers, and either run the command on {kept} with {others} added to --lost, or on {others} \
-         with {kept} added; see docs/guides/volume-snapshots.md"
+         with {kept} added; see docs/runbooks/conflicting-copies.md"
     ))
 }
 

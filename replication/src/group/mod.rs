@@ -464,7 +464,7 @@ impl RaftGroup {
             tracing::error!(
                 group = self.id.0,
                 "this replica and its leader have conflicting histories ({reason}); the replica \
-                 stays offline and keeps its data; see docs/guides/copies.md"
+                 stays offline and keeps its data; see docs/runbooks/conflicting-copies.md"
             );
         }
         self.go_offline();

@@ -104,7 +104,7 @@ pub enum JournalDirError {
     },
     #[error(
         "journal.dir {} holds {contents}: check which volumes are mounted as journal.dir and \
-         data.dir. If no broker needs those files, delete them; see docs/guides/recovery.md",
+         data.dir. If no broker needs those files, delete them; see docs/runbooks/damaged-files.md",
         dir.display()
     )]
     Foreign { dir: PathBuf, contents: String },
@@ -133,14 +133,14 @@ pub enum JournalDirError {
     #[error(
         "data.dir {} is an older copy than the journal in {}: mount the current data volume, and \
          start the broker again. If that volume is lost, empty data.dir; see \
-         docs/guides/recovery.md",
+         docs/runbooks/damaged-files.md",
         data_dir.display(), dir.display()
     )]
     OlderDataDir { data_dir: PathBuf, dir: PathBuf },
     #[error(
         "{} is missing or corrupt, so the journal of this broker cannot be identified: let the other \
          brokers rebuild this one with `tidelog journal rebuild --lost {id}`; see \
-         docs/guides/recovery.md",
+         docs/runbooks/damaged-files.md",
         path.display()
     )]
     NoStamp { path: PathBuf, id: JournalId },
@@ -152,7 +152,7 @@ pub enum JournalDirError {
 fn if_lost(id: JournalId) -> String {
     format!(
         "If the volume is lost, let the other brokers rebuild this one with `tidelog journal \
-         rebuild --lost {id}`; see docs/guides/recovery.md"
+         rebuild --lost {id}`; see docs/runbooks/damaged-files.md"
     )
 }
 

@@ -114,7 +114,7 @@ pub fn locate(
             check_volume(data_dir, dir).map(|_| Some(dir.join(JOURNAL)))
         }
         (Entry::Corrupt, _) => Err(JournalDirError::Rejected(format!(
-            "{} is corrupt; see docs/guides/recovery.md",
+            "{} is corrupt; see docs/runbooks/damaged-files.md",
             path.display()
         ))),
         (_, Some(_)) => Err(JournalDirError::Rejected(format!(

@@ -83,7 +83,7 @@ impl Layout {
             return Err(rejected(
                 "there is no other broker to rebuild this one from: mount its volumes, or empty both \
                  data.dir and journal.dir to begin a new cluster without its records; see \
-                 docs/guides/recovery.md"
+                 docs/runbooks/damaged-files.md"
                     .to_owned(),
             ));
         }

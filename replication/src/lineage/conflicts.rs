@@ -60,7 +60,7 @@ impl Conflicts {
             return;
         }
         if earlier.is_none() {
-            tracing::error!("{reason}; see docs/guides/copies.md");
+            tracing::error!("{reason}; see docs/runbooks/conflicting-copies.md");
         }
         let report = Report {
             reason: reason.to_owned(),

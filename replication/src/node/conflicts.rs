@@ -129,7 +129,7 @@ async fn await_check(transport: &Transport) {
                 set_duplicate(transport, true).await;
                 transport.fail(format!(
                     "{reason}. Stop the other process if this one is to take its place; see \
-                     docs/guides/copies.md"
+                     docs/runbooks/conflicting-copies.md"
                 ));
                 break;
             }

@@ -94,7 +94,7 @@ fn mark_missing_journal(config: &NodeConfig, roster: &Roster) -> Result<(), Repl
         return Err(ReplicationError::Rejected(format!(
             "{journal} is missing or empty, although this broker belongs to a cluster: starting \
              without it would lose acknowledged records, and there is no other broker to \
-             rebuild them from; see docs/guides/recovery.md"
+             rebuild them from; see docs/runbooks/damaged-files.md"
         )));
     }
     let written = rebuild_marker::write(&config.data_dir, "The journal was missing.");

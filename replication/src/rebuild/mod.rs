@@ -106,8 +106,8 @@ impl<'a> Rebuilding<'a> {
                 }
                 Some(Conclusion::TooFewIntact) => {
                     self.reporter.report(
-                        "too few voters have kept their state; see \"A lost majority\" in \
-                         docs/guides/recovery.md",
+                        "too few voters have kept their state; see \
+                         docs/runbooks/lost-majority.md",
                     );
                     sleep(CHECK_INTERVAL).await;
                 }
@@ -141,8 +141,8 @@ impl<'a> Rebuilding<'a> {
         }
         let if_lost = match self.survey.has_intact_majority(known) {
             true => format!("run `tidelog broker decommission {member}`"),
-            false => "the others are no majority: see \"A lost majority\" in \
-                      docs/guides/recovery.md"
+            false => "the others are no majority: see \
+                      docs/runbooks/lost-majority.md"
                 .to_owned(),
         };
         format!("; start broker {member}, or, if it is lost for good, {if_lost}")

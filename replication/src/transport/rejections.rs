@@ -93,14 +93,14 @@ impl Rejections {
         }
         let remedy = match kind {
             Kind::LostData => {
-                "start it with its original data.dir; if that is lost, see docs/guides/recovery.md"
+                "start it with its original data.dir; if that is lost, see docs/runbooks/lost-broker.md"
             }
             Kind::Unregistered => UNREGISTERED_REMEDY,
             Kind::TooOld => "see docs/guides/scaling-and-upgrades.md for how to change builds",
             _ => {
                 "check data.dir and seed.brokers of this broker. If the other brokers have lost \
                  their disks and formed a new cluster, this directory holds the only copy of the \
-                 data: keep it, and see docs/guides/recovery.md"
+                 data: keep it, and see docs/runbooks/lost-majority.md"
             }
         };
         self.fail(format!(

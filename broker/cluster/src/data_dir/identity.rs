@@ -19,7 +19,7 @@ use uuid::Uuid;
 pub(super) const FILE_NAME: &str = state_files::IDENTITY;
 pub(super) const COPY_NAME: &str = state_files::IDENTITY_COPY;
 pub(super) const REMEDY_LOST: &str = "restore broker.json from a backup or a snapshot of this data \
-    directory, or write it again as docs/guides/recovery.md describes. If other brokers have the \
+    directory, or write it again as docs/reference/recovery.md describes. If other brokers have the \
     replicas, you can instead start with an empty data.dir";
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
 
-pub const GUIDE: &str = "see docs/guides/copies.md";
+pub const GUIDE: &str = "see docs/runbooks/conflicting-copies.md";
 
 /// The replicas of this broker whose committed entries differ from their leaders'.
 pub fn diverged_reason(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> Option<String> {

@@ -47,7 +47,7 @@ pub enum RemoteError {
     #[error(
         "the store belongs to a forced recovery of this cluster that this broker has missed: if it \
          was declared lost, stop it. If that recovery was made on a copy, stop the copy and run \
-         `tidelog cluster release --reclaim-store`; see docs/guides/copies.md"
+         `tidelog cluster release --reclaim-store`; see docs/runbooks/conflicting-copies.md"
     )]
     Recovered,
     #[error(

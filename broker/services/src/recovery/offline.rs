@@ -127,7 +127,7 @@ impl Survivor {
         ensure!(
             request.is_restored || BrokerStatus::of(stored.facts) != BrokerStatus::OlderCopy,
             "the data directory of broker {me} is an older copy, so any of its partitions may lack \
-             records: repeat the command with --restored; see docs/guides/volume-snapshots.md"
+             records: repeat the command with --restored; see docs/runbooks/restore-snapshots.md"
         );
         // A copy of a cluster that was recovered earlier needs a recovery of its own.
         let is_new = request.is_restored || stored.facts.is_replaced;
@@ -138,7 +138,7 @@ impl Survivor {
         ensure!(
             version >= FIRST_WITH_FORCED_RECOVERY || stored.facts.is_rebuilding,
             "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
-             directory is at {version}; see docs/guides/recovery.md"
+             directory is at {version}; see docs/runbooks/lost-majority.md"
         );
         let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
         let order = RecoveryOrder {
@@ -201,7 +201,7 @@ impl Survivor {
             format!(
                 "the copies of data.dir and journal.dir do not fit together. Restore a later copy of \
                  data.dir, or add broker {me} to --lost on the other brokers; see \
-                 docs/guides/volume-snapshots.md"
+                 docs/runbooks/restore-snapshots.md"
             )
         })
     }

@@ -6,45 +6,14 @@ use clap::Args;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{Admin, ClusterFinding};
+use tidelog_proto_kafka::cluster_check::{CHECKS, page};
 
-/// The names of the brokers' checks.
-const CHECKS: [&str; 33] = [
-    "replicas",
-    "racks",
-    "quorum",
-    "maintenance",
-    "disk-full",
-    "disk-hangs",
-    "network",
-    "network-pair",
-    "tls",
-    "certificates",
-    "authentication",
-    "authorization",
-    "peer-port",
-    "syncs",
-    "clocks",
-    "disk",
-    "disk-speed",
-    "space",
-    "overfill",
-    "moves-paused",
-    "features",
-    "rebuild",
-    "lost",
-    "conflict",
-    "recovery",
-    "absent",
-    "held",
-    "seeds",
-    "producer-states",
-    "queue-settings",
-    "dead-letters",
-    "reserved-names",
-    "unchecked",
-];
 /// The text output names at most this many topics of a finding.
 const TOPICS_SHOWN: usize = 10;
+
+fn names() -> [&'static str; CHECKS.len()] {
+    CHECKS.map(|(name, _)| name)
+}
 
 /// What `cluster status` finds in these checks, as lines for standard error. Empty if the cluster does
 /// not respond.
@@ -61,7 +30,7 @@ pub async fn warnings(admin: &Admin, checks: &[&str]) -> String {
 #[derive(Debug, Args)]
 pub struct Check {
     /// Leave out the findings of these checks
-    #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = CHECKS)]
+    #[arg(long, value_name = "CHECK,...", value_delimiter = ',', value_parser = names())]
     ignore: Vec<String>,
 }
 
@@ -94,7 +63,7 @@ fn print_json(finding: &ClusterFinding, out: &mut impl Write) -> Result<()> {
 pub(crate) fn to_json(finding: &ClusterFinding) -> serde_json::Value {
     json!({
         "check": finding.check, "problem": finding.problem, "remedy": finding.remedy,
-        "brokers": finding.brokers, "topics": finding.topics,
+        "brokers": finding.brokers, "topics": finding.topics, "page": page(&finding.check),
     })
 }
 
@@ -115,7 +84,8 @@ pub(super) fn print_text(finding: &ClusterFinding, out: &mut impl Write) -> Resu
             shown.join(", ")
         )?,
     }
-    Ok(writeln!(out, "  remedy   {}\n", finding.remedy)?)
+    writeln!(out, "  remedy   {}", finding.remedy)?;
+    Ok(writeln!(out, "  page     {}\n", page(&finding.check))?)
 }
 
 #[cfg(test)]
@@ -124,11 +94,26 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
+    fn a_finding_names_its_page_in_both_formats() {
+        for (check, expected) in [
+            ("disk-full", "docs/runbooks/disks.md"),
+            ("of-a-newer-broker", "docs/runbooks/index.md"),
+        ] {
+            let mut finding = ClusterFinding::default();
+            finding.check.push_str(check);
+            assert_eq!(to_json(&finding)["page"], expected);
+            let mut text = Vec::new();
+            print_text(&finding, &mut text).expect("written");
+            assert!(text.ends_with(format!("  page     {expected}\n\n").as_bytes()));
+        }
+    }
+
+    #[test]
     fn every_documented_check_can_be_ignored() {
         let page = include_str!("../../../../docs/guides/production.md");
         let (_, table) = page.split_once("| Check |").expect("the table of checks");
         let first_cells = table.lines().filter_map(|row| row.split('|').nth(1));
         let documented = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
-        assert_eq!(BTreeSet::from_iter(documented), BTreeSet::from(CHECKS));
+        assert_eq!(BTreeSet::from_iter(documented), BTreeSet::from(names()));
     }
 }

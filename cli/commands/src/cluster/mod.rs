@@ -59,7 +59,7 @@ enum Command {
     /// Records that only the lost brokers had are gone for good, even if they were acknowledged. The
     /// command first prints what survives. If the cluster has a controller, it recovers the partitions
     /// that have lost their majority. Otherwise run it with --config on every survivor, and restart
-    /// them. Repeating the command prints the report. See docs/guides/recovery.md.
+    /// them. Repeating the command prints the report. See docs/runbooks/lost-majority.md.
     #[command(
         after_help = "Examples:\n  tidelog cluster force-recover --config broker.toml --lost 2,3 \
                       --dry-run\n  tidelog cluster force-recover --profile prod --lost 4,5"
@@ -69,7 +69,7 @@ enum Command {
     ///
     /// The cluster takes the object store over from its original, and starts its links, webhooks and
     /// subscriptions. Stop the original first, and never release a rehearsal. This cannot be undone.
-    /// See docs/guides/restored-cluster-hold.md.
+    /// See docs/runbooks/restore-snapshots.md.
     #[command(
         after_help = "Examples:\n  tidelog cluster release --dry-run\n  tidelog cluster release"
     )]

@@ -50,7 +50,7 @@ async fn every_command_names_a_lost_majority() -> Result<()> {
             .command(&format!("{line} --profile staging"))?
             .output()?;
         let error = String::from_utf8(output.stderr)?;
-        let is_named = error.contains("no majority") && error.contains("recovery.md");
+        let is_named = error.contains("no majority") && error.contains("lost-majority.md");
         ensure!(
             is_named && !output.status.success() && !error.contains("tidelog dev"),
             "{line}: {error}"

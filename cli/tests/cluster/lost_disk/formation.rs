@@ -34,7 +34,7 @@ async fn seed_brokers_that_have_met_the_survivor_never_form_a_cluster() -> Resul
     let mut cluster = with_wiped_seeds("cluster.formation.delay.ms = 60000").await?;
     start_seeds(&mut cluster)?;
     for id in SEEDS {
-        await_reason(&cluster, id, "A lost majority").await?;
+        await_reason(&cluster, id, "lost-majority.md").await?;
     }
     // Only one seed broker remembers the cluster now.
     cluster.broker_mut(4).kill()?;

@@ -27,7 +27,7 @@ async fn two_of_three_wait_until_one_old_disk_returns() -> Result<()> {
     for (id, other) in [(1, 2), (2, 1)] {
         let reasons =
             await_reason(&cluster, id, &format!("because broker {other} is down")).await?;
-        ensure!(reasons.contains("the metadata group") && reasons.contains("A lost majority"));
+        ensure!(reasons.contains("the metadata group") && reasons.contains("lost-majority.md"));
         ensure!(generation(&cluster, id)? == 0);
         let served = topics::metadata(&cluster, id, TOPIC).await;
         ensure!(

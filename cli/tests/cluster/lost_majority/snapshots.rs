@@ -1,4 +1,4 @@
-//! The procedure of docs/guides/volume-snapshots.md, on copies beside the running original.
+//! The procedure of docs/runbooks/restore-snapshots.md, on copies beside the running original.
 
 use std::fs;
 use std::io::Write as _;

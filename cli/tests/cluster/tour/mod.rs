@@ -143,7 +143,7 @@ async fn the_operator_pages_match_the_command_output() -> Result<()> {
     let pages = [
         ("docs/guides/deployment.md", 1),
         ("docs/guides/scaling-and-upgrades.md", 3),
-        ("docs/guides/recovery.md", 6),
+        ("docs/guides/backup.md", 6),
         ("docs/guides/tls.md", 3),
     ];
     for (page, steps) in pages {

@@ -246,7 +246,9 @@ impl Transport {
         });
         if is_first {
             let reason = self.halt_reason().unwrap_or_default();
-            tracing::error!("{reason}; this broker serves nothing; see docs/guides/copies.md");
+            tracing::error!(
+                "{reason}; this broker serves nothing; see docs/runbooks/conflicting-copies.md"
+            );
             self.disconnect(|_| true);
         }
     }

@@ -113,6 +113,6 @@ pub fn replaced_message(broker: BrokerId) -> String {
          one under this id, or a forced recovery has declared this one lost. Start the broker with \
          its current data.dir, or with an empty one. `tidelog log dump` can still read the records \
          in this one. If that cluster is not the one to keep, run `tidelog directory reinstate`; see \
-         docs/guides/recovery.md"
+         docs/runbooks/conflicting-copies.md"
     )
 }

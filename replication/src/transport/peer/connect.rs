@@ -116,7 +116,7 @@ impl Router {
             Ok(opened) => {
                 tracing::warn!(
                     "cannot reach broker {} directly ({reasons}), so the connections to it go through \
-                     broker {via}; see docs/guides/network-faults.md",
+                     broker {via}; see docs/runbooks/network-faults.md",
                     peer.id
                 );
                 Ok(opened)

@@ -1,5 +1,5 @@
 //! A cluster of any shape loses a majority of its voters or of a partition's replicas under load, and
-//! the operator follows docs/guides/recovery.md. Survivors may lag, and may crash during the recovery.
+//! the operator follows docs/runbooks/lost-majority.md. Survivors may lag, and may crash during the recovery.
 
 use super::load::Load;
 use crate::script::{Site, Testbed};

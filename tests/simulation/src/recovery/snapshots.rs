@@ -1,5 +1,5 @@
 //! A cluster of any shape is restored from snapshots of different moments, as in
-//! docs/guides/volume-snapshots.md. The copy runs in place of its original or beside it. It is held, and
+//! docs/runbooks/restore-snapshots.md. The copy runs in place of its original or beside it. It is held, and
 //! so leaves the object store alone until it is released.
 
 use super::load::Load;

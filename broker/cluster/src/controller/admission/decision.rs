@@ -117,7 +117,7 @@ fn old_version(facts: &Facts<'_>, is_retired: bool) -> String {
     format!(
         "broker {applicant} {problem}, and an id can be used again only from metadata.version \
          {FIRST_WITH_REPLACEMENTS} on, but the cluster is at {version}: raise the version if \
-         every registered broker supports it, or {remedy}; see docs/guides/recovery.md"
+         every registered broker supports it, or {remedy}; see docs/runbooks/lost-broker.md"
     )
 }
 
@@ -135,7 +135,7 @@ fn no_majority(facts: &Facts<'_>, endangered: &Endangered) -> String {
         "broker {sponsor} reports that {} could lose acknowledged data if broker {applicant} were \
          rebuilt now, because {}. Nothing was changed. Start those brokers on their data \
          directories, wait for their rebuilds, or start broker {applicant} on its original \
-         data.dir. If those directories are lost, see \"A lost majority\" in docs/guides/recovery.md",
+         data.dir. If those directories are lost, see docs/runbooks/lost-majority.md",
         endangered.groups(),
         states.join(", and ")
     )

@@ -21,7 +21,7 @@ pub async fn run(cluster: Arc<Cluster>, registration: RegisterBroker) {
 fn wait(reason: &str) -> Admission {
     Admission::Wait(format!(
         "{reason}. If other brokers were restored from snapshots too, follow \
-         docs/guides/volume-snapshots.md instead"
+         docs/runbooks/restore-snapshots.md instead"
     ))
 }
 

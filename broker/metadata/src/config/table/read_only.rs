@@ -61,7 +61,7 @@ settings! {
     broker_rack: String = "", Kind::Text, "broker.rack";
 
     /// makes an empty data directory, or an older copy, [wait for `tidelog directory
-    /// admit`](../guides/copies.md#require-consent) before it replaces the broker's earlier one
+    /// admit`](../reference/recovery.md#require-consent) before it replaces the broker's earlier one
     broker_replacement_consent: bool = false, Kind::Bool, "broker.replacement.consent";
 
     /// limit on the [memory of all queues, exchanges and bindings](limits.md#shared-resources),

@@ -94,7 +94,7 @@ fn check(
     {
         let lost = format!(
             "The only replica was lost with a data directory or journal of broker {only}, so there \
-             is nothing to copy; see docs/guides/recovery.md."
+             is nothing to copy; see docs/runbooks/lost-broker.md."
         );
         return Err((Rejection::InvalidReplicaAssignment, lost));
     }

@@ -240,7 +240,7 @@ fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version:
             Rejection::DuplicateBroker,
             format!(
                 "broker {} is registered with another data directory; if its disk was lost, see \
-                 docs/guides/recovery.md",
+                 docs/runbooks/lost-broker.md",
                 meta.id
             ),
         );

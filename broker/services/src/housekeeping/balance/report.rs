@@ -174,7 +174,7 @@ pub fn obstacles_of(plan: &Plan, set_aside: &SetAside) -> Vec<String> {
     if plan.without_majority > 0 {
         found.push(format!(
             "{} cannot move without a majority of the replicas. Start their brokers, or see \
-             docs/guides/recovery.md.",
+             docs/runbooks/lost-majority.md.",
             counted(plan.without_majority, "partition")
         ));
     }

@@ -17,7 +17,8 @@ pub fn check(
         check: "conflict".to_owned(),
         problem,
         remedy: format!(
-            "Follow docs/guides/copies.md, and keep the data directories of broker {broker} until then."
+            "Follow docs/runbooks/conflicting-copies.md, and keep the data directories of broker \
+             {broker} until then."
         ),
         brokers: vec![broker],
         topics,

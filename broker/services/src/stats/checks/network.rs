@@ -19,9 +19,7 @@ fn describe(node: &Node, fault: NetworkFault) -> Finding {
                 "Broker {id} loses packets or has no direct connection to most brokers, while the \
                  network between the others works. It hands its leaderships to them."
             ),
-            remedy: "Check the broker's network interface, its MTU and its firewall; see \
-                     docs/guides/network-faults.md."
-                .to_owned(),
+            remedy: "Check the broker's network interface, its MTU and its firewall.".to_owned(),
             brokers: vec![id.0],
             topics: Vec::new(),
         },
@@ -34,9 +32,7 @@ fn describe(node: &Node, fault: NetworkFault) -> Finding {
             Finding {
                 check: "network-pair".to_owned(),
                 problem: format!("Brokers {a} and {b} {symptom}."),
-                remedy: "Check the routes, the MTU and the firewalls between the two; see \
-                         docs/guides/network-faults.md."
-                    .to_owned(),
+                remedy: "Check the routes, the MTU and the firewalls between the two.".to_owned(),
                 brokers: vec![a.0, b.0],
                 topics: Vec::new(),
             }

@@ -113,8 +113,8 @@ fn lost_replicas(
         problem: format!(
             "The only replica of {partitions} was lost with a data directory or journal."
         ),
-        remedy: "Reopen them with `tidelog cluster force-recover`, as \"A lost partition\" in \
-                 docs/guides/recovery.md describes."
+        remedy: "Reopen them with `tidelog cluster force-recover`, as \
+                 docs/runbooks/lost-broker.md describes."
             .to_owned(),
         topics: names.filter(|name| is_visible(name)).collect(),
         brokers,

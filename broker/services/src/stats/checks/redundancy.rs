@@ -188,7 +188,7 @@ fn quorum_reserve(cluster: &Cluster) -> Option<Finding> {
                 voters.len()
             ),
             remedy: "Start these brokers. If they are lost for good, see \
-                     \"A lost majority\" in docs/guides/recovery.md."
+                     docs/runbooks/lost-majority.md."
                 .to_owned(),
             brokers: down,
             topics: Vec::new(),

@@ -11,7 +11,7 @@ fn describe(fault: WriteFault) -> [&'static str; 3] {
             "disk-full",
             "A broker's disk is full. It leads only the partitions that no other broker can, and \
              those reject writes.",
-            "Enlarge the disk, delete topics or reduce their retention; see docs/guides/recovery.md.",
+            "Enlarge the disk, delete topics or reduce their retention.",
         ],
         WriteFault::SyncsHang => [
             "disk-hangs",

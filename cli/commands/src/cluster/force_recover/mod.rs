@@ -97,7 +97,7 @@ impl ForceRecover {
             if let Some(reason) = quorum_error(target)? {
                 bail!(
                     "the cluster has no controller ({reason}): run the command with --config on every \
-                     surviving broker; see docs/guides/recovery.md"
+                     surviving broker; see docs/runbooks/lost-majority.md"
                 );
             }
             return self.run_online(target, &lost);

@@ -255,7 +255,7 @@ fn notes(response: &RecoveryResponse) -> Vec<String> {
     if recovery.is_restored {
         notes.push(
             "A restored cluster is on hold until `tidelog cluster release`; see \
-             docs/guides/restored-cluster-hold.md."
+             docs/runbooks/restore-snapshots.md."
                 .to_owned(),
         );
     }

@@ -95,7 +95,7 @@ async fn submit_form(
     if !console.broker.can_authenticate() {
         let reason = format!(
             "{}. If that lasts, start the other brokers, or see \
-             \"A lost majority\" in docs/guides/recovery.md.",
+             docs/runbooks/lost-majority.md.",
             console.broker.authentication_obstacle()
         );
         return page(&console, Some(&reason), form.next, form.name);

@@ -64,7 +64,8 @@ fn severity_of(note: &str) -> Severity {
         "the cluster was restored from copies",
         "data.dir holds",
     ];
-    let is_rejected_process = note.ends_with("docs/guides/copies.md");
+    // Older builds name a page with the same ending.
+    let is_rejected_process = note.ends_with("copies.md");
     match is_rejected_process || BEGINNINGS.iter().any(|text| note.starts_with(text)) {
         true => Severity::Warning,
         false => Severity::Failure,
@@ -304,7 +305,7 @@ mod tests {
         for note in [
             "the data disk is nearly full, so produce requests are rejected",
             "the cluster was restored from copies, and is held",
-            "two processes have broker.id = 3; see docs/guides/copies.md",
+            "two processes have broker.id = 3; see docs/runbooks/conflicting-copies.md",
         ] {
             assert_eq!(severity(note), Severity::Warning, "{note}");
         }

@@ -46,6 +46,10 @@ struct Page {
 }
 
 impl Page {
+    fn manual_page(finding: &Finding) -> &'static str {
+        tidelog_proto_kafka::cluster_check::page(&finding.check)
+    }
+
     /// The brokers and the first topics of a finding, as a sentence; empty if it names neither.
     fn affected(finding: &Finding) -> String {
         let mut topics = finding.topics[..finding.topics.len().min(TOP_COUNT)].join(", ");
