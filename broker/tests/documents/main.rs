@@ -1,15 +1,13 @@
 //! Checks that `docs/reference/kafka-apis.md` and `docs/reference/configuration.md` match the code. `UPDATE_DOCS=1 cargo test
 //! -p tidelog-broker --test documents` regenerates them.
 
+mod configuration;
 mod definitions;
+mod pages;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use tidelog_broker_kafka::api::supported;
-use tidelog_broker_metadata::config::ALIASES;
-use tidelog_broker_metadata::config::table::{
-    BROKER, CLIENT_METRICS, GROUP, Kind, Scope, TOPIC, TopicSetting,
-};
 
 /// The APIs of a Kafka 4.4 broker listener: key, name, lowest and highest version (checked by
 /// [`definitions`]), and a remark on Tidelog's implementation.
@@ -294,107 +292,6 @@ fn protocol() -> String {
     text
 }
 
-fn values(kind: Kind) -> String {
-    let bound = |bound: i64| match bound {
-        i64::MAX => "2^63−1".to_owned(),
-        other => other.to_string(),
-    };
-    match kind {
-        Kind::Text => "text".to_owned(),
-        Kind::Secret => "secret text, never shown".to_owned(),
-        Kind::Bool => "true, false".to_owned(),
-        Kind::Int(min, max) => format!("{} to {}", bound(min), bound(max)),
-        Kind::IntOr(other, min, max) => format!("{other}, {} to {}", bound(min), bound(max)),
-        Kind::Double => "number from 0 to 1".to_owned(),
-        Kind::Number => "number above 0".to_owned(),
-        Kind::Word(words) => words.join(", "),
-        Kind::Words(words) => format!("any of {}, or none", words.join(", ")),
-        Kind::SomeWords(words) => format!("any of {}", words.join(", ")),
-        Kind::Counts => "list of IP:COUNT, or none".to_owned(),
-        Kind::Listener => "HOST:PORT".to_owned(),
-        Kind::Listeners => "HOST:PORT, or a list of NAME://HOST:PORT".to_owned(),
-        Kind::Advertised => "as `listeners`, or none".to_owned(),
-        Kind::List => "comma-separated list, or none".to_owned(),
-        Kind::Replicas => "list of PARTITION:BROKER, `*`, or none".to_owned(),
-        Kind::Topic => "topic name, or none".to_owned(),
-        Kind::OffsetReset => "earliest, latest, by_duration:PnDTnHnMn.nS".to_owned(),
-        Kind::Only(_, only, _) => only.to_owned(),
-    }
-}
-
-fn code(text: &str) -> String {
-    if text.is_empty() {
-        "empty".to_owned()
-    } else {
-        format!("`{text}`")
-    }
-}
-
-fn settings() -> String {
-    let mut text =
-        "# Configuration\n\nA setting has Kafka's name wherever Kafka has it too. `tidelog config \
-         show` prints the effective values and their sources.\n\n## Broker\n\nSet these in the \
-         broker's configuration file, as `TIDELOG_` environment variables (dots become \
-         underscores) or with `--set`. Those marked *at run time* can also be changed with \
-         `IncrementalAlterConfigs`, for one broker or for all.\n\n| Setting | Values | Default \
-         | At run time | Meaning |\n|---|---|---|---|---|\n"
-            .to_owned();
-    let is_former_name = |name: &str| ALIASES.iter().any(|[_, former]| *former == name);
-    for setting in BROKER
-        .iter()
-        .filter(|setting| !is_former_name(setting.name))
-    {
-        let dynamic = match setting.scope {
-            Scope::Static => "",
-            Scope::Dynamic => "yes",
-        };
-        let _ = writeln!(
-            text,
-            "| `{}` | {} | {} | {dynamic} | {} |",
-            setting.name,
-            values(setting.kind),
-            code(setting.default),
-            setting.doc
-        );
-    }
-    text += "\n## Topic\n\nSet these when you create or alter a topic. If a broker setting is \
-         listed, it provides the default.\n\n| Setting | Values | Default | Broker setting | \
-         Meaning |\n|---|---|---|---|---|\n";
-    layered(&mut text, TOPIC);
-    text += "\n## Group\n\nSettings of consumer groups (KIP-848), share groups (KIP-932) and \
-         streams groups (KIP-1071). Set them with `IncrementalAlterConfigs` on a resource of \
-         type GROUP, whether or not the group exists yet. Values must be within the broker's \
-         bounds.\n\n| Setting | Values | Default | Broker setting | Meaning \
-         |\n|---|---|---|---|---|\n";
-    layered(&mut text, GROUP);
-    text += "\n## Queue\n\n[Queue settings](queue-settings.md) lists the settings of declared \
-         queues, and the group settings that they replace.\n";
-    text += "\n## Client metrics\n\nSettings of [client metrics \
-         subscriptions](../guides/monitoring.md#client-metrics) (KIP-714). Set them with \
-         `IncrementalAlterConfigs` on a resource of type CLIENT_METRICS with a name of your \
-         choice.\n\n| Setting | Values | Default | Broker setting | Meaning \
-         |\n|---|---|---|---|---|\n";
-    layered(&mut text, CLIENT_METRICS);
-    text
-}
-
-/// Rows of settings whose defaults may come from broker settings.
-fn layered(text: &mut String, settings: &[TopicSetting]) {
-    for setting in settings {
-        let _ = writeln!(
-            text,
-            "| `{}` | {} | {} | {} | {} |",
-            setting.name,
-            values(setting.kind),
-            code(setting.default),
-            setting
-                .broker
-                .map_or(String::new(), |name| format!("`{name}`")),
-            setting.doc
-        );
-    }
-}
-
 fn document(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs")
@@ -434,5 +331,5 @@ fn every_served_api_is_in_the_document_and_no_newer_than_kafkas() {
 
 #[test]
 fn the_settings_document_is_current() {
-    check("reference/configuration.md", &settings());
+    check("reference/configuration.md", &configuration::page());
 }
