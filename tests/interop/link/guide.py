@@ -19,8 +19,8 @@ from report import check, expect
 
 
 class Guide:
-    def __init__(self, page):
-        self.text = (REPO / "docs/guides" / page).read_text()
+    def __init__(self, *pages):
+        self.text = "".join((REPO / "docs" / page).read_text() for page in pages)
         self.commands = self.blocks("sh")
         (WORK / "tidelog").symlink_to(BINARY)
         self.environment = {"PATH": f"{WORK}:{os.environ['PATH']}", "HOME": str(WORK)}
@@ -50,7 +50,7 @@ def consume(cluster, count):
 
 
 def migration():
-    guide = Guide("migration.md")
+    guide = Guide("guides/migration.md")
     with (
         Kafka() as old,
         Tidelog(settings=guide.profiles(old=address(0))) as new,

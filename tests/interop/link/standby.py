@@ -1,4 +1,4 @@
-"""Follows the disaster recovery guide as printed, with an application for each protocol."""
+"""Follows the standby guide and the failover runbook, with an application for each protocol."""
 
 import json
 import shutil
@@ -51,6 +51,7 @@ def fail_over(guide, applications, east, west):
     write(east, "orders", range(-50, 0))
     east.kill(*east.ids)
     west.start(2, 3)
+    guide.run("link describe")
     assert "orders" in guide.run("link failover")
     send(applications, west, range(40, 60))
     receive(applications, west, range(20, 60), "after the failover")
@@ -66,6 +67,7 @@ def fail_back(guide, applications, east, west):
     expect(numbers(east, "orders"), list(range(-50, 40)))
     assert not (WORK / "tail").exists()
     guide.run("link resync")
+    guide.run("link check")
     with Tidelog("spare", 3) as spare:
         spare.run("cluster restore tail")
         expect(numbers(spare, "orders"), list(range(-50, 0)))
@@ -76,19 +78,24 @@ def fail_back(guide, applications, east, west):
     refused("POLICY_VIOLATION", lambda: write(west, "orders", [-1]))
     send(applications, east, range(100, 120))
     receive(applications, east, range(60, 120), "after the promotion back")
-    west.run("link check standby")
+    guide.run("cluster status")
+    guide.run("link check")
     expect(guide.commands, [])
 
 
 def main():
-    guide = Guide("disaster-recovery.md")
+    guide = Guide("guides/standby.md", "runbooks/failover.md")
     profiles = guide.profiles(east=bootstrap(1), west=bootstrap(2))
     with (
         Site("west", 2, profiles) as west,
         Site("east", 1, profiles) as east,
-        check("the disaster recovery guide: check, failover, reverse, resync and back"),
+        check("the standby and its runbook: check, failover, reverse, resync and back"),
     ):
-        guide.environment |= {"EAST": east.bootstrap, "WEST": west.bootstrap}
+        guide.environment["TIDELOG_PROFILES"] = str(WORK / "sites.toml")
+        (WORK / "sites.toml").write_text(
+            f'profiles.east.bootstrap = "{east.bootstrap}"\n'
+            f'profiles.west.bootstrap = "{west.bootstrap}"\n'
+        )
         east.run("user add shop --generate")
         key = json.loads(east.run("user key create shop --json"))
         applications = [
