@@ -1,4 +1,5 @@
 # Alerting rules. Severity "page" needs immediate attention; "ticket" can wait for working hours.
+# The annotation "runbook" names the page of the manual that says what to do.
 #
 # Checked by: promtool test rules alerts_test.yml
 
@@ -10,6 +11,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/broker-down.md
           summary: "Broker {{ $labels.instance }} is unreachable"
           description: >-
             The cluster stays available while a majority of brokers is up. Check the broker's log and
@@ -20,6 +22,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/broker-down.md
           summary: "Broker {{ $labels.instance }} is running but not ready"
           description: "http://{{ $labels.instance }}/readyz shows the reason."
 
@@ -28,21 +31,24 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/conflicting-copies.md
           summary: "A broker runs on a copy of a data directory, or has another history"
-          description: "Keep all data directories, and see docs/guides/copies.md. /readyz names the broker."
+          description: "Keep all data directories. /readyz names the broker."
 
       - alert: TidelogNetworkFault
         expr: tidelog_peer_lossy + tidelog_peer_tunnelled > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/network-faults.md
           summary: "The network from {{ $labels.instance }} to broker {{ $labels.peer }} is faulty"
-          description: "tidelog cluster status names the broker or the pair. See docs/guides/network-faults.md."
+          description: "tidelog cluster status names the broker or the pair."
 
       - alert: TidelogTaskPanicked
         expr: tidelog_tasks_failing > 0
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/index.md#report-a-bug
           summary: "A background task of {{ $labels.instance }} has panicked"
           description: "/readyz names the task, which starts again by itself. Report the panic in the broker's log as a bug."
 
@@ -51,6 +57,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/broker-down.md
           summary: "{{ $value }} partitions have no leader and are unavailable"
           description: >-
             A majority of their replicas is unreachable. `tidelog cluster status` lists the
@@ -61,6 +68,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/broker-down.md
           summary: "{{ $value }} partitions have a leader but reject writes"
           description: "Too few replicas are in sync, or disks are full or hang. `tidelog cluster status` lists the partitions."
 
@@ -69,6 +77,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/disks.md
           summary: "The syncs of {{ $labels.instance }} hang"
           description: "The broker has handed over its leaderships where it could. Check its volumes."
 
@@ -77,6 +86,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/broker-down.md
           summary: "{{ $value }} partitions are under-replicated"
           description: >-
             The partitions are available but tolerate one failure fewer. Restart the broker, or remove
@@ -87,6 +97,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/disks.md
           summary: "{{ $value | humanize1024 }}B are left on the data disk of {{ $labels.instance }}"
           description: >-
             Produce requests are rejected when free space falls below disk.reserve.bytes. Free up
@@ -99,6 +110,7 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/disks.md
           summary: "The data disk of {{ $labels.instance }} is filling up"
           description: >-
             Less than 20% of the disk is free, or it will be full within two days at the current rate.
@@ -109,6 +121,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/disks.md
           summary: "Balancing cannot relieve {{ $value }} data disks above balance.disk.max.percent"
           description: >-
             `tidelog cluster balance` names the brokers, and shows whether balancing is paused. Enlarge
@@ -119,6 +132,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/disks.md
           summary: "The journal of {{ $labels.instance }} can use only {{ $value | humanize1024 }}B of its volume"
           description: >-
             Produce requests are rejected while the journal waits for space. Delete other files from
@@ -131,6 +145,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/disks.md#a-slow-disk
           summary: "p99 journal sync latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           description: >-
             Records are acknowledged only after a majority has synced them, so slow syncs increase
@@ -143,6 +158,7 @@ groups:
           and tidelog_leader_changes_total offset 30m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/network-faults.md
           summary: "{{ $labels.instance }} has had repeated leader changes for 30 minutes"
           description: >-
             Unless brokers were restarted, this indicates network or disk stalls. The broker logs name
@@ -153,6 +169,7 @@ groups:
         expr: max by (job, topic, partition) (tidelog_transaction_age_seconds) > 1200
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md#an-open-transaction
           summary: "A transaction in {{ $labels.topic }}-{{ $labels.partition }} has been open for {{ $value | humanizeDuration }}"
           description: >-
             Compaction, retention and read_committed consumers stop at its first record.
@@ -166,6 +183,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md
           summary: "Group {{ $labels.group }} has a growing lag of {{ $value | humanize }} records"
           description: "`tidelog group describe {{ $labels.group }}` shows the lag per partition."
 
@@ -181,6 +199,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} were deleted before {{ $labels.group }} processed them"
           description: >-
             Retention or DeleteRecords removed unprocessed records. Raise the topic's retention.ms and
@@ -190,6 +209,7 @@ groups:
         expr: sum by (job, group, topic) (increase(tidelog_share_group_dead_letters_total[10m])) > 0
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md#dead-letters
           summary: "Records of {{ $labels.topic }} were dead-lettered by {{ $labels.group }}"
           description: "Each dead letter includes the reason. Fix the cause, then redrive them."
 
@@ -198,21 +218,24 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md#dead-letters
           summary: The dead letters of a queue have no target
-          description: "`tidelog cluster check` names the queues. See docs/guides/queues.md."
+          description: "`tidelog cluster check` names the queues."
 
       - alert: TidelogUnroutableDiscards
         expr: sum by (job) (increase(tidelog_messaging_discarded_total{reason="unroutable"}[10m])) > 0
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md#dead-letters
           summary: Dead letters or delayed messages were discarded, because they had no route
-          description: "`tidelog queue describe` counts them for each queue. See docs/guides/queues.md."
+          description: "`tidelog queue describe` counts them for each queue."
 
       - alert: TidelogDeadLettersStuck
         expr: tidelog_share_group_dead_letters_waiting > 0
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/stuck-consumers.md#dead-letters
           summary: "Dead letters of {{ $labels.group }} cannot be written"
           description: "`tidelog queue describe {{ $labels.group }}` shows the reason."
 
@@ -221,6 +244,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/guides/tiered-storage.md#faults
           summary: "{{ $labels.instance }} cannot use remote storage"
           description: >-
             The store is unreachable or belongs to another cluster. Old records cannot be read, and the
@@ -231,6 +255,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/guides/tiered-storage.md#faults
           summary: "Uploads of {{ $labels.instance }} to remote storage keep failing"
           description: "The segments stay on its disk until they are uploaded. The broker's log has the cause."
 
@@ -239,6 +264,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/guides/zones.md#when-brokers-replicate-directly
           summary: "{{ $labels.instance }} keeps failing to replicate through remote storage"
           description: "It replicates directly, which costs traffic between zones. The broker's log has the cause."
 
@@ -251,6 +277,7 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/guides/tiered-storage.md#faults
           summary: "{{ $labels.instance }} has a growing upload lag of {{ $value | humanize1024 }}B"
           description: >-
             Check the store's throughput and remote.log.manager.copy.max.bytes.per.second, and look for
@@ -261,6 +288,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/guides/tiered-storage.md#faults
           summary: "{{ $labels.instance }} cannot read records from remote storage"
           description: >-
             Consumers of old records get KAFKA_STORAGE_ERROR and wait; they skip nothing. The broker's
@@ -270,6 +298,7 @@ groups:
         expr: increase(tidelog_remote_lost_object_errors_total[1h]) > 0
         labels: {severity: page}
         annotations:
+          runbook: docs/guides/tiered-storage.md#lost-objects
           summary: "{{ $labels.instance }} found an object in remote storage missing or corrupt"
           description: >-
             The broker's log names the object. Restore it, or delete its records with
@@ -282,6 +311,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "Link {{ $labels.link }} is {{ $value | humanizeDuration }} behind its source"
           description: "A failover would lose these records. `tidelog link describe` shows the source's errors and the throttle."
 
@@ -290,6 +320,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "Link {{ $labels.link }} has been paused for an hour"
           description: "Run `tidelog link resume` before the source deletes records that have not been copied."
 
@@ -301,6 +332,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "The source deleted records of {{ $labels.topic }} before link {{ $labels.link }} copied them"
           description: "Raise the link's throttle or the source's retention. This is harmless for repartition topics of Kafka Streams."
 
@@ -311,6 +343,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "Link {{ $labels.link }} has stopped copying {{ $value }} topics"
           description: "`tidelog link describe` shows why, and `tidelog link resync` copies them again."
 
@@ -319,6 +352,7 @@ groups:
         for: 1h
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "The source of link {{ $labels.link }} has deleted {{ $value }} topics"
           description: "Delete their mirrors, unless you need the records. `tidelog link describe` shows them as source-gone."
 
@@ -327,6 +361,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "Link {{ $labels.link }} does not copy {{ $value }} resources that it selects"
           description: "A failover would not have them. `tidelog link describe` lists them with the reasons."
 
@@ -337,6 +372,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/lagging-link.md
           summary: "The queues and sessions of link {{ $labels.link }} are {{ $value | humanizeDuration }} behind the source"
           description: "A failover would deliver messages again. `tidelog link check` shows what the link waits for."
 
@@ -344,6 +380,7 @@ groups:
         expr: max without (instance, pod) (tidelog_link_conflicting_topics) > 0
         labels: {severity: page}
         annotations:
+          runbook: docs/runbooks/failover.md#when-the-lost-site-returns
           summary: "The former source of link {{ $labels.link }} accepts writes to {{ $value }} topics"
           description: "These writes are not copied. Stop the source's producers; if it is Tidelog, run `tidelog link reverse` there."
 
@@ -351,6 +388,7 @@ groups:
         expr: tidelog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
+          runbook: docs/guides/tls.md#replace-certificates
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Replace the certificate file. The broker reloads it within ten seconds, without a restart."
 
@@ -358,6 +396,7 @@ groups:
         expr: increase(tidelog_audit_events_lost_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
+          runbook: docs/guides/quotas-and-audit.md#audit-log
           summary: "The audit log of {{ $labels.instance }} has lost {{ $value | humanize }} events"
           description: "The audit log could not be written. Check the disk and the permissions of audit.log.file."
 
@@ -366,5 +405,6 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
+          runbook: docs/runbooks/index.md#cannot-connect
           summary: "{{ $labels.instance }} has {{ $value | humanize }} open file descriptors, over 80% of its limit"
           description: "Raise the service's open file limit (LimitNOFILE in systemd)."

@@ -19,8 +19,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: tidelog}
             exp_annotations:
+              runbook: docs/runbooks/conflicting-copies.md
               summary: A broker runs on a copy of a data directory, or has another history
-              description: Keep all data directories, and see docs/guides/copies.md. /readyz names the broker.
+              description: Keep all data directories. /readyz names the broker.
 
   - name: a dead-letter target stays missing, and dead letters are discarded
     interval: 1m
@@ -37,15 +38,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog}
             exp_annotations:
+              runbook: docs/runbooks/stuck-consumers.md#dead-letters
               summary: The dead letters of a queue have no target
-              description: "`tidelog cluster check` names the queues. See docs/guides/queues.md."
+              description: "`tidelog cluster check` names the queues."
       - alertname: TidelogUnroutableDiscards
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog}
             exp_annotations:
+              runbook: docs/runbooks/stuck-consumers.md#dead-letters
               summary: Dead letters or delayed messages were discarded, because they had no route
-              description: "`tidelog queue describe` counts them for each queue. See docs/guides/queues.md."
+              description: "`tidelog queue describe` counts them for each queue."
 
   - name: a pair of brokers needs a tunnel
     interval: 1m
@@ -62,8 +65,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog, instance: a, peer: "2"}
             exp_annotations:
+              runbook: docs/runbooks/network-faults.md
               summary: The network from a to broker 2 is faulty
-              description: tidelog cluster status names the broker or the pair. See docs/guides/network-faults.md.
+              description: tidelog cluster status names the broker or the pair.
 
   - name: a background task panics once
     interval: 1m
@@ -76,6 +80,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog, instance: a}
             exp_annotations:
+              runbook: docs/runbooks/index.md#report-a-bug
               summary: A background task of a has panicked
               description: /readyz names the task, which starts again by itself. Report the panic in the broker's log as a bug.
       - alertname: TidelogTaskPanicked
@@ -94,6 +99,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: tidelog, instance: a}
             exp_annotations:
+              runbook: docs/runbooks/disks.md
               summary: The syncs of a hang
               description: The broker has handed over its leaderships where it could. Check its volumes.
       - alertname: TidelogPartitionsRejectWrites
@@ -101,6 +107,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: tidelog}
             exp_annotations:
+              runbook: docs/runbooks/broker-down.md
               summary: 2 partitions have a leader but reject writes
               description: Too few replicas are in sync, or disks are full or hang. `tidelog cluster status` lists the partitions.
       - alertname: TidelogPartitionsRejectWrites
@@ -126,6 +133,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: tidelog, instance: a}
             exp_annotations:
+              runbook: docs/runbooks/broker-down.md
               summary: Broker a is unreachable
               description: >-
                 The cluster stays available while a majority of brokers is up. Check the broker's log and
@@ -137,6 +145,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog}
             exp_annotations:
+              runbook: docs/runbooks/broker-down.md
               summary: 12 partitions are under-replicated
               description: >-
                 The partitions are available but tolerate one failure fewer. Restart the broker, or remove
