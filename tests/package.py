@@ -131,7 +131,13 @@ def without_code(page: Path) -> str:
 
 def check_manual(folder: Path) -> None:
     """The pages for users link only to files that the package has."""
-    pages = ("README.md", "docs/*.md", "docs/guides/*.md", "docs/reference/*.md")
+    pages = (
+        "README.md",
+        "docs/*.md",
+        "docs/guides/*.md",
+        "docs/reference/*.md",
+        "docs/runbooks/*.md",
+    )
     missing = [
         f"{page.name}: {target}"
         for pattern in pages
