@@ -35,9 +35,6 @@ def mount_small_disk(host: Host) -> None:
 def full_disk(cluster: Cluster) -> None:
     page, host = RUNBOOKS["disks"], cluster.hosts[1]
     mount_small_disk(host)
-    # The leader's disk has space, so it applies retention only at this interval.
-    for each in cluster.hosts:
-        each.settings = 'log.retention.check.interval.ms = "5s"'
     cluster.start()
     largest, retention, deletion = page["A full disk"]
     cluster.run("tidelog topic create clicks -p 1 --config segment.bytes=1MiB")

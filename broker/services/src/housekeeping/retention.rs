@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_replication::tasks;
-use tidelog_replication::{Partition, Role};
+use tidelog_replication::{Partition, Role, WriteFault};
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ pub async fn run(cluster: Arc<Cluster>) {
             tracing::warn!("the data disk is nearly full; checking retention more often");
         }
         warned &= nearly_full;
-        let pause = if nearly_full {
+        let pause = if nearly_full || has_full_broker(&cluster) {
             interval.min(NEARLY_FULL_INTERVAL)
         } else {
             *pauses.peek().unwrap_or(&interval)
@@ -66,6 +66,12 @@ pub async fn run(cluster: Arc<Cluster>) {
         }
         while in_flight.try_join_next().is_some() {}
     }
+}
+
+/// A full broker hands its leaderships over, so only the other brokers can apply retention for it.
+fn has_full_broker(cluster: &Cluster) -> bool {
+    let faults = cluster.node.unwritable_brokers();
+    faults.values().any(|fault| *fault == WriteFault::DiskFull)
 }
 
 /// Whether free space is below twice `disk.reserve.bytes`.
