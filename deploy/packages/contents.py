@@ -24,6 +24,7 @@ DOCS = (
     "SECURITY.md",
     "docs/*.*",
     "docs/*/*.*",
+    "docs/examples/shop/*.*",
     "deploy/grafana/*.json",
     "deploy/helm/**/*.*",
     "deploy/hosts/*.toml",
