@@ -68,7 +68,7 @@ def truncated_segment(cluster: Cluster) -> None:
     host.run("truncate -s 30 /var/lib/tidelog/partitions/orders-0/*.log")
     host.start()
     host.await_log("cannot open")
-    page.confirm(host, "(?s)orders-0.*not a valid batch")
+    page.confirm(host, r"corrupt \S+orders-0\n.*do not reach their checkpoint")
     (rebuild,) = page["A corrupt segment or small file"]
     rebuild.run(host)
     page.verify(host)

@@ -4,6 +4,7 @@
 //! and `verify` reads everything and reports corruption with its remedy. All are read-only and may
 //! run alongside a broker, although data that it is writing may then appear incomplete.
 
+mod checkpoints;
 mod dump;
 mod journal;
 mod list;

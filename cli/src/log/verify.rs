@@ -1,6 +1,7 @@
 //! `tidelog log verify`: reads all files and reports corruption, what the broker will repair by
 //! itself, and what the operator must do.
 
+use super::checkpoints::short_replicas;
 use super::{name, partition_dirs};
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
@@ -30,6 +31,9 @@ const REMEDY_MISSING: &str = "these records are lost on this replica; keep the o
      whole directory from a backup or see docs/runbooks/damaged-files.md";
 const REMEDY_NOT_OPENED: &str = "the broker will not open this partition but serves the others; keep the other replicas \
      running and see docs/runbooks/damaged-files.md";
+const REMEDY_SHORT: &str = "if synced bytes are missing, the broker will not open this partition; if they are only \
+     corrupt, it repairs them from another replica. Keep the other replicas running and see \
+     docs/runbooks/damaged-files.md";
 const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
      brokers, which must be up. A single-broker cluster will not start; see docs/runbooks/damaged-files.md";
 const REMEDY_VOLUME: &str = "the broker does not start like this; if the journal's volume is mounted elsewhere, repeat \
@@ -95,6 +99,7 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
         }
         if let Some((journal, dir)) = journal.zip(journal_dir) {
             report.journal(journal, &dir);
+            report.checkpoints(path, &dir);
         }
     } else if path.extension().is_none_or(|end| end != "log") {
         bail!(
@@ -284,6 +289,31 @@ impl Report {
                 "a batch was partly written and never acknowledged".to_owned(),
                 "nothing to do: it is truncated on startup",
             );
+        }
+    }
+
+    /// Reports the replicas that lack synced records at their end.
+    fn checkpoints(&mut self, data: &Path, journal: &Path) {
+        let short = match short_replicas(data, journal, self.in_use) {
+            Ok(short) => short,
+            Err(error) => {
+                // A corrupt journal or state file has its own finding, with the right remedy.
+                if self.corrupt_count() == 0 {
+                    self.progress.clear();
+                    eprintln!("cannot compare the segments with their checkpoints: {error:#}");
+                }
+                return;
+            }
+        };
+        for replica in short {
+            // The journal cannot replay what its checkpoint covers.
+            for finding in &mut self.findings {
+                if !finding.is_corrupt && Path::new(&finding.location).starts_with(&replica.dir) {
+                    finding.remedy = REMEDY_SHORT;
+                }
+            }
+            let location = replica.dir.display().to_string();
+            self.add(true, location, replica.reason, REMEDY_SHORT);
         }
     }
 

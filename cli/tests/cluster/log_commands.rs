@@ -93,6 +93,55 @@ async fn a_data_dir_is_listed_dumped_and_verified() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_last_segment_that_lacks_synced_bytes_is_corrupt() -> Result<()> {
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let bootstrap = cluster.bootstrap();
+    let topic = topic(&bootstrap, "short", 1).await?;
+    write(&bootstrap, &topic, 1, 0..5).await?;
+    write(&bootstrap, &topic, 1, 5..10).await?;
+    let data = cluster.broker(1).data_dir.clone();
+    let verify = ["log", "verify", path(&data)?];
+    ensure!(json(&verify)?[0]["damaged"] == 0);
+    cluster.broker_mut(1).stop().await?;
+    ensure!(json(&verify)?[0]["damaged"] == 0);
+
+    let dir = data.join("partitions").join(format!("{topic}-0"));
+    let segment = dir.join("00000000000000000000.log");
+    let intact = std::fs::read(&segment)?;
+    let dumped = json(&["log", "dump", path(&segment)?])?;
+    let last = dumped.iter().rfind(|line| line["base_offset"].is_number());
+    let last = last.and_then(|batch| batch["position"].as_u64());
+    let last = usize::try_from(last.context("no batch")?)?;
+
+    // An incomplete write after the checkpoint loses nothing.
+    std::fs::write(&segment, [intact.as_slice(), &intact[..30]].concat())?;
+    ensure!(json(&verify)?[0]["damaged"] == 0);
+
+    let expect_corrupt = || -> Result<()> {
+        let output = run(&verify)?;
+        let report = lines(&output)?.pop().context("no report")?;
+        ensure!(!output.status.success(), "{report}");
+        ensure!(report["damaged"] == 1, "{report}");
+        let finding = report["findings"].as_array().and_then(|all| all.last());
+        let location = finding.and_then(|finding| finding["place"].as_str());
+        ensure!(location == dir.to_str(), "{report}");
+        ensure!(!report.to_string().contains("replays"), "{report}");
+        Ok(())
+    };
+    for length in [last + 30, last, 0] {
+        std::fs::write(&segment, &intact[..length])?;
+        expect_corrupt()?;
+        ensure!(std::fs::read(&segment)? == intact[..length]);
+    }
+    std::fs::remove_file(&segment)?;
+    expect_corrupt()
+}
+
 /// Writes records with a `part` header in one transaction and aborts it.
 async fn abort(bootstrap: &str, topic: &str, records: usize) -> Result<()> {
     let config = ProducerConfig::default().with_transactional_id(topic);
