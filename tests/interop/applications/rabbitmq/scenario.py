@@ -20,6 +20,7 @@ from differential.framework.servers import Servers
 from differential.rabbitmq.server import Ports, start_rabbitmq
 
 GUIDE = (harness.REPOSITORY / "docs/guides/amqp.md").read_text()
+ACCESS = (harness.REPOSITORY / "docs/reference/amqp-access.md").read_text()
 RABBITMQADMIN = next(harness.INSTALLED.glob("conda/lib/**/cli/rabbitmqadmin"))
 SETTINGS = (
     "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
@@ -52,9 +53,9 @@ def listed(broker: Broker, what: str, login: str = "admin:secret") -> Any:
     )
 
 
-def commands(heading: str) -> str:
-    """The first block of shell commands below a heading of the guide."""
-    return re.findall(rf"# {heading}\n.*?```sh\n(.*?)```", GUIDE, re.DOTALL)[0]
+def commands(heading: str, page: str = GUIDE) -> str:
+    """The first block of shell commands below a heading of the page."""
+    return re.findall(rf"# {heading}\n.*?```sh\n(.*?)```", page, re.DOTALL)[0]
 
 
 def connect(port: int, login: str, vhost: str = "%2F") -> pika.BlockingConnection:
@@ -205,8 +206,8 @@ def manage(brokers: list[Broker], directory: Path) -> None:
     def run(command: str, login: str = "admin:secret") -> str:
         return rabbitmqadmin(port, login, command)
 
-    with check("rabbitmqadmin declares a user and its permission as the guide does"):
-        for line in commands("Users and permissions").splitlines():
+    with check("rabbitmqadmin declares a user and its permission as the manual does"):
+        for line in commands("Users and permissions", ACCESS).splitlines():
             run(line.removeprefix("rabbitmqadmin "))
         permission = {"configure": "^billing", "write": ".*", "read": "^billing"}
         permission |= {"user": "billing", "vhost": "/"}
