@@ -144,7 +144,7 @@ fn the_packages_provide_one_journal_dir() -> Result<()> {
     let set = from_environment(&variables(&compose))?;
     let dir = set.get("TIDELOG_JOURNAL_DIR").context("journal.dir")?;
     ensure!(compose.matches(&format!(":{dir}\"")).count() == 3);
-    ensure!(read("container/Dockerfile")?.contains(&format!("/image{dir}")));
+    ensure!(read("container/collect")?.contains(dir.as_str()));
     ensure!(read("packages/broker.toml")?.contains(&format!("journal.dir = {dir:?}")));
     let unit = read("systemd/tidelog.service")?;
     let state = dir.strip_prefix("/var/lib/").context("a state directory")?;
