@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn every_documented_check_can_be_ignored() {
-        let page = include_str!("../../../../docs/guides/production.md");
+        let page = include_str!("../../../../docs/reference/cluster-check.md");
         let (_, table) = page.split_once("| Check |").expect("the table of checks");
         let first_cells = table.lines().filter_map(|row| row.split('|').nth(1));
         let documented = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
