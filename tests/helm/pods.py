@@ -5,7 +5,7 @@ import subprocess
 import time
 
 from chart import BINARY, CommandError, expand, run
-from sandbox import Sandbox, address, create_volume, write_files
+from sandbox import Sandbox, create_volume, write_files
 
 HOSTNAME = "external-dns.alpha.kubernetes.io/hostname"
 
@@ -50,11 +50,11 @@ class Pods(Sandbox):
                     else ""
                 )
                 hosts["inside"] += (
-                    f"{address(n)} {pod}{metadata['name']}.logs.svc.cluster.local\n"
+                    f"{self.address(n)} {pod}{metadata['name']}.logs.svc.cluster.local\n"
                 )
                 if spec.get("type") == "LoadBalancer":
                     hosts["outside"] += (
-                        f"{address(n)} {metadata['annotations'][HOSTNAME]}\n"
+                        f"{self.address(n)} {metadata['annotations'][HOSTNAME]}\n"
                     )
         for side, text in hosts.items():
             self.publish(side, text)
@@ -113,8 +113,9 @@ class Pods(Sandbox):
     def probe(self, n, kind="readinessProbe"):
         assert self.processes[n].poll() is None, self.log(n)
         get = self.release.container[kind]["httpGet"]
+        host = f"[{self.address(n)}]" if self.is_ipv6 else self.address(n)
         return self.curl(
-            f"http://{address(n)}:{self.release.ports[get['port']]}{get['path']}"
+            f"http://{host}:{self.release.ports[get['port']]}{get['path']}"
         )
 
     def wait_ready(self):

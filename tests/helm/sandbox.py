@@ -9,6 +9,7 @@ import shlex
 from chart import run
 
 SUBNET = "172.29.57"
+IPV6_PREFIX = "fd00:57::"
 
 
 def address(n):
@@ -58,6 +59,16 @@ class Sandbox:
         self.directory = directory
         self.hub = f"helm-{os.getpid()}"
         self.namespaces = []
+        self.is_ipv6 = False
+
+    def address(self, n):
+        return f"{IPV6_PREFIX}{10 + n}" if self.is_ipv6 else address(n)
+
+    def assignment(self, host):
+        """The command of `ip` that gives a namespace the address with this last part."""
+        if self.is_ipv6:
+            return f"addr add {IPV6_PREFIX}{host}/64 dev eth0 nodad"
+        return f"addr add {SUBNET}.{host}/24 dev eth0"
 
     def close(self):
         for namespace in self.namespaces:
@@ -82,7 +93,7 @@ class Sandbox:
             [
                 "link add eth0 type bridge",
                 "link set eth0 address 02:00:00:00:00:01",
-                f"addr add {SUBNET}.1/24 dev eth0",
+                self.assignment(1),
             ],
         )
 
@@ -92,7 +103,7 @@ class Sandbox:
             f"{self.hub}-{n}",
             [
                 f"link add eth0 type veth peer name pod{n} netns {self.hub}",
-                f"addr add {address(n)}/24 dev eth0",
+                self.assignment(10 + n),
             ],
         )
         run("ip", "-n", self.hub, "link", "set", f"pod{n}", "master", "eth0", "up")
@@ -133,7 +144,9 @@ class Sandbox:
                 ["mount", "-o", "bind" if path in claims else "bind,ro", source, target]
             )
         user = "--userspec={runAsUser}:{runAsGroup}".format(**security_context)
-        return [*isolated(f"{self.hub}-{n}", mounts), "chroot", user, root, "/tidelog"]
+        groups = "--groups={fsGroup}".format(**security_context)
+        chroot = ["chroot", user, groups, root, "/tidelog"]
+        return [*isolated(f"{self.hub}-{n}", mounts), *chroot]
 
     def client_entry_point(self, side="inside"):
         return isolated(

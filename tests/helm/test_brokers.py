@@ -70,6 +70,16 @@ class Brokers(unittest.TestCase):
     def certificate(self, port):
         return self.pods.client("openssl", "s_client", "-connect", f"{SERVICE}:{port}")
 
+    def test_pods_with_only_ipv6_and_the_ids_of_openshift(self) -> None:
+        self.pods.is_ipv6 = True
+        release = Release(SMALL | {"bindAddress": "::", "openShift": True})
+        assigned = {"runAsUser": 1000660000, "runAsGroup": 0, "fsGroup": 1000660000}
+        release.template["spec"]["securityContext"] |= assigned
+        self.pods.apply(release)
+        self.write()
+        self.check_records()
+        self.pods.tidelog("cluster status --wait 120")
+
     def test_every_variable_of_the_examples_is_a_valid_setting(self):
         cases = [example(path.stem) for path in CHART.glob("examples/*.yaml")]
         cases += [

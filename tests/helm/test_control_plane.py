@@ -1,4 +1,4 @@
-"""The procedures of docs/guides/kubernetes.md, with Helm and kubectl on a real control plane. Needs root."""
+"""The procedures of the guides to Kubernetes, with Helm and kubectl on a real control plane. Needs root."""
 
 import itertools
 import json

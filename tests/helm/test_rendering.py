@@ -100,6 +100,39 @@ class Rendering(unittest.TestCase):
         )
         self.assertEqual(container["envFrom"], [{"secretRef": {"name": "passwords"}}])
 
+    def test_every_pod_gets_the_chosen_ids(self) -> None:
+        default = dict.fromkeys(["runAsUser", "runAsGroup", "fsGroup"], 65532)
+        chosen = {"runAsUser": 1000660000, "runAsGroup": 0}
+        for values, expected in [
+            ({}, default),
+            ({"openShift": True}, {}),
+            ({"podSecurityContext": chosen}, default | chosen),
+        ]:
+            release = Release(values | {"topics": {"a": {}}}, options=["--is-upgrade"])
+            jobs = [release.spec("Job", f"tidelog-{it}") for it in ("topics", "check")]
+            for spec in (release.set, *jobs):
+                context = spec["template"]["spec"]["securityContext"]
+                ids = {name: context[name] for name in default if name in context}
+                self.assertEqual(ids, expected)
+                self.assertTrue(context["runAsNonRoot"])
+                self.assertEqual(context["seccompProfile"], {"type": "RuntimeDefault"})
+
+    def test_every_listener_can_bind_ipv6(self) -> None:
+        external = {
+            "addresses": [f"[2001:db8::{n}]:9094" for n in (1, 2, 3)],
+            "annotations": {"host": "{host}"},
+            "allowInsecure": True,
+        }
+        front_ends = ["amqp", "mqtt", "pubsub", "redis", "sqs", "stomp"]
+        release = Release(
+            {"bindAddress": "::", "external": external, "frontEnds": front_ends}
+        )
+        settings = " ".join(release.environment().values())
+        for port in release.ports.values():
+            self.assertIn(f"[::]:{port}", settings)
+        service = release.objects["Service", "tidelog-0-external"]
+        self.assertEqual(service["metadata"]["annotations"], {"host": "2001:db8::1"})
+
     def test_examples_pass_lint_and_their_services_reach_pods(self):
         for values in EXAMPLES:
             helm("lint", "--strict", CHART, values=values)

@@ -1,4 +1,4 @@
-# Number of brokers. Read docs/guides/kubernetes.md before you change it.
+# Number of brokers. Read docs/guides/kubernetes-operations.md before you change it.
 replicas: 3
 # Number of brokers that formed the cluster; it never changes. 0: that of the installed StatefulSet, or else `replicas`.
 seedBrokers: 0
@@ -25,8 +25,8 @@ storage:
   storageClass: ""  # the cluster's default
   # What happens to the volumes when the release is deleted: Retain or Delete.
   whenDeleted: Retain
-  # A second volume for each broker's journal. For an installed release, follow "A journal volume" in
-  # docs/guides/kubernetes.md, because Kubernetes rejects a change to the claims of a StatefulSet.
+  # A second volume for each broker's journal. For an installed release, follow "Add or remove a journal volume" in
+  # docs/guides/kubernetes-operations.md, because Kubernetes rejects a change to the claims of a StatefulSet.
   journal:
     enabled: false
     size: 4Gi  # at least eight times journal.file.bytes
@@ -42,6 +42,13 @@ resources:
     memory: 2Gi
 
 clusterDomain: cluster.local
+# The address of all listeners: "0.0.0.0" for IPv4, or "::" for clusters with IPv6 or with both families.
+bindAddress: "0.0.0.0"
+
+# Omits the user and group ids of the pods, which are otherwise 65532, so that OpenShift can assign them.
+openShift: false
+# Fields that override those in the security context of every pod, such as runAsUser and fsGroup.
+podSecurityContext: {}
 
 # Readiness checks that every replica is open and caught up; liveness only checks that the process responds.
 probes:

@@ -3,6 +3,11 @@
 {{ if (.Values.auth).secretName }}SASL_{{ end }}{{ if (.Values.tls).secretName }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{- /* The host of every listener. An IPv6 address needs brackets before a port. */}}
+{{- define "tidelog.bindHost" -}}
+{{ if eq (toString .Values.bindAddress) "::" }}[::]{{ else }}0.0.0.0{{ end }}
+{{- end }}
+
 {{- /* The prefix of an internal address. A single plaintext listener needs none. */}}
 {{- define "tidelog.scheme" -}}
 {{- $protocol := include "tidelog.protocol" . }}

@@ -23,7 +23,7 @@ super.users: "User:{{ include "tidelog.user" . }}"
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
 {{- end }}
 {{- range $name, $port := include "tidelog.frontEndPorts" . | fromYaml }}
-{{ replace "-" "." $name }}.listeners: {{ $protocol }}://0.0.0.0:{{ $port }}
+{{ replace "-" "." $name }}.listeners: "{{ $protocol }}://{{ include "tidelog.bindHost" $ }}:{{ $port }}"
 {{- end }}
 {{- if has "registry" .Values.frontEnds }}
 schema.registry.enable: "true"

@@ -25,7 +25,7 @@
 {{- fail "storage.journal.enabled sets journal.dir: remove it from the settings" }}
 {{- end }}
 {{- with include "tidelog.installed" . | fromYaml }}{{ if ne (empty .journal) (empty $journal.enabled) }}
-{{- fail (printf "storage.journal.enabled changes the claims of the StatefulSet, which Kubernetes rejects: follow \"A journal volume\" in docs/guides/kubernetes.md, with seedBrokers=%v" .seeds) }}
+{{- fail (printf "storage.journal.enabled changes the claims of the StatefulSet, which Kubernetes rejects: follow \"Add or remove a journal volume\" in docs/guides/kubernetes-operations.md, with seedBrokers=%v" .seeds) }}
 {{- end }}{{ end }}
 {{- with .Values.external }}
 {{- if and .sourceRanges (ne (.type | default "LoadBalancer") "LoadBalancer") }}

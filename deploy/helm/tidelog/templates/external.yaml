@@ -8,7 +8,7 @@ metadata:
   name: {{ include "tidelog.name" $ }}-{{ $id }}-external
   labels: {{- include "tidelog.labels" $ | nindent 4 }}
   {{- with $.Values.external.annotations }}
-  annotations: {{ toJson . | replace "{id}" (toString $id) | replace "{host}" (splitList ":" $address | first) }}
+  annotations: {{ toJson . | replace "{id}" (toString $id) | replace "{host}" (trimSuffix (print ":" $port) $address | trimAll "[]") }}
   {{- end }}
 spec:
   type: {{ $type }}

@@ -1,6 +1,7 @@
 {{- /* New sections are read as (.Values.section).key, because `helm upgrade --reuse-values` omits their defaults. */}}
 {{- include "tidelog.validate" . }}
 {{- $files := include "tidelog.files" . | fromYaml }}
+{{- $host := include "tidelog.bindHost" . }}
 {{- $journal := .Values.storage.journal | default dict }}
 {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
 {{- if $files }}{{ $_ := set $annotations "checksum/config" (toJson $files | sha256sum) }}{{ end }}
@@ -50,14 +51,7 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      securityContext: {{- include "tidelog.podSecurityContext" (list . (dict "fsGroupChangePolicy" "OnRootMismatch")) | nindent 8 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -112,11 +106,11 @@ spec:
               value: /var/lib/tidelog-journal/data
             {{- end }}
             - name: TIDELOG_LISTENERS
-              value: "{{ include "tidelog.scheme" . }}0.0.0.0:9092{{ if (.Values.external).addresses }},EXTERNAL://0.0.0.0:9094{{ end }}"
+              value: "{{ include "tidelog.scheme" . }}{{ $host }}:9092{{ if (.Values.external).addresses }},EXTERNAL://{{ $host }}:9094{{ end }}"
             - name: TIDELOG_PEER_LISTENER
-              value: "0.0.0.0:9192"
+              value: "{{ $host }}:9192"
             - name: TIDELOG_HTTP_LISTENER
-              value: "0.0.0.0:9292"
+              value: "{{ $host }}:9292"
             - name: TIDELOG_LOG
               value: {{ .Values.log | quote }}
             {{- with include "tidelog.environment" . | trim }}{{ nindent 12 . }}{{ end }}

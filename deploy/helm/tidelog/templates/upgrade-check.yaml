@@ -31,13 +31,7 @@ spec:
       {{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}{{ if $value }}
       {{ $field }}: {{ toJson $value }}
       {{- end }}{{ end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
+      securityContext: {{- include "tidelog.podSecurityContext" (list . dict) | nindent 8 }}
       volumes: {{ toJson $volumes }}
       containers:
         - name: check
