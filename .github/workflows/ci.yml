@@ -1,4 +1,4 @@
-# Runs the parts of .ci/run as parallel jobs. For a tag, it then builds the packages and drafts a release.
+# Runs the parts of .ci/run as parallel jobs. For a tag, it then builds the packages and images, and drafts a release.
 name: CI
 
 on:
@@ -75,10 +75,12 @@ jobs:
   packages:
     if: startsWith(github.ref, 'refs/tags/v')
     needs: check
-    runs-on: ubuntu-24.04
+    # The build runs its binary for the profile and the man pages, so each architecture has its own runner.
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
-    permissions:
-      contents: write
     steps:
       - uses: actions/checkout@v4
         with:
@@ -89,7 +91,46 @@ jobs:
         run: |
           rustup component add llvm-tools
           deploy/package
+      - name: Build the images from the packages' binary
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes busybox-static
+          mkdir target/unpacked
+          tar --extract --file target/package/*-linux.tar.gz --directory target/unpacked --strip-components 1
+          deploy/container/collect --dev target/unpacked/tidelog target/image
+          build=(docker build --file deploy/container/Dockerfile --build-arg FILES=prebuilt)
+          "${build[@]}" --tag "tidelog:${GITHUB_REF_NAME#v}" target/image
+          "${build[@]}" --tag "tidelog-dev:${GITHUB_REF_NAME#v}" --target dev target/image
+      - name: Start and save the images
+        shell: bash
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          for name in tidelog tidelog-dev; do
+            docker run --detach --network none --name "$name" "$name:$version"
+            docker exec "$name" tidelog health --ready --wait 60
+            docker rm --force --volumes "$name"
+            docker save "$name:$version" | gzip > "target/package/$name-$version-$(uname -m)-image.tar.gz"
+          done
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-${{ matrix.runner }}
+          path: target/package/tidelog*
+          if-no-files-found: error
+
+  release:
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: packages-*
+          merge-multiple: true
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes target/package/*
+        run: |
+          sha256sum tidelog* > SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes tidelog* SHA256SUMS
