@@ -58,6 +58,7 @@ DEBIAN = """
 cd /
 dpkg --no-triggers --install tidelog.deb
 dpkg --verify tidelog
+dpkg --status tidelog | grep -x 'Recommends: ca-certificates'
 test "$(stat -c %U:%a /var/lib/tidelog)" = tidelog:750
 test "$(stat -c %U:%a /var/lib/tidelog-journal)" = tidelog:750
 ! command -v systemd-analyze || systemd-analyze verify --man=no tidelog.service

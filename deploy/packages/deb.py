@@ -32,6 +32,7 @@ Version: {version}
 Architecture: {machine}
 Maintainer: The Tidelog developers
 Depends: {depends}
+Recommends: ca-certificates
 Section: net
 Priority: optional
 Installed-Size: {kilobytes}
