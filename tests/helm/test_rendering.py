@@ -8,7 +8,8 @@ import unittest
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from chart import CHART, CommandError, Release, example, helm, released_chart
+import yaml
+from chart import CHART, ROOT, CommandError, Release, example, helm, released_chart
 
 EXAMPLES = [{}, *(example(path.stem) for path in CHART.glob("examples/*.yaml"))]
 MUTABLE = {
@@ -116,6 +117,17 @@ class Rendering(unittest.TestCase):
                 self.assertEqual(ids, expected)
                 self.assertTrue(context["runAsNonRoot"])
                 self.assertEqual(context["seccompProfile"], {"type": "RuntimeDefault"})
+
+    def test_the_guide_mounts_the_files_for_the_api_servers_keys(self) -> None:
+        page = (ROOT / "docs/guides/authentication.md").read_text()
+        section = page.partition("### Service accounts of Kubernetes")[2]
+        _, settings, _, values, *_ = section.split("```")
+        release = Release(yaml.safe_load(values.removeprefix("yaml")))
+        (volume,) = release.template["spec"]["volumes"]
+        mounts = {m["name"]: m["mountPath"] for m in release.container["volumeMounts"]}
+        token, _ = volume["projected"]["sources"]
+        for name in (token["serviceAccountToken"]["path"], "ca.crt"):
+            self.assertIn(f'"{mounts[volume["name"]]}/{name}"', settings)
 
     def test_every_listener_can_bind_ipv6(self) -> None:
         external = {
