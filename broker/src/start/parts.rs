@@ -163,6 +163,7 @@ impl Parts {
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             trust_problems: Vec::new().into(),
+            sasl_listeners: self.sasl_listeners.clone(),
             admission_refusal: Default::default(),
             shedding: Default::default(),
             recovery: Default::default(),
@@ -250,7 +251,6 @@ impl Parts {
             access: self.access,
             audit: self.audit,
             tls: self.tls,
-            sasl_listeners: self.sasl_listeners,
             passwords: Passwords::default(),
         });
         (broker, republish_jobs)

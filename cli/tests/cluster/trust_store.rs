@@ -1,4 +1,4 @@
-//! A broker without the CA certificates that its settings need says so until it has them.
+//! A broker without the CA certificates or the signing keys that its settings need says so.
 
 use anyhow::{Result, ensure};
 use std::fs::{self, File};
@@ -48,5 +48,41 @@ async fn a_missing_trust_store_is_reported_until_it_is_there() -> Result<()> {
     process.wait()?;
     outcome?;
     ensure!(fs::read_to_string(log)?.contains(PROBLEM));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "run by .ci/full slow"]
+async fn a_listener_without_signing_keys_has_a_note_and_a_finding() -> Result<()> {
+    const NO_KEYS: &str = "listener SASL_PLAINTEXT has no signing key";
+    let options = ClusterOptions {
+        brokers: 1,
+        ..Default::default()
+    };
+    let mut brokers = Cluster::start_with(options).await?;
+    let broker = brokers.broker_mut(1);
+    broker.kill()?;
+    let (kafka, http) = (broker.kafka, broker.http);
+    let settings = format!(
+        "\nsasl.enabled.mechanisms = \"OAUTHBEARER\"\n\
+         sasl.oauthbearer.jwks.endpoint.url = \"http://{http}/no-keys\"\n\
+         listeners = \"SASL_PLAINTEXT://127.0.0.2:{},PLAINTEXT://",
+        kafka.port()
+    );
+    let config = fs::read_to_string(&broker.config_path)?.replace("\nlisteners = \"", &settings);
+    fs::write(&broker.config_path, config)?;
+    broker.start(&cluster::binary()?)?;
+    wait::until("the note appears", RECOVERY_TIMEOUT, async || {
+        let (status, body) = http_get(http, "/readyz").await.unwrap_or_default();
+        Ok((status == 200 && body.contains(NO_KEYS)).then_some(()))
+    })
+    .await?;
+    let check = Command::new(cluster::binary()?)
+        .args(["cluster", "check", "--json", "--bootstrap"])
+        .arg(kafka.to_string())
+        .env_clear()
+        .output()?;
+    let findings = String::from_utf8(check.stdout)?;
+    ensure!(findings.contains(NO_KEYS), "{findings}");
     Ok(())
 }

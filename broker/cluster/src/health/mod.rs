@@ -13,6 +13,7 @@
 
 mod conflicts;
 mod partitions;
+pub mod signing_keys;
 mod status;
 pub mod trust_store;
 
@@ -147,6 +148,7 @@ impl Health {
             )
         }));
         notes.extend(trust_store::notes(cluster));
+        notes.extend(signing_keys::problems(cluster, detail));
         notes.extend(remote_storage_notes(cluster, &image, detail));
         notes.extend(relay_notes(cluster, detail));
         Health {

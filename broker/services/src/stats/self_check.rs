@@ -5,7 +5,7 @@ use super::{Collector, Metric};
 use crate::producer_states::ProducerStates;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
-use tidelog_broker_cluster::health::trust_store;
+use tidelog_broker_cluster::health::{Detail, signing_keys, trust_store};
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
 use tidelog_broker_cluster::security::oauth::ISSUER_REMEDY;
@@ -60,6 +60,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
             trust_store::REMEDY,
         ));
     }
+    findings.extend(missing_signing_keys(cluster));
     findings.extend(outdated_seeds(cluster));
     findings.extend(enabled_formation(&cluster.config));
     findings.extend(many_producers(&collector.producers));
@@ -149,6 +150,16 @@ fn unverified_issuers(config: &BrokerConfig) -> Vec<BrokerFinding> {
         .map(|name| {
             let problem = format!("The listener {name} does not check the issuer of tokens.");
             finding("authentication", problem, ISSUER_REMEDY)
+        })
+        .collect()
+}
+
+fn missing_signing_keys(cluster: &Cluster) -> Vec<BrokerFinding> {
+    let problems = signing_keys::problems(cluster, Detail::Names).into_iter();
+    problems
+        .map(|mut problem| {
+            problem[..1].make_ascii_uppercase();
+            finding("authentication", problem + ".", signing_keys::REMEDY)
         })
         .collect()
 }

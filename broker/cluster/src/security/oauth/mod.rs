@@ -70,6 +70,11 @@ impl TokenValidator {
         self.source.has_keys()
     }
 
+    /// Why all tokens are rejected, if there is no signing key. The reason may name a URL or a file.
+    pub fn outage(&self) -> Option<String> {
+        self.source.outage()
+    }
+
     /// Waits a few seconds for the first signing keys.
     ///
     /// # Errors

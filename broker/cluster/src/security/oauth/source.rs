@@ -105,6 +105,16 @@ impl KeySource {
         self.state.borrow().keys.is_some()
     }
 
+    /// Why no token can be verified. `None` while the first request for the keys is in flight.
+    pub fn outage(&self) -> Option<String> {
+        let KeyState { keys, failure, .. } = self.state.borrow().clone();
+        match keys {
+            Some(keys) if !keys.is_empty() => None,
+            Some(_) => Some(failure.unwrap_or_else(|| NO_KEYS.to_owned())),
+            None => failure,
+        }
+    }
+
     /// Waits briefly for the first keys, and otherwise returns the reason why there are none.
     pub async fn wait_for_keys(&self) -> Result<(), String> {
         let mut state = self.state.clone();

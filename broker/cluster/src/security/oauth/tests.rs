@@ -495,3 +495,38 @@ async fn without_keys_an_exchange_ends_undecided() {
     assert!(matches!(step, Step::Failed(failure) if failure.reason.contains("no signing keys")));
     assert!(exchange.is_undecided());
 }
+
+#[tokio::test]
+async fn an_outage_lasts_only_while_there_is_no_key() {
+    let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let tasks = Tasks::default();
+    let keys = Issuer::new("1").jwks();
+    let settings = KeySettings {
+        setting: KEYS.to_owned(),
+        token_file: None,
+        source: KeyLocation::Server {
+            url: format!("http://{}/keys", server.local_addr().expect("bound")),
+            trust_roots: TrustRoots::System,
+        },
+        refresh: Duration::from_millis(1),
+        retry: (Duration::from_millis(1), Duration::from_millis(1)),
+    };
+    let source = KeySource::open(settings, &tasks).expect("a valid URL");
+    // A request shows that the previous response has taken effect.
+    for (has_outage, status, body) in [
+        (false, "403 Forbidden", ""),
+        (true, "200 OK", keys.as_str()),
+        (false, "403 Forbidden", ""),
+        (false, "200 OK", r#"{"keys":[]}"#),
+        (true, "200 OK", ""),
+    ] {
+        let (mut stream, _) = server.accept().await.expect("a connection");
+        let mut request = String::new();
+        while !request.ends_with("\r\n\r\n") {
+            request.push(stream.read_u8().await.expect("a request").into());
+        }
+        assert_eq!(source.outage().is_some(), has_outage, "before {status}");
+        let response = format!("HTTP/1.1 {status}\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await.expect("sent");
+    }
+}
