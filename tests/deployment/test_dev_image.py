@@ -44,6 +44,7 @@ class DevelopmentImage(unittest.TestCase):
         run(
             *("podman", "run", "--detach", "--name=dev", "--publish=9092:9092"),
             *("--env=KAFKA_HEAP_OPTS=-Xmx1g", "--env=KAFKA_A_B__C___D-E=x_Y=$z *"),
+            *("--env=KAFKA_PORT=tcp://192.0.2.1:9092", "--env=KAFKA_SERVICE_PORT=9092"),
             "tidelog-dev",
         )
         self.addCleanup(run, "podman", "rm", "--force", "dev")
