@@ -8,6 +8,7 @@ mod checkpoints;
 mod dump;
 mod journal;
 mod list;
+mod readings;
 mod remote;
 mod verify;
 

@@ -2,10 +2,10 @@
 //! itself, and what the operator must do.
 
 use super::checkpoints::short_replicas;
-use super::{name, partition_dirs};
+use super::{name, partition_dirs, readings};
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tidelog_broker::data_dir::has_identity;
@@ -48,6 +48,11 @@ struct Finding {
     remedy: &'static str,
 }
 
+fn corrupt_locations(findings: &[Finding]) -> BTreeSet<String> {
+    let corrupt = findings.iter().filter(|finding| finding.is_corrupt);
+    corrupt.map(|finding| finding.location.clone()).collect()
+}
+
 #[derive(Default)]
 struct Report {
     partitions: u64,
@@ -73,7 +78,8 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
         ..Report::default()
     };
     if path.is_dir() {
-        report.in_use = is_in_use(path);
+        // The path may also be that of one partition.
+        report.in_use = path.ancestors().take(3).any(is_in_use);
         if report.in_use {
             eprintln!(
                 "a broker is running on {}; data that it is writing may appear incomplete",
@@ -85,7 +91,9 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
             report.add(true, location, file.description, file.remedy);
         }
         let journal_dir = report.locate_journal(path, volume)?;
-        let journal = journal_dir.as_ref().map(|dir| state(dir, path));
+        let journal = journal_dir
+            .as_ref()
+            .map(|dir| read_journal(dir, path, report.in_use));
         let journal = journal.transpose()?;
         if let Some(journal) = &journal {
             let referred = journal.referenced.iter();
@@ -98,7 +106,7 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
             }
         }
         if let Some((journal, dir)) = journal.zip(journal_dir) {
-            report.journal(journal, &dir);
+            report.journal(journal);
             report.checkpoints(path, &dir);
         }
     } else if path.extension().is_none_or(|end| end != "log") {
@@ -120,6 +128,25 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
 
 fn is_in_use(data: &Path) -> bool {
     FileLock::is_held(&data.join("broker.lock"))
+}
+
+/// Reads the journal in `dir`. Beside a running broker, only confirmed corruption is returned.
+fn read_journal(dir: &Path, data: &Path, in_use: bool) -> Result<JournalState> {
+    if !in_use {
+        return Ok(state(dir, data)?);
+    }
+    let faults = |journal: &JournalState| -> BTreeSet<String> {
+        let damage = journal.recovered.corruption.iter();
+        // The broker may have deleted a segment that the journal referred to.
+        let own = damage.filter(|d| d.file.starts_with(dir));
+        own.map(|d| format!("{}:{}", d.file.display(), d.position))
+            .collect()
+    };
+    let (mut journal, confirmed) = readings::confirm(|| Ok(state(dir, data)?), faults)?;
+    if confirmed.is_empty() {
+        journal.recovered.corruption = None;
+    }
+    Ok(journal)
 }
 
 impl Report {
@@ -155,6 +182,27 @@ impl Report {
 
     fn partition(&mut self, dir: &Path) -> Result<()> {
         self.partitions += 1;
+        if !self.in_use {
+            return self.read_partition(dir);
+        }
+        let first = self.findings.len();
+        let counts = (self.segments, self.batches, self.records, self.bytes);
+        let read = || {
+            (self.segments, self.batches, self.records, self.bytes) = counts;
+            let outcome = self.read_partition(dir);
+            let findings = self.findings.split_off(first);
+            match dir.exists() {
+                true => outcome.map(|()| findings),
+                false => Ok(Vec::new()),
+            }
+        };
+        let (mut findings, confirmed) = readings::confirm(read, |all| corrupt_locations(all))?;
+        findings.retain(|finding| !finding.is_corrupt || confirmed.contains(&finding.location));
+        self.findings.extend(findings);
+        Ok(())
+    }
+
+    fn read_partition(&mut self, dir: &Path) -> Result<()> {
         let gaps_below = match gaps_below(dir) {
             Ok(offset) => offset,
             Err(error) => {
@@ -272,12 +320,10 @@ impl Report {
         Ok(())
     }
 
-    fn journal(&mut self, found: JournalState, dir: &Path) {
+    fn journal(&mut self, found: JournalState) {
         self.journal_files = found.files;
         self.groups = found.recovered.groups.len();
-        // A running broker may have deleted a segment that the journal referred to.
-        let damage = found.recovered.corruption;
-        if let Some(damage) = damage.filter(|d| !self.in_use || d.file.starts_with(dir)) {
+        if let Some(damage) = found.recovered.corruption {
             let location = format!("{}:{}", damage.file.display(), damage.position);
             self.add(true, location, damage.reason, REMEDY_JOURNAL);
         }
