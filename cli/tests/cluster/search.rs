@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::process::Output;
 use tidelog_client::{Admin, Producer, ProducerConfig, Record};
-use tidelog_ops::search::{Criteria, Limits, Search};
+use tidelog_ops::search::{Criteria, Limits, Search, Timeline};
 use tidelog_tests::browser::Browser;
 use tidelog_tests::client_suite::ground::{client, create};
 use tidelog_tests::{Cluster, ClusterOptions, dev, topics, wait};
@@ -65,6 +65,28 @@ async fn complete(cluster: &Cluster, arguments: &str, count: usize) -> Result<Ve
         Ok(Some(hits))
     })
     .await
+}
+
+/// Returns a search for all records that has read its first ones. It advances only while it is polled.
+async fn begin_search<'a>(
+    admin: &'a Admin,
+    names: &'a [String],
+) -> impl Future<Output = tidelog_client::Result<Timeline>> + use<'a> {
+    let limits = Limits {
+        hits: 100,
+        bytes: 1 << 30,
+    };
+    let running = Search::new(Criteria::default(), limits);
+    let mut timeline = tidelog_ops::search::run(running.clone(), admin, names);
+    std::future::poll_fn(|context| {
+        assert!(timeline.as_mut().poll(context).is_pending());
+        match running.progress().records {
+            0 => std::task::Poll::Pending,
+            _ => std::task::Poll::Ready(()),
+        }
+    })
+    .await;
+    timeline
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,24 +240,8 @@ async fn a_broker_that_is_killed_during_a_search_leaves_a_gap() -> Result<()> {
         producer.send(record).await?.await?;
     }
     let admin = Admin::new(client(&cluster.bootstrap())).await?;
-    let running = Search::new(
-        Criteria::default(),
-        Limits {
-            hits: 100,
-            bytes: 1 << 30,
-        },
-    );
     let names = ["orders".to_owned()];
-    let mut timeline = tidelog_ops::search::run(running.clone(), &admin, &names);
-    // The search advances only while it is polled.
-    std::future::poll_fn(|context| {
-        assert!(timeline.as_mut().poll(context).is_pending());
-        match running.progress().records {
-            0 => std::task::Poll::Pending,
-            _ => std::task::Poll::Ready(()),
-        }
-    })
-    .await;
+    let timeline = begin_search(&admin, &names).await;
     cluster.broker_mut(3).kill()?;
     let timeline = timeline.await?;
     let (count, gaps) = (timeline.hits.len(), timeline.gaps.join("; "));
@@ -246,4 +252,28 @@ async fn a_broker_that_is_killed_during_a_search_leaves_a_gap() -> Result<()> {
     let (_, gaps) = search(&cluster, "orders --key k")?;
     ensure!(gaps.contains("was not searched"), "{gaps}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_transaction_that_begins_during_a_search_leaves_no_gap() -> Result<()> {
+    let cluster = one_broker().await?;
+    create(&cluster.bootstrap(), "orders", 40).await?;
+    let record = |partition| Record::new("orders", "v").with_partition(partition);
+    let plain = Producer::new(client(&cluster.bootstrap()), ProducerConfig::default()).await?;
+    for partition in 0..40 {
+        plain.send(record(partition)).await?.await?;
+    }
+    let config = ProducerConfig::default().with_transactional_id("shop");
+    let producer = Producer::new(client(&cluster.bootstrap()), config).await?;
+    let transaction = producer.begin().await?;
+    let admin = Admin::new(client(&cluster.bootstrap())).await?;
+    let names = ["orders".to_owned()];
+    let timeline = begin_search(&admin, &names).await;
+    // The search has not reached the last partition yet.
+    transaction.send(record(39)).await?.await?;
+    let timeline = timeline.await?;
+    ensure!(timeline.gaps.is_empty(), "{:?}", timeline.gaps);
+    assert_eq!(timeline.hits.len(), 40);
+    Ok(transaction.abort().await?)
 }

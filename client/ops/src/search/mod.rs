@@ -23,7 +23,7 @@ use scope::Scope;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tidelog_client::{Admin, ConsumerRecord, Error, Result};
 use tidelog_values::cold::ColdSort as _;
 
@@ -108,10 +108,6 @@ pub struct Search {
     progress: Mutex<Progress>,
     gaps: Mutex<BTreeSet<String>>,
     stop_reason: OnceLock<String>,
-    /// When the search began to wait for an open transaction. All partitions share that wait.
-    first_blocked: OnceLock<Instant>,
-    /// The same for a failed read.
-    first_failure: OnceLock<Instant>,
 }
 
 impl Search {
@@ -124,8 +120,6 @@ impl Search {
             progress: Mutex::default(),
             gaps: Mutex::default(),
             stop_reason: OnceLock::new(),
-            first_blocked: OnceLock::new(),
-            first_failure: OnceLock::new(),
         })
     }
 

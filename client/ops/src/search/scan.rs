@@ -1,4 +1,4 @@
-//! Reads partitions concurrently, each up to the end that it has when its turn comes.
+//! Reads partitions concurrently, each up to the end that it had when the pass began.
 
 use super::cursor::{Cursor, Direction, Step};
 use super::scope::Scope;
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tidelog_client::{
     Admin, ErrorCode, Header, RecordFilter, RecordHead, Result, StartPosition, TopicInfo,
@@ -23,6 +23,8 @@ const STEP: Step = Step {
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Most transactions end within this time, so they do not make a result incomplete.
 const TRANSACTION_WAIT: Duration = Duration::from_secs(2);
+/// How long a pass waits for the ends of all its partitions.
+const ENDS_WAIT: Duration = Duration::from_secs(3);
 
 /// The matches of the first pass in one topic.
 #[derive(Default)]
@@ -37,6 +39,9 @@ pub(super) struct Pass {
     search: Arc<Search>,
     /// The records whose dead letters this pass also finds, by topic.
     originals: BTreeMap<Arc<str>, Originals>,
+    /// When the pass began to wait for an open transaction. All partitions share that wait, because
+    /// a transaction that hides records below their ends was already open when the pass began.
+    first_blocked: OnceLock<Instant>,
 }
 
 impl Pass {
@@ -44,6 +49,7 @@ impl Pass {
         Arc::new(Pass {
             search: search.clone(),
             originals: BTreeMap::new(),
+            first_blocked: OnceLock::new(),
         })
     }
 
@@ -57,11 +63,12 @@ impl Pass {
         Arc::new(Pass {
             search: search.clone(),
             originals,
+            first_blocked: OnceLock::new(),
         })
     }
 
     pub async fn read(self: Arc<Pass>, admin: &Admin, topics: Vec<Arc<TopicInfo>>) -> Vec<Hit> {
-        let mut scans = Vec::new();
+        let mut names = BTreeSet::new();
         for topic in &topics {
             for partition in &topic.partitions {
                 let name = TopicPartition::new(topic.name.as_str(), partition.index);
@@ -70,8 +77,17 @@ impl Pass {
                         .add_gap(format!("{name} was not searched: it has no leader"));
                     continue;
                 }
-                scans.push(scan(self.clone(), admin, name));
+                names.insert(name);
             }
+        }
+        // If one leader does not respond, each partition requests its own end.
+        let ends = offsets(admin, names.clone(), StartPosition::Latest);
+        let ends = tokio::time::timeout(ENDS_WAIT, ends).await;
+        let ends = ends.ok().and_then(Result::ok).unwrap_or_default();
+        let mut scans = Vec::new();
+        for name in names {
+            let end = ends.get(&name).copied();
+            scans.push(scan(self.clone(), admin, name, end));
         }
         lock(&self.search.progress).partitions += scans.len();
         concurrently(scans).await.into_iter().flatten().collect()
@@ -152,7 +168,7 @@ fn reserve(search: &Search, head: &RecordHead<'_>) -> bool {
 
 /// Returns the matches of a partition, including those before a failure.
 #[boxed]
-async fn scan(pass: Arc<Pass>, admin: &Admin, name: TopicPartition) -> Vec<Hit> {
+async fn scan(pass: Arc<Pass>, admin: &Admin, name: TopicPartition, end: Option<i64>) -> Vec<Hit> {
     let search = pass.search.clone();
     let mut scan = PartitionScan {
         pass,
@@ -162,7 +178,7 @@ async fn scan(pass: Arc<Pass>, admin: &Admin, name: TopicPartition) -> Vec<Hit> 
     if search.must_stop() {
         return scan.hits;
     }
-    if let Err(error) = scan.read_all(admin).await {
+    if let Err(error) = scan.read_all(admin, end).await {
         search.add_gap(
             if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
                 format!("you may not read topic {}", name.topic)
@@ -191,22 +207,25 @@ impl PartitionScan {
         Ok(found.get(&self.name).copied().unwrap_or(0))
     }
 
-    async fn read_all(&mut self, admin: &Admin) -> Result<()> {
-        let search = self.pass.search.clone();
+    async fn read_all(&mut self, admin: &Admin, end: Option<i64>) -> Result<()> {
+        let (pass, search) = (self.pass.clone(), self.pass.search.clone());
         let since = search.criteria.since_ms;
         let since = since.map_or(StartPosition::Earliest, StartPosition::Timestamp);
         let start = self.offset(admin, since).await?;
         // Timestamps need not ascend, so the end of the range of time does not end the scan.
-        let end = self.offset(admin, StartPosition::Latest).await?;
+        let end = match end {
+            Some(end) => end,
+            None => self.offset(admin, StartPosition::Latest).await?,
+        };
         if start >= end {
             lock(&search.progress).searched += 1.0;
         }
-        let mut next = start;
+        let (mut next, mut first_failure) = (start, None);
         while next < end && !search.must_stop() {
             let reached = match self.step(admin, next..end).await {
                 Ok(reached) if reached > next => reached,
                 Ok(_)
-                    if search.first_blocked.get_or_init(Instant::now).elapsed()
+                    if pass.first_blocked.get_or_init(Instant::now).elapsed()
                         < TRANSACTION_WAIT =>
                 {
                     next
@@ -228,7 +247,7 @@ impl PartitionScan {
                 }
                 Err(error)
                     if error.is_transient()
-                        && search.first_failure.get_or_init(Instant::now).elapsed() < PATIENCE =>
+                        && first_failure.get_or_insert_with(Instant::now).elapsed() < PATIENCE =>
                 {
                     next
                 }
@@ -236,6 +255,8 @@ impl PartitionScan {
             };
             if reached == next {
                 tokio::time::sleep(RETRY_PAUSE).await;
+            } else {
+                first_failure = None;
             }
             lock(&search.progress).searched += (reached - next) as f64 / (end - start) as f64;
             next = reached;
