@@ -277,3 +277,37 @@ async fn a_transaction_that_begins_during_a_search_leaves_no_gap() -> Result<()>
     assert_eq!(timeline.hits.len(), 40);
     Ok(transaction.abort().await?)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn partitions_without_a_leader_do_not_hide_the_readers_of_others() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    run(
+        &cluster,
+        "queue create mail; queue send mail a; queue take mail; queue send mail b --key k",
+    )?;
+    let producer = Producer::new(client(&cluster.bootstrap()), ProducerConfig::default()).await?;
+    for topic in ["orders", "payments"] {
+        topics::create(&cluster, topic, 3, 1).await?;
+        for partition in 0..3 {
+            let record = Record::new(topic, "v").with_key("k");
+            producer
+                .send(record.with_partition(partition))
+                .await?
+                .await?;
+        }
+    }
+    cluster.broker_mut(3).kill()?;
+    wait::until(
+        "only the lost partitions as gaps",
+        RECOVERY_TIMEOUT,
+        async || {
+            let (hits, gaps) = search(&cluster, "* --key k")?;
+            let gaps: Vec<String> = serde_json::from_str(&gaps)?;
+            let is_lost = |gap: &String| gap.ends_with("it has no leader");
+            ensure!(hits.len() == 5 && gaps.iter().all(is_lost), "{gaps:?}");
+            Ok(Some(()))
+        },
+    )
+    .await
+}

@@ -6,7 +6,9 @@ use crate::dead_letters::CHECKPOINT_GROUP;
 use crate::{SHARE, peek, queue};
 use futures_util::FutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
-use tidelog_client::{Admin, ConsumerRecord, ErrorCode, QueueRecords, ShareGroupProgress};
+use tidelog_client::{
+    Admin, ConsumerRecord, ErrorCode, QueueRecords, ShareGroupProgress, TopicInfo,
+};
 
 /// A group or queue that has not passed a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +128,13 @@ async fn of_topic(
     topic: &str,
 ) -> (String, BTreeMap<String, Reader>) {
     let (mut readers, mut queues) = (BTreeMap::new(), BTreeMap::new());
-    let listed = with_timeout(admin.readers(&scope.visible[topic])).await;
+    // A partition without a leader has no hits. A broker would wait for that leader, and delay the
+    // requests for all other topics.
+    let mut searched = TopicInfo::clone(&scope.visible[topic]);
+    searched
+        .partitions
+        .retain(|partition| partition.leader.is_some());
+    let listed = with_timeout(admin.readers(&searched)).await;
     if let Err(error) = &listed {
         search.add_gap(format!("the groups of topic {topic} are unknown: {error}"));
     } else if let Some(groups) = scope.assigned.get(topic) {
