@@ -172,6 +172,17 @@ impl Entry {
             .or_else(|| self.argument_for(name))
     }
 
+    /// Returns a setting of a queue, and another one that it needs but only a policy can still supply.
+    pub fn lacking_setting(&self) -> Option<(&'static str, &'static str)> {
+        let pairs = [
+            ("dead.letter.routing.key", "dead.letter.exchange"),
+            ("retry.delay.max.ms", "retry.delay.ms"),
+        ];
+        pairs.into_iter().find(|(name, needed)| {
+            self.queue_setting(name).is_some() && self.queue_setting(needed).is_none()
+        })
+    }
+
     pub fn vhost(&self) -> &str {
         self.text("vhost").unwrap_or(DEFAULT_VHOST)
     }

@@ -64,16 +64,32 @@ impl Change<'_> {
         settings.collect()
     }
 
-    /// Queues are altered once their new dead-letter routes exist, and entries are deleted before
-    /// those that they depend on. Access changes last, so that it cannot interrupt the run.
+    /// Policies and queues change once their new dead-letter routes exist, and entries are deleted
+    /// before those that they depend on. Access changes last, so that it cannot interrupt the run.
     fn position(&self, declared: &Entries, cluster: &Entries) -> (u8, i32, i32) {
         let kind = self.entry.kind;
         match (kind, self.action) {
-            (Kind::Quota | Kind::Acl | Kind::User, action) => (3, kind as i32, action as i32),
-            (_, Action::Delete) => (2, -(kind as i32), -dependencies(self.entry, cluster)),
-            (Kind::Queue | Kind::Subscription, Action::Alter) => (1, 0, 0),
-            _ => (0, kind as i32, dependencies(self.entry, declared)),
+            (Kind::Quota | Kind::Acl | Kind::User, action) => (4, kind as i32, action as i32),
+            (_, Action::Delete) => (3, -(kind as i32), -dependencies(self.entry, cluster)),
+            (Kind::Queue | Kind::Subscription, Action::Alter) => (2, 0, 0),
+            _ if precedes_policies(self.entry, declared, cluster) => (0, kind as i32, 0),
+            _ => (1, kind as i32, dependencies(self.entry, declared)),
         }
+    }
+}
+
+/// A policy takes effect at once, and discards the dead letters that have no route. Everything that
+/// can be part of a route therefore comes first, unless it needs a policy itself.
+fn precedes_policies(entry: &Entry, declared: &Entries, cluster: &Entries) -> bool {
+    match entry.kind {
+        Kind::Vhost | Kind::Topic | Kind::Exchange => true,
+        Kind::Queue => entry.lacking_setting().is_none(),
+        Kind::Binding => {
+            let key = Key::new(Kind::Queue, entry.vhost(), entry.name());
+            let queue = declared.get(&key).filter(|_| !cluster.contains_key(&key));
+            queue.is_none_or(|queue| queue.lacking_setting().is_none())
+        }
+        _ => false,
     }
 }
 

@@ -249,16 +249,11 @@ impl State<'_> {
             );
         }
         // A policy may supply what a setting needs.
-        if !entry.has("arguments") && self.all(Kind::Policy, entry.vhost()).is_empty() {
-            for (name, needed) in [
-                ("dead.letter.routing.key", "dead.letter.exchange"),
-                ("retry.delay.max.ms", "retry.delay.ms"),
-            ] {
-                ensure!(
-                    entry.queue_setting(name).is_none() || entry.queue_setting(needed).is_some(),
-                    "{name} needs {needed}"
-                );
-            }
+        if !entry.has("arguments")
+            && self.all(Kind::Policy, entry.vhost()).is_empty()
+            && let Some((name, needed)) = entry.lacking_setting()
+        {
+            bail!("{name} needs {needed}");
         }
         Ok(())
     }

@@ -115,6 +115,28 @@ fn only_the_callers_own_access_is_a_lockout() {
     assert!(!locks_out(&format!("{ann}{bob}"), ann));
 }
 
+/// Returns the kind and the name of each change.
+fn order(plan: &Plan<'_>) -> String {
+    let named =
+        |change: &Change<'_>| format!("{} {}", change.entry.kind.name(), change.entry.name());
+    Vec::from_iter(plan.changes.iter().map(named)).join(", ")
+}
+
+#[test]
+fn a_policy_follows_its_route_and_precedes_the_queues_that_need_it() {
+    let file = declared(
+        "[[exchange]];name='x';type='fanout';\
+         [[policy]];name='p';pattern='^[aq]';definition={max-length=1,dead-letter-exchange='x'};\
+         [[queue]];name='a';settings.dead.letter.routing.key='k';[[queue]];name='failed';\
+         [[binding]];source='amq.direct';destination='a';[[binding]];source='x';destination='failed'",
+    );
+    let current = cluster("[[queue]];name='q'");
+    assert_eq!(
+        order(&Plan::new(&file, &current, false)),
+        "exchange x, queue failed, binding failed, policy p, queue a, binding a"
+    );
+}
+
 #[test]
 fn a_schema_follows_its_references() {
     let version = "[[schema.version]];format='avro';text='1'";
