@@ -22,9 +22,10 @@ const POLICY_LIMITS: [&str; 6] = [
     "max-age",
 ];
 
-/// An absent or negative limit is unlimited.
+/// An absent or negative limit is unlimited. The brokers ignore the spaces around a number.
 fn limit(text: Option<&str>) -> u64 {
-    text.and_then(|text| text.parse().ok()).unwrap_or(u64::MAX)
+    text.and_then(|text| text.trim().parse().ok())
+        .unwrap_or(u64::MAX)
 }
 
 /// Explains how a change can discard messages.
@@ -59,7 +60,9 @@ fn topic_loss(change: &Change<'_>, table: &str) -> Option<String> {
                 new.split(',')
                     .any(|policy| !old.unwrap_or_default().contains(policy.trim()))
             }),
-            "remote.storage.enable" => old == Some("true"),
+            "remote.storage.enable" => {
+                old.is_some_and(|old| old.trim().eq_ignore_ascii_case("true"))
+            }
             name => {
                 TOPIC_LIMITS.contains(&name)
                     && (new.is_none() || limit(new.as_deref()) < limit(old))
@@ -80,6 +83,10 @@ fn queue_loss(change: &Change<'_>) -> Option<String> {
                 "dead.letter.exchange" => new.is_none(),
                 "errors.deadletterqueue.topic.name" => {
                     old.is_some() && new.is_none_or(str::is_empty)
+                }
+                // The default that replaces a removed setting may be stricter.
+                "share.delivery.count.limit" => {
+                    old.is_some() && (new.is_none() || limit(new) < limit(old))
                 }
                 "retention.ms" => limit(new.or(Some("0"))) < limit(old.or(Some("0"))),
                 name => QUEUE_LIMITS.contains(&name) && limit(new) < limit(old),
