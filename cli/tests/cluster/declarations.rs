@@ -278,6 +278,12 @@ async fn nothing_changes_until_everything_is_valid_and_allowed() -> Result<()> {
             .apply(file, "--execute --prune", 1)?
             .contains("--allow-data-loss")
     );
+    fs::write(broker.dir.path().join("scope.toml"), "scope.topic=['a*']")?;
+    let error = broker.apply("\n", "scope.toml --execute --prune --allow-data-loss", 1)?;
+    assert!(error.contains("a.toml is empty"), "{error}");
+    for line in ["apply - scope.toml --check", "export *1"] {
+        assert_eq!(broker.output(line)?.status.code(), Some(1), "{line}");
+    }
     assert_eq!(broker.run("export")?, before);
     broker.apply(file, "--execute --prune --allow-data-loss", 0)?;
     assert_eq!(broker.run("export")?, before.replace("a1", "a2"));

@@ -8,7 +8,7 @@ use super::plan::risks::data_loss;
 use super::plan::{Action, Change, Plan};
 use crate::output::{Target, is_closed_pipe};
 use crate::schema::print_result;
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -86,6 +86,13 @@ impl Apply {
             !self.prune || !declared.scope.is_empty(),
             "--prune needs a [scope] table, which lists the names that it may delete"
         );
+        if let Some(file) = declared.blank_files.first().filter(|_| self.prune) {
+            bail!(
+                "{} is empty, so --prune could delete what it should declare; remove the file if \
+                 that is intended",
+                file.display()
+            );
+        }
         for kind in self.skip.iter().filter(|kind| declared.mentions(**kind)) {
             eprintln!(
                 "tidelog: the entries of the kind {} are skipped",

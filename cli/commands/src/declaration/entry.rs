@@ -350,6 +350,11 @@ impl fmt::Display for Entry {
     }
 }
 
+/// Whether [`Entry::matches`] understands the pattern.
+pub fn is_pattern(pattern: &str) -> bool {
+    !pattern.is_empty() && pattern.find('*').is_none_or(|at| at + 1 == pattern.len())
+}
+
 /// Returns a string without its quotes, and any other value as JSON.
 pub fn as_text(value: &Value) -> String {
     value

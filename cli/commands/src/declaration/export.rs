@@ -1,13 +1,13 @@
 //! `tidelog export`.
 
 use super::cluster::{Cluster, Endpoints};
-use super::entry::{DEFAULT_VHOST, Entry};
+use super::entry::{DEFAULT_VHOST, Entry, is_pattern};
 use super::file::Declaration;
 use super::file::render::render;
 use super::kind::Kind;
 use crate::color::plain;
 use crate::output::Target;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::json;
 use std::io::Write;
@@ -47,6 +47,12 @@ impl Export {
     /// # Errors
     /// Fails, and prints no entry, if any of the selected kinds cannot be read.
     pub fn run(self) -> Result<()> {
+        for pattern in &self.patterns {
+            ensure!(
+                is_pattern(pattern),
+                "{pattern:?} is no pattern; a pattern is a name, which may end with *"
+            );
+        }
         self.target.administer(async |admin, json| {
             let cluster = Cluster {
                 admin,

@@ -7,7 +7,7 @@ mod rules;
 mod tests;
 mod values;
 
-use super::entry::{Entries, Entry, Origin, report};
+use super::entry::{Entries, Entry, Origin, is_pattern, report};
 use super::kind::{Kind, Type};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -28,6 +28,8 @@ pub struct Declaration {
     pub entries: Entries,
     /// The patterns of the names that may be pruned.
     pub scope: BTreeMap<Kind, Vec<String>>,
+    /// The files that have only white space, as a failed command leaves its redirected output.
+    pub blank_files: Vec<PathBuf>,
 }
 
 impl Declaration {
@@ -52,6 +54,9 @@ impl Declaration {
     /// Adds the entries of a file, and returns its problems.
     pub fn add(&mut self, file: &Path, text: &str) -> Vec<String> {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        if text.trim().is_empty() {
+            self.blank_files.push(file.to_owned());
+        }
         let mut parser = Parser {
             file,
             line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
@@ -110,9 +115,10 @@ fn read_input() -> Result<String> {
         bytes.len() as u64 <= FILE_BYTES_MAX,
         "the limit is {FILE_BYTES_MAX} bytes"
     );
-    // The failure of an earlier command in a pipeline must not make a run prune its entries.
-    ensure!(!bytes.is_empty(), "it is empty");
-    Ok(tidelog_values::text::decode(&bytes)?)
+    let text = tidelog_values::text::decode(&bytes)?;
+    // The failure of an earlier command in a pipeline must not pass for a matching cluster.
+    ensure!(!text.trim().is_empty(), "it is empty");
+    Ok(text)
 }
 
 fn find(path: &Path) -> Result<Vec<PathBuf>> {
@@ -187,9 +193,6 @@ impl Parser<'_> {
     }
 
     fn scope(&mut self, table: &dyn TableLike) {
-        let is_valid = |pattern: &String| {
-            !pattern.is_empty() && pattern.find('*').is_none_or(|at| at + 1 == pattern.len())
-        };
         for (name, item) in table.iter() {
             let line = self.line_of(table, name);
             match (
@@ -198,7 +201,7 @@ impl Parser<'_> {
             ) {
                 (None, _) => {}
                 (Some(Kind::Vhost), _) => self.reject(line, "virtual hosts are never pruned"),
-                (Some(kind), Ok(patterns)) if patterns.iter().all(is_valid) => {
+                (Some(kind), Ok(patterns)) if patterns.iter().all(|it| is_pattern(it)) => {
                     self.declaration
                         .scope
                         .entry(kind)
