@@ -134,7 +134,7 @@ impl Apply {
             report(&cluster.dry_run(&plan.changes).await?)?;
         }
         let caller = cluster.caller(&plan.changes).await?;
-        plan.changes.sort_by_key(|change| caller.is(change.entry));
+        plan.defer_lockouts(&caller, &current);
         let mut obstacles = Vec::new();
         for change in &plan.changes {
             let (mut object, mut text) = describe(change);

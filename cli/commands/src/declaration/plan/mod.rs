@@ -9,6 +9,7 @@ mod tests;
 use super::entry::{Entries, Entry, Key};
 use super::file::Declaration;
 use super::kind::{Kind, Rule, Type};
+use risks::Caller;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -158,6 +159,15 @@ impl<'a> Plan<'a> {
         plan.problems
             .extend(references::check(&declared.entries, cluster, &plan.result));
         plan
+    }
+
+    /// Moves the changes that can end the caller's access behind all others.
+    pub fn defer_lockouts(&mut self, caller: &Caller, cluster: &Entries) {
+        let result = &self.result;
+        self.changes.sort_by_cached_key(|change| {
+            let locks_out = caller.lockout(change, cluster, result).is_some();
+            (caller.is(change.entry), locks_out)
+        });
     }
 
     fn add(&mut self, change: Change<'a>) {

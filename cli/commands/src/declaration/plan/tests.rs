@@ -152,6 +152,19 @@ fn a_policy_follows_its_route_and_precedes_the_queues_that_need_it() {
 }
 
 #[test]
+fn a_lockout_comes_last() {
+    let caller = Caller {
+        user: Some("ann".to_owned()),
+        ..Caller::default()
+    };
+    let current = cluster("[[acl]];principal='User:ann';resource='cluster';operations=['all']");
+    let file = declared("scope.acl=['*'];[[user]];name='bob';password.env='A'");
+    let mut plan = Plan::new(&file, &current, false);
+    plan.defer_lockouts(&caller, &current);
+    assert_eq!(order(&plan), "user bob, acl ");
+}
+
+#[test]
 fn a_schema_follows_its_references() {
     let version = "[[schema.version]];format='avro';text='1'";
     let reference = "references=[{name='B',subject='b',version=1}]";
