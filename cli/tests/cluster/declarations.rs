@@ -354,6 +354,21 @@ async fn a_team_needs_no_permission_on_the_cluster() -> Result<()> {
         let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
         assert!(printed.contains(expected), "{text}: {printed}");
     }
+    let apply_as = |profile: &str, text: &str| -> Result<String> {
+        fs::write(&file, text)?;
+        let output = Command::new(binary()?)
+            .args(["apply", "--execute", "--prune", "--profile", profile])
+            .arg(&file)
+            .env("TIDELOG_PROFILES", data.join("clients/profiles.toml"))
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(String::from_utf8(output.stderr)?)
+    };
+    let owned = "scope.topic=['none']\n[[queue]]\nname='user-own'\n\
+                 settings.dead.letter={exchange='',routing.key='user-f'}";
+    apply_as("user", owned)?;
+    let warnings = apply_as("admin", "scope.user=['user']")?;
+    assert!(warnings.contains("dead letters of user-own"), "{warnings}");
     Ok(())
 }
 

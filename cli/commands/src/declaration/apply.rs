@@ -163,6 +163,7 @@ impl Apply {
                 eprintln!("tidelog: warning: {warning}");
             }
         }
+        cluster.warn_of_owners(&plan.changes).await;
         let total = plan.changes.len();
         if self.execute {
             obstacles.extend(plan.changes.iter().flat_map(check_secrets));

@@ -1,5 +1,6 @@
 //! Finds the queues whose dead letters move with a user's permissions.
 
+use crate::color::plain;
 use bytes::Bytes;
 use prost::Message;
 use tidelog_client::Admin;
@@ -53,6 +54,18 @@ impl Owners {
             .filter(is_owned)
             .map(|queue| queue.resource.as_str())
             .collect()
+    }
+}
+
+/// Warns of the queues of a user who is being removed.
+pub fn warn(user: &str, queues: &[&str]) {
+    if !queues.is_empty() {
+        eprintln!(
+            "tidelog: {} owns the dead letters of {}, which wait once its permissions are gone; \
+             repeat a setting with `tidelog queue alter` to take them over",
+            plain(user),
+            plain(&queues.join(", ")),
+        );
     }
 }
 

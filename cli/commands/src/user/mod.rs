@@ -1,6 +1,6 @@
 //! `tidelog user`: manages users who authenticate with a password.
 
-mod dead_letters;
+pub(crate) mod dead_letters;
 mod keys;
 mod password;
 
@@ -296,15 +296,7 @@ async fn remove(admin: &Admin, names: &[String], dry_run: DryRun, json: bool) ->
             let paused = paused_forwarders::since(admin, &paused_before).await;
             print_removal(json, &user.name, paused.into_keys().collect())?;
         }
-        let owned = owners.queues_of(&user.name);
-        if !owned.is_empty() {
-            eprintln!(
-                "tidelog: {} owns the dead letters of {}, which wait once its permissions are gone; \
-                 repeat a setting with `tidelog queue alter` to take them over",
-                plain(&user.name),
-                plain(&owned.join(", ")),
-            );
-        }
+        dead_letters::warn(&user.name, &owners.queues_of(&user.name));
         let mut filter = AclBindingFilter::default();
         filter.principal = Some(format!("User:{}", user.name));
         // Skip the notice if authorization is disabled or the client may not describe ACLs.

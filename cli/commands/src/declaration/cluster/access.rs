@@ -1,12 +1,16 @@
 //! Users, ACLs and quotas.
 
 use super::{Cluster, Snapshot};
+use crate::color::plain;
 use crate::declaration::entry::{Entries, Entry};
 use crate::declaration::kind::Kind;
 use crate::declaration::plan::risks::Caller;
 use crate::declaration::plan::{Action, Change};
+use crate::paused_forwarders;
+use crate::user::dead_letters::{self, Owners};
 use anyhow::Result;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use tidelog_client::{
     AclBindingFilter, ErrorCode, QuotaEntity, QuotaName, ScramCredential, ScramHash,
 };
@@ -45,6 +49,25 @@ impl Cluster<'_> {
             caller.is_denied_by_default = allows.as_deref() == Some("false");
         }
         Ok(caller)
+    }
+
+    /// Warns of the remaining queues whose dead letters belong to a user whom the plan deletes.
+    pub async fn warn_of_owners(&self, changes: &[Change<'_>]) {
+        let deleted = changes.iter().filter(|it| it.action == Action::Delete);
+        let (users, others): (Vec<_>, Vec<_>) = deleted.partition(|it| it.entry.kind == Kind::User);
+        if users.is_empty() {
+            return;
+        }
+        let queues = BTreeSet::from_iter(others.iter().filter_map(|it| match it.entry.kind {
+            Kind::Webhook => Some(format!("webhook.{}", it.entry.name())),
+            kind => kind.is_queue().then(|| it.kafka_name()),
+        }));
+        let owners = Owners::read(self.admin).await;
+        for user in users {
+            let mut owned = owners.queues_of(user.entry.name());
+            owned.retain(|name| !queues.contains(*name));
+            dead_letters::warn(user.entry.name(), &owned);
+        }
     }
 
     pub(super) async fn read_acls(&self, is_declared: bool, snapshot: &mut Snapshot) -> Result<()> {
@@ -161,8 +184,21 @@ impl Cluster<'_> {
                 obsolete.retain(|other| *other != hash);
             }
         }
+        if obsolete.is_empty() {
+            return Ok(());
+        }
+        let paused_before = paused_forwarders::list(self.admin).await;
         for hash in obsolete {
             self.admin.delete_password(entry.name(), hash).await?;
+        }
+        for queue in paused_forwarders::since(self.admin, &paused_before)
+            .await
+            .keys()
+        {
+            eprintln!(
+                "tidelog: warning: the deletion of {entry} has paused the forwarding of {}",
+                plain(queue)
+            );
         }
         Ok(())
     }
