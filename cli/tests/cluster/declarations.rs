@@ -196,6 +196,8 @@ async fn an_export_recreates_a_generated_cluster() -> Result<()> {
         );
         source.apply(&example, "--execute", 0)?;
         source.apply(&example, "--check --prune", 0)?;
+        let transient = "[[queue]]\nname='transient'\narguments={}\ndurable=false";
+        source.apply(transient, "--execute", 0)?;
         for line in generated_commands(seed) {
             source.run(&line)?;
         }

@@ -170,6 +170,7 @@ const QUEUE: &[Field] = &[
     IN_VHOST,
     PARTITIONS,
     field("arguments", Table, KeptFixed),
+    field("durable", Flag, KeptFixed).or("true"),
     AUTO_DELETE,
     SETTINGS,
     field("topic_settings", Settings, Kept),

@@ -14,6 +14,9 @@ use std::collections::HashSet;
 use tidelog_client::{ConfigResource, DeclaredQueue, ErrorCode, QueueDeletion, QueueSettings};
 use tidelog_ops::queue_declaration::conflict;
 
+/// The attribute of a queue that AMQP has declared as not durable, in the encoding of AMQP 1.0.
+const TRANSIENT: &[u8] = b"amqp.durable\x42";
+
 fn of_catalog(queue: &Queue) -> Entry {
     let kind = if queue.subscription.is_some() {
         Kind::Subscription
@@ -40,6 +43,10 @@ fn of_catalog(queue: &Queue) -> Entry {
     let needs_amqp = has_arguments
         || queue.stream.is_some()
         || queue.auto_delete
+        || queue
+            .attributes
+            .windows(TRANSIENT.len())
+            .any(|it| it == TRANSIENT)
         || queue.resource != entry.full_name();
     if kind == Kind::Queue && needs_amqp {
         // The management API supplies the values.

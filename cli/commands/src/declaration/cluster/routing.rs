@@ -82,6 +82,7 @@ fn add_definitions(file: &Value, wanted: &Declaration, entries: &mut Entries) {
         {
             entry.set("arguments", item["arguments"].clone());
             entry.set("auto_delete", item["auto_delete"].clone());
+            entry.set("durable", item["durable"].clone());
         }
     }
 }

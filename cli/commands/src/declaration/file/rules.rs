@@ -28,10 +28,9 @@ pub fn expand(entry: &Entry) -> Result<Vec<Entry>> {
         Kind::Topic => check_topic_name(entry)?,
         Kind::Queue | Kind::Subscription if !entry.has("arguments") => {
             check_topic_name(entry)?;
-            ensure!(
-                !entry.has("auto_delete"),
-                "auto_delete needs the field arguments"
-            );
+            for field in ["auto_delete", "durable"] {
+                ensure!(!entry.has(field), "{field} needs the field arguments");
+            }
             ensure!(
                 !entry.vhost().contains('.'),
                 "a queue in a virtual host with a period needs the field arguments"
