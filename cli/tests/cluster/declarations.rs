@@ -401,3 +401,33 @@ async fn an_incompatible_history_and_a_hidden_topic_converge() -> Result<()> {
     assert!(error.contains("an earlier one"), "{error}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn an_exported_reference_survives_the_deletion_of_earlier_versions() -> Result<()> {
+    let version = |name: &str, fields: &str| {
+        let text = format!(r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#);
+        format!("[[schema.version]]\nformat='AVRO'\ntext='{text}'\n")
+    };
+    let inner =
+        ["a", "b", "c"].map(|name| version("I", &format!(r#"{{"name":"{name}","type":"int"}}"#)));
+    let file = format!(
+        "[[schema]]\nname='inner'\ncompatibility='NONE'\n{}[[schema]]\nname='outer'\n{}\
+         references=[{{name='I',subject='inner',version=2}}]",
+        inner.concat(),
+        version("O", r#"{"name":"i","type":"I"}"#)
+    );
+    let receiver = TcpListener::bind("127.0.0.1:0")?;
+    let source = Broker::start(&file, &receiver).await?;
+    source.run("schema delete inner:1")?;
+    let exported = source.run("export")?;
+    source.apply(&exported, "--check", 0)?;
+    let copy = Broker::start(&exported, &receiver).await?;
+    copy.apply(&exported, "--check", 0)?;
+    let copied = copy.run("export")?;
+    assert!(
+        copied.contains(r#"subject = "inner", version = 1"#),
+        "{copied}"
+    );
+    Ok(())
+}

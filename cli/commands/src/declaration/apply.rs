@@ -170,7 +170,7 @@ impl Apply {
             report(&obstacles)?;
             let mut done = 0;
             for batch in batches(&plan.changes) {
-                let failures = cluster.execute(batch).await;
+                let failures = cluster.execute(batch, &declared.entries).await;
                 ensure!(
                     failures.is_empty(),
                     "stopped after {done} of {total} changes; another run continues from here:\n{}",

@@ -165,7 +165,7 @@ impl Cluster<'_> {
     }
 
     /// Executes one of the [`batches`], and returns the failures.
-    pub async fn execute(&self, batch: &[Change<'_>]) -> Vec<String> {
+    pub async fn execute(&self, batch: &[Change<'_>], declared: &Entries) -> Vec<String> {
         let change = &batch[0];
         let done = match change.entry.kind {
             Kind::Topic if change.action == Action::Create => {
@@ -180,7 +180,7 @@ impl Cluster<'_> {
             Kind::Vhost | Kind::Exchange | Kind::Policy | Kind::Binding => {
                 self.change_routing(change).await
             }
-            Kind::Schema => self.change_schema(change).await,
+            Kind::Schema => self.change_schema(change, declared).await,
             Kind::Webhook => self.change_webhook(change).await,
             Kind::Quota => self.change_quota(change, false).await,
             Kind::Acl => self.change_acls(batch).await,

@@ -9,8 +9,11 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tidelog_client::schemas::{
-    Compatibility, Config, Definition, Deleted, Dependency, Registry, Schema, Version,
+    Compatibility, Config, Definition, Deleted, Dependency, Reference, Registry, Schema, Version,
 };
+
+/// Ends a cycle of references between numbered versions.
+const REFERENCE_DEPTH_MAX: usize = 32;
 
 fn definition(version: &Value) -> Result<Definition> {
     let body = json!({
@@ -39,7 +42,58 @@ fn version(definition: Definition) -> Value {
     version
 }
 
-fn missing_versions(change: &Change<'_>) -> Result<Vec<Definition>> {
+/// Returns the declared version that has the reference's number in its field `number`.
+fn numbered<'a>(declared: &'a Entries, reference: &Reference) -> Option<&'a Value> {
+    let entry = declared.get(&Key::global(Kind::Schema, &reference.subject))?;
+    let mut versions = entry.list("version").iter();
+    versions.find(|version| version["number"] == reference.version)
+}
+
+/// Gives the references to [`numbered`] versions the registry's numbers. Returns `None` if the
+/// registry lacks such a version.
+async fn renumbered(
+    registry: &Registry,
+    version: &Value,
+    declared: &Entries,
+    depth: usize,
+) -> Result<Option<Definition>> {
+    ensure!(
+        depth < REFERENCE_DEPTH_MAX,
+        "the references of the schemas form a cycle, or are nested too deeply"
+    );
+    let mut schema = definition(version)?;
+    for reference in &mut schema.references {
+        if let Some(target) = numbered(declared, reference) {
+            let found = look_up(registry, &reference.subject, target, declared, depth + 1);
+            let Some(number) = Box::pin(found).await? else {
+                return Ok(None);
+            };
+            reference.version = number;
+        }
+    }
+    Ok(Some(schema))
+}
+
+/// Returns the registry's number of a declared version. Only the registry knows which texts are the
+/// same schema.
+async fn look_up(
+    registry: &Registry,
+    subject: &str,
+    version: &Value,
+    declared: &Entries,
+    depth: usize,
+) -> Result<Option<i32>> {
+    let Some(schema) = renumbered(registry, version, declared, depth).await? else {
+        return Ok(None);
+    };
+    match registry.look_up(subject, &schema, false).await {
+        // The validation explains an invalid schema, with its position in the file.
+        Err(error) if error.status() == Some(422) => Ok(None),
+        found => Ok(found?.map(|found| found.version)),
+    }
+}
+
+fn missing_versions<'a>(change: &Change<'a>) -> Vec<&'a Value> {
     let registered = change
         .current
         .map(|current| current.list("version"))
@@ -49,7 +103,6 @@ fn missing_versions(change: &Change<'_>) -> Result<Vec<Definition>> {
         .list("version")
         .iter()
         .filter(|version| !registered.contains(version))
-        .map(definition)
         .collect()
 }
 
@@ -64,6 +117,29 @@ fn defers_level(change: &Change<'_>) -> bool {
             })
 }
 
+/// Returns the registry's version with the reference's number, or else the declared one at that
+/// position. Also returns whether it is the declared one.
+async fn referenced(
+    registry: &Registry,
+    reference: &Reference,
+    declared: &Entries,
+) -> Result<(Definition, bool)> {
+    let (subject, number) = (&reference.subject, reference.version);
+    match registry
+        .version(subject, Version::Number(number), Deleted::Exclude)
+        .await
+    {
+        Err(error) if error.is_not_found() => {
+            let entry = declared.get(&Key::global(Kind::Schema, subject));
+            let version = entry
+                .and_then(|entry| entry.list("version").get((number as usize).checked_sub(1)?))
+                .with_context(|| format!("subject {subject:?} has no version {number}"))?;
+            Ok((definition(version)?, true))
+        }
+        found => Ok((found?.definition, false)),
+    }
+}
+
 /// Parses a schema whose references may exist only in the files. Also returns whether the registry
 /// has all of them.
 async fn parse(
@@ -72,29 +148,18 @@ async fn parse(
     declared: &Entries,
 ) -> Result<(Schema, bool)> {
     let mut texts: BTreeMap<String, String> = BTreeMap::new();
-    let (mut pending, mut order, mut is_resolved) = (schema.references.clone(), Vec::new(), true);
-    while let Some(reference) = pending.pop() {
+    let (mut order, mut is_resolved) = (Vec::new(), true);
+    let mut pending = Vec::from_iter(schema.references.iter().map(|it| (it.clone(), true)));
+    while let Some((reference, is_in_file)) = pending.pop() {
         if texts.contains_key(&reference.name) {
             continue;
         }
-        let (subject, number) = (&reference.subject, reference.version);
-        let found = match registry
-            .version(subject, Version::Number(number), Deleted::Exclude)
-            .await
-        {
-            Err(error) if error.is_not_found() => {
-                is_resolved = false;
-                let entry = declared.get(&Key::global(Kind::Schema, subject));
-                let version = entry
-                    .and_then(|entry| entry.list("version").get((number as usize).checked_sub(1)?));
-                definition(
-                    version
-                        .with_context(|| format!("subject {subject:?} has no version {number}"))?,
-                )?
-            }
-            found => found?.definition,
+        let (found, is_in_file) = match numbered(declared, &reference).filter(|_| is_in_file) {
+            Some(version) => (definition(version)?, true),
+            None => referenced(registry, &reference, declared).await?,
         };
-        pending.extend(found.references);
+        is_resolved &= !is_in_file;
+        pending.extend(found.references.into_iter().map(|it| (it, is_in_file)));
         order.push(reference.name.clone());
         texts.insert(reference.name, found.text);
     }
@@ -138,34 +203,29 @@ impl Cluster<'_> {
             let mut entry = Entry::new(Kind::Schema, &json!({"name": subject}));
             let mut versions = Vec::new();
             if let Some(declared) = wanted.entries.get(&entry.key()) {
-                // Only the registry knows which texts are the same schema.
                 for version in declared.list("version") {
-                    match registry
-                        .look_up(&subject, &definition(version)?, false)
-                        .await
-                    {
-                        // The validation explains an invalid schema, with its position in the file.
-                        Err(error) if error.status() == Some(422) => {}
-                        found => versions.extend(found?.map(|_| version.clone())),
-                    }
+                    let found = look_up(&registry, &subject, version, &wanted.entries, 0).await?;
+                    versions.extend(found.map(|_| version.clone()));
                 }
             } else if wanted.has_in_scope(&entry) {
                 let numbers = registry.versions(&subject, Deleted::Exclude).await?;
-                if numbers
+                let has_gaps = numbers
                     .last()
-                    .is_some_and(|last| *last as usize != numbers.len())
-                {
+                    .is_some_and(|last| *last as usize != numbers.len());
+                if has_gaps {
                     snapshot
                         .omissions
-                        .push(format!("the version numbers of {entry}, which have gaps"));
+                        .push(format!("the gaps between the versions of {entry}"));
                 }
                 for number in numbers {
-                    versions.push(version(
-                        registry
-                            .version(&subject, Version::Number(number), Deleted::Exclude)
-                            .await?
-                            .definition,
-                    ));
+                    let found = registry
+                        .version(&subject, Version::Number(number), Deleted::Exclude)
+                        .await?;
+                    let mut version = version(found.definition);
+                    if has_gaps {
+                        version["number"] = json!(number);
+                    }
+                    versions.push(version);
                 }
             }
             if wanted.concerns(&entry)
@@ -206,7 +266,7 @@ impl Cluster<'_> {
                 own.or(global).map_or("NONE", Compatibility::as_str)
             }
         };
-        let (missing, is_transitive) = (missing_versions(change)?, level.ends_with("TRANSITIVE"));
+        let (missing, is_transitive) = (missing_versions(change), level.ends_with("TRANSITIVE"));
         let mut earlier: Vec<Schema> = Vec::new();
         if change.current.is_some() && !missing.is_empty() && level != "NONE" {
             let numbers = registry.versions(subject, Deleted::Exclude).await?;
@@ -221,7 +281,8 @@ impl Cluster<'_> {
                 earlier.push(registry.parse(&found.definition).await?);
             }
         }
-        for (index, schema) in missing.iter().enumerate() {
+        for (index, version) in missing.iter().enumerate() {
+            let schema = &definition(version)?;
             let (parsed, is_resolved) = parse(&registry, schema, declared).await?;
             if index == 0
                 && change.current.is_some()
@@ -247,7 +308,11 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    pub(super) async fn change_schema(&self, change: &Change<'_>) -> Result<()> {
+    pub(super) async fn change_schema(
+        &self,
+        change: &Change<'_>,
+        declared: &Entries,
+    ) -> Result<()> {
         let (registry, entry) = (self.registry()?, change.entry);
         if change.action == Action::Delete {
             registry.delete_subject(entry.name(), false).await?;
@@ -258,7 +323,9 @@ impl Cluster<'_> {
         } else if change.touches("compatibility") || change.touches("normalize") {
             configure(&registry, entry, entry.text("compatibility")).await?;
         }
-        for schema in missing_versions(change)? {
+        for version in missing_versions(change) {
+            let schema = renumbered(&registry, version, declared, 0).await?;
+            let schema = schema.context("a version to which it refers is not registered")?;
             registry.register(entry.name(), &schema, false).await?;
         }
         if defers_level(change) {

@@ -25,7 +25,8 @@ pub const QUEUE_SETTINGS: [&str; 13] = [
     "retry.delay.ms",
     "retry.delay.max.ms",
 ];
-const VERSION_FIELDS: [&str; 6] = [
+const VERSION_FIELDS: [&str; 7] = [
+    "number",
     "format",
     "text",
     "file",
@@ -184,6 +185,10 @@ fn version(value: &Value, origin: &Origin) -> Result<Value> {
     {
         bail!(unknown("field", name, VERSION_FIELDS));
     }
+    ensure!(
+        value["number"].is_null() || value["number"].as_i64() > Some(0),
+        "the number of a version must be positive, without quotes"
+    );
     let text = match (value["text"].as_str(), value["file"].as_str()) {
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => super::read(&origin.resolve(file))?.replace("\r\n", "\n"),
