@@ -23,7 +23,7 @@ pub struct Endpoints {
     #[arg(long, value_name = "URL")]
     rest_url: Option<Urls>,
     /// A broker's AMQP management listener, for exchanges. Defaults to port 15672 of the bootstrap
-    /// broker, or 15671 with TLS
+    /// broker, or 15671 with TLS on another machine
     #[arg(long, value_name = "URL")]
     management_url: Option<Urls>,
 }
@@ -31,6 +31,16 @@ pub struct Endpoints {
 /// Encodes a name as one segment of a path.
 pub fn segment(name: &str) -> String {
     name.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
+/// Returns the usual management listener of a broker with the default HTTP port.
+fn management_beside(http: &str, uses_tls: bool) -> String {
+    match http.strip_prefix("http://") {
+        None => http.replace(":9292", ":15671"),
+        // Only `tidelog dev --secure` has an unencrypted HTTP port, and it keeps its usual ports.
+        Some(address) if uses_tls => format!("https://{}", address.replace(":9292", ":15672")),
+        Some(_) => http.replace(":9292", ":15672"),
+    }
 }
 
 impl Cluster<'_> {
@@ -49,15 +59,9 @@ impl Cluster<'_> {
         ) else {
             return Ok(self.endpoints.management_url.clone());
         };
-        let config = http.config()?;
-        Ok(config.urls().first().map(|url| {
-            let port = if url.is_encrypted() {
-                ":15671"
-            } else {
-                ":15672"
-            };
-            Urls::from(url.to_string().replace(":9292", port))
-        }))
+        let (config, uses_tls) = (http.config()?, self.target.uses_tls()?);
+        let first = config.urls().first();
+        Ok(first.map(|url| management_beside(&url.to_string(), uses_tls).into()))
     }
 
     pub(super) fn registry(&self) -> Result<Registry> {
@@ -122,6 +126,22 @@ impl Cluster<'_> {
         match (response.status, access.withheld) {
             (401, Some(withheld)) => bail!("{reason}; {withheld}"),
             (status, _) => bail!("{reason} (HTTP status {status})"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_management_listener_of_a_secured_cluster_is_encrypted() {
+        for (http, uses_tls, expected) in [
+            ("http://kafka:9292", false, "http://kafka:15672"),
+            ("https://kafka:9292", true, "https://kafka:15671"),
+            ("http://127.0.0.1:9292", true, "https://127.0.0.1:15672"),
+        ] {
+            assert_eq!(management_beside(http, uses_tls), expected);
         }
     }
 }
