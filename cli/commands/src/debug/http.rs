@@ -3,10 +3,10 @@
 use super::collect::Contents;
 use crate::output::Target;
 use crate::profile::registry::Urls;
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use futures_util::future::join_all;
 use std::time::Duration;
-use tidelog_client::schemas::Method;
+use tidelog_client::schemas::{Error, Method};
 
 const PAGES: [&str; 3] = ["healthz", "readyz", "metrics"];
 
@@ -45,7 +45,18 @@ async fn read(target: &Target, url: &Urls, page: &str, limit: Duration) -> Resul
     let config = target.http_access(url)?.config.with_request_timeout(limit);
     let response = config
         .send(Method::Get, format!("/{page}"), Default::default())
-        .await?;
+        .await
+        .map_err(|error| match error {
+            // The client's own text speaks of a schema registry.
+            Error::Unreachable(reason) => anyhow!("{reason}"),
+            other => other.into(),
+        })?;
+    ensure!(
+        !matches!(response.status, 401 | 403),
+        "HTTP status {}; pass --http-url https://metrics:PASSWORD@HOST:PORT with the broker's \
+         http.password",
+        response.status
+    );
     // A failing health check has the status 503, and gives the reason.
     ensure!(
         matches!(response.status, 200 | 503),
