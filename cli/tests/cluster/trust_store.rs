@@ -71,7 +71,7 @@ async fn a_listener_without_signing_keys_has_a_note_and_a_finding() -> Result<()
     );
     let config = fs::read_to_string(&broker.config_path)?.replace("\nlisteners = \"", &settings);
     fs::write(&broker.config_path, config)?;
-    broker.start(&cluster::binary()?)?;
+    broker.start(cluster::binary()?)?;
     wait::until("the note appears", RECOVERY_TIMEOUT, async || {
         let (status, body) = http_get(http, "/readyz").await.unwrap_or_default();
         Ok((status == 200 && body.contains(NO_KEYS)).then_some(()))
