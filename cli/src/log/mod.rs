@@ -10,6 +10,7 @@ mod journal;
 mod list;
 mod readings;
 mod remote;
+mod removals;
 mod verify;
 
 use anyhow::{Context, Error, Result, anyhow, bail};

@@ -2,6 +2,7 @@
 //! itself, and what the operator must do.
 
 use super::checkpoints::short_replicas;
+use super::removals::is_removed;
 use super::{name, partition_dirs, readings};
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
@@ -275,6 +276,7 @@ impl Report {
                     }
                     if let Some(at) = hole.take()
                         && base >= gaps_below
+                        && !is_removed(path, header.base_offset, gaps_below)?
                     {
                         let (from, to) = (next.unwrap_or(0), header.base_offset);
                         let location = format!("{}:{at}", path.display());
