@@ -57,6 +57,7 @@ async fn a_listener_without_signing_keys_has_a_note_and_a_finding() -> Result<()
     const NO_KEYS: &str = "listener SASL_PLAINTEXT has no signing key";
     let options = ClusterOptions {
         brokers: 1,
+        listeners: &["amqp.listeners"],
         ..Default::default()
     };
     let mut brokers = Cluster::start_with(options).await?;
@@ -66,10 +67,10 @@ async fn a_listener_without_signing_keys_has_a_note_and_a_finding() -> Result<()
     let settings = format!(
         "\nsasl.enabled.mechanisms = \"OAUTHBEARER\"\n\
          sasl.oauthbearer.jwks.endpoint.url = \"http://{http}/no-keys\"\n\
-         listeners = \"SASL_PLAINTEXT://127.0.0.2:{},PLAINTEXT://",
-        kafka.port()
+         amqp.listeners = \"SASL_PLAINTEXT://"
     );
-    let config = fs::read_to_string(&broker.config_path)?.replace("\nlisteners = \"", &settings);
+    let config = fs::read_to_string(&broker.config_path)?;
+    let config = config.replace("\namqp.listeners = \"", &settings);
     fs::write(&broker.config_path, config)?;
     broker.start(cluster::binary()?)?;
     wait::until("the note appears", RECOVERY_TIMEOUT, async || {
