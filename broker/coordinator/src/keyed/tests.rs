@@ -41,13 +41,17 @@ impl Store {
             ("table/a".to_owned(), call),
             &mut effects,
         );
+        self.append(&mut effects);
+        effects.take_responses().remove(0).1
+    }
+
+    fn append(&mut self, effects: &mut Effects<KeyedReply>) {
         for write in effects.take_writes() {
             let Write::Record(record) = write else {
                 panic!("the store has no transactions")
             };
             self.log.push(record);
         }
-        effects.take_responses().remove(0).1
     }
 
     fn claim(&mut self, number: u64, replaces: u64) -> KeyedReply {
@@ -81,7 +85,9 @@ impl Store {
     fn wait(&mut self, ms: i64) {
         self.turn.now_ms += ms;
         self.turn.clock_ms += ms;
-        self.shard.tick(&self.turn, &mut Effects::default());
+        let mut effects = Effects::default();
+        self.shard.tick(&self.turn, &mut effects);
+        self.append(&mut effects);
     }
 }
 
