@@ -16,6 +16,7 @@ use tidelog_broker_cluster::connections::adapters::AdapterConnections;
 use tidelog_broker_cluster::connections::pool::Pool;
 use tidelog_broker_cluster::controller::changes::ProducerIds;
 use tidelog_broker_cluster::listeners::admission::Limits;
+use tidelog_broker_cluster::listeners::authentication::SaslListener;
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_cluster::quotas::QuotaTracker;
 use tidelog_broker_cluster::security::Authorizer;
@@ -67,6 +68,8 @@ pub struct Broker {
     pub markers: Arc<MarkerWriter>,
     /// TLS state of the listeners that use TLS.
     pub tls: Vec<Arc<Tls>>,
+    /// The listeners that require SASL authentication.
+    pub sasl_listeners: Vec<Arc<SaslListener>>,
     pub passwords: Passwords,
     /// Client metrics.
     pub telemetry: Arc<Telemetry>,

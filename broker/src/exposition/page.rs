@@ -29,7 +29,7 @@ pub fn render(broker: &Broker) -> String {
     status::collect(&mut scrape, &broker.cluster);
     tls::collect(&mut scrape, &broker.tls);
     quotas::collect(&mut scrape, &broker.quotas);
-    authentication::collect(&mut scrape, &broker.cluster.sasl_listeners);
+    authentication::collect(&mut scrape, &broker.sasl_listeners);
     budget::collect(&mut scrape, broker);
     shares::collect(&mut scrape, broker);
     transactions::collect(&mut scrape, &broker.cluster);

@@ -28,7 +28,7 @@ impl FrontEnd {
     }
 
     fn token_validators(&self) -> impl Iterator<Item = &TokenValidator> {
-        let listeners = self.broker().cluster.sasl_listeners.iter();
+        let listeners = self.broker().sasl_listeners.iter();
         listeners.filter_map(|listener| listener.bearers.as_ref())
     }
 

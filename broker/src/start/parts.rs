@@ -163,7 +163,9 @@ impl Parts {
             broker_session: tokio::sync::Mutex::default(),
             catch_up: catch_up::StartupCatchUp::default(),
             trust_problems: Vec::new().into(),
-            sasl_listeners: self.sasl_listeners.clone(),
+            token_validators: (self.sasl_listeners.iter())
+                .filter_map(|sasl| Some((sasl.listener.clone(), sasl.bearers.clone()?)))
+                .collect(),
             admission_refusal: Default::default(),
             shedding: Default::default(),
             recovery: Default::default(),
@@ -251,6 +253,7 @@ impl Parts {
             access: self.access,
             audit: self.audit,
             tls: self.tls,
+            sasl_listeners: self.sasl_listeners,
             passwords: Passwords::default(),
         });
         (broker, republish_jobs)

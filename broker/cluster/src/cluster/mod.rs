@@ -11,8 +11,8 @@ pub use recovery::RecoveryProgress;
 pub use tidelog_broker_metadata::settings::{LiveSettings, Settings};
 
 use crate::data_dir::DataDir;
-use crate::listeners::authentication::SaslListener;
 use crate::remote::RemoteStorage;
+use crate::security::oauth::TokenValidator;
 use arc_swap::ArcSwap;
 use catch_up::StartupCatchUp;
 use std::collections::BTreeSet;
@@ -65,8 +65,8 @@ pub struct Cluster {
     pub shedding: watch::Sender<Option<shedding::Shedding>>,
     /// Why `https:` servers in the settings cannot be verified.
     pub trust_problems: parking_lot::Mutex<Vec<String>>,
-    /// The listeners that require SASL authentication.
-    pub sasl_listeners: Vec<Arc<SaslListener>>,
+    /// The name and the validator of each listener that accepts OAuth tokens.
+    pub token_validators: Vec<(String, TokenValidator)>,
     pub recovery: RecoveryProgress,
     /// Weak, because the registry holds a handle to the broker.
     pub schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,

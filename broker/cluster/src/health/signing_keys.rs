@@ -12,10 +12,10 @@ pub const REMEDY: &str = "Check the identity provider, and the settings sasl.oau
 
 /// One line for each such listener. The reason, which may name a URL or a file, needs [`Detail::Names`].
 pub fn problems(cluster: &Cluster, detail: Detail) -> Vec<String> {
-    let listeners = cluster.sasl_listeners.iter();
+    let listeners = cluster.token_validators.iter();
     listeners
-        .filter_map(|sasl| {
-            let (name, reason) = (&sasl.listener, sasl.bearers.as_ref()?.outage()?);
+        .filter_map(|(name, validator)| {
+            let reason = validator.outage()?;
             let problem = format!("the listener {name} has no signing key, and rejects all tokens");
             Some(match detail {
                 Detail::Names => format!("{problem}: {}", printable(&reason)),

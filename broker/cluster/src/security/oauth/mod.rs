@@ -30,8 +30,8 @@ pub struct TokenIdentity {
     pub expires_at_ms: i64,
 }
 
-/// Validates the tokens of one listener's clients.
-#[derive(Debug)]
+/// Validates the tokens of one listener's clients. Clones share the signing keys.
+#[derive(Debug, Clone)]
 pub struct TokenValidator {
     claims: ClaimSettings,
     source: KeySource,

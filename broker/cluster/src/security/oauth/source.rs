@@ -27,7 +27,7 @@ const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// The source of an issuer's keys, and its latest state.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct KeySource {
     state: watch::Receiver<KeyState>,
     /// Signals that a client presented a token that no known key has signed.
