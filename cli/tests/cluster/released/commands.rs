@@ -17,6 +17,8 @@ use crate::tour::{Step, cluster_and_dir, matches, run, steps};
 const ERROR_PREFIX: &str = "tidelog: ";
 /// Messages that begin like an error, although their command succeeds.
 const WARNINGS: [&str; 2] = ["it has 2 partitions, not 3", "there was no topic"];
+/// A notice on standard error, which the released pages lack. Their programs read only standard output.
+const ABORTED_NOTICE: &str = "tidelog: the output has aborted records, ";
 
 fn is_error(line: &str) -> bool {
     let message = line.strip_prefix(ERROR_PREFIX);
@@ -83,7 +85,8 @@ fn check_page_with(
         ensure!(succeeds == succeeded, "succeeds: {succeeds}; {}", report());
         ensure!(printed.is_empty() == expected.is_empty(), report());
         if command.contains("--format") {
-            ensure!(printed == expected, report());
+            let records = printed.iter().filter(|l| !l.starts_with(ABORTED_NOTICE));
+            ensure!(records.eq(&expected), report());
         }
         let objects: Vec<Value> = printed.iter().filter_map(|line| json(line)).collect();
         for line in expected.iter().filter(|line| line.starts_with('{')) {
