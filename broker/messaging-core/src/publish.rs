@@ -107,7 +107,7 @@ impl Queues for Core {
             let committed: BoxFuture<'static, _> = if let [queue] = &targets[..] {
                 let fields = stored_with(queue, &message, &fields);
                 Box::pin(
-                    self.enqueue(queue, (&message, &fields), &client.account)
+                    self.enqueue(queue, (&message, &fields), &client.account, None)
                         .await,
                 )
             } else {
@@ -115,7 +115,7 @@ impl Queues for Core {
                 for queue in &targets {
                     let fields = stored_with(queue, &message, &fields);
                     copies.push(
-                        self.enqueue(queue, (&message, &fields), &client.account)
+                        self.enqueue(queue, (&message, &fields), &client.account, None)
                             .await,
                     );
                 }

@@ -115,7 +115,7 @@ async fn enqueue(
 ) -> BoxFuture<'static, Result<()>> {
     let stored = stored_with(&queue, message, &fields);
     let committed = core
-        .enqueue(&queue, (message, &stored), &client.account)
+        .enqueue(&queue, (message, &stored), &client.account, None)
         .await;
     if !is_limited_subscription(&queue) {
         return committed.boxed();

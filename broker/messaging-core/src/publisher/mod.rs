@@ -4,9 +4,11 @@
 //! partition ([`sender`]) sends the batches, and ends when it has been idle for a while.
 
 mod sender;
+mod series;
 mod sink;
 mod split;
 
+pub(super) use series::Series;
 pub(super) use sink::{Sink, SinkId};
 
 use super::Core;
@@ -118,6 +120,8 @@ struct Completion {
     fails_without_space: bool,
     /// The only queue that receives the messages, if they are redriven copies.
     addressee: Option<QueueId>,
+    /// The series to which all messages of the batch belong.
+    series: Option<Series>,
 }
 
 /// The properties of new messages that affect the [`Completion`] of their batch.
@@ -127,6 +131,7 @@ struct Packing {
     is_atomic: bool,
     fails_without_space: bool,
     addressee: Option<QueueId>,
+    series: Option<Series>,
 }
 
 fn stopped(_: oneshot::error::RecvError) -> Error {
@@ -141,6 +146,7 @@ impl Core {
         queue: &WritePermit,
         (message, fields): (&Message, &[u8]),
         account: &Account,
+        series: Option<Series>,
     ) -> impl Future<Output = Result<()>> + Send + use<> {
         let publisher = self.publisher(
             queue.clone().convert(),
@@ -151,6 +157,7 @@ impl Core {
             &[fields],
             Packing {
                 has_ids: message.dedup_id.is_some(),
+                series,
                 ..Packing::default()
             },
             permits,
@@ -209,7 +216,7 @@ impl Core {
                 has_ids: false,
                 is_atomic,
                 fails_without_space: true,
-                addressee: None,
+                ..Packing::default()
             },
             permits,
         );
@@ -240,7 +247,7 @@ impl Core {
                 has_ids,
                 is_atomic: messages.len() > 1,
                 fails_without_space: matches!(queue.definition.kind, QueueKind::Stream { .. }),
-                addressee: None,
+                ..Packing::default()
             },
             permits,
         );
@@ -349,6 +356,7 @@ impl Publisher {
             && !packing.is_atomic
             && !completion.is_atomic
             && completion.addressee == packing.addressee
+            && completion.series == packing.series
             && batch.len() + bytes <= BATCH_BYTES
         {
             for fields in messages {
@@ -382,6 +390,7 @@ impl Publisher {
             is_atomic: packing.is_atomic,
             fails_without_space: packing.fails_without_space,
             addressee: packing.addressee,
+            series: packing.series,
         };
         batches.push_back((batch, completion));
         self.filled.notify_one();

@@ -6,7 +6,7 @@
 
 use super::sink::Sink;
 use super::split::split;
-use super::{BatchOutcome, Completion, Offsets, Publisher, Stored};
+use super::{BatchOutcome, Completion, Offsets, Publisher, Series, Stored};
 use crate::Core;
 use crate::target::backoff;
 use bytes::{Bytes, BytesMut};
@@ -174,8 +174,14 @@ impl Sender {
         if needs_admission && !self.unconfirmed.is_empty() {
             return false;
         }
-        let Some((builder, completion)) = self.publisher.batches.lock().pop_front() else {
-            return false;
+        let (builder, completion) = loop {
+            let Some((builder, completion)) = self.publisher.batches.lock().pop_front() else {
+                return false;
+            };
+            match completion.series.as_ref().and_then(Series::failure) {
+                Some(error) => drop(completion.sender.send(Err(error))),
+                None => break (builder, completion),
+            }
         };
         let bytes = redriven::finish(builder, completion.addressee.is_some());
         self.unconfirmed.push_back(Batch {
@@ -319,6 +325,9 @@ impl Sender {
                 let records = BatchHeader::parse(&batch.bytes).map_or(0, |h| h.record_count);
                 let failed = &self.core.broker.metrics.messaging.failed_publishes;
                 failed.inc_by(records as u64);
+            }
+            if let Some(series) = &batch.completion.series {
+                series.observe(outcome);
             }
             let _ = batch.completion.sender.send(outcome.clone());
         }

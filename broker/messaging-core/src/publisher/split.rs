@@ -30,6 +30,7 @@ pub fn split(
             has_ids: whole.has_ids,
             is_atomic: false,
             addressee: whole.addressee,
+            series: whole.series.clone(),
             fails_without_space: whole.fails_without_space,
         };
         outcomes.push((half.len(), completion.outcome.clone()));

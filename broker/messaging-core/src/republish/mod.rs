@@ -9,6 +9,7 @@ mod routes;
 
 use super::Core;
 use super::publish::{stored_with, take_publisher};
+use super::publisher::Series;
 use async_recursion::async_recursion as boxed;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -21,7 +22,7 @@ use tidelog_broker_queues::{
     RepublishReport,
 };
 use tidelog_broker_services::dead_letters::signature::SigningKey;
-use tidelog_messaging::catalog::{Overflow, Queue, QueueKind};
+use tidelog_messaging::catalog::{Overflow, Queue, QueueId, QueueKind};
 use tidelog_messaging::{
     DiscardReason, Error, Message, Position, Result, SIGNATURE_EXTENSION, record,
 };
@@ -91,6 +92,7 @@ async fn attempt(
     let source = current.map_or(source, |current| current);
     let (mut report, mut failure) = (RepublishReport::default(), None);
     let (mut all, mut bytes) = (Vec::new(), 0);
+    let mut series = BTreeMap::<QueueId, Series>::new();
     for forwarded in batch.messages {
         let (stored, is_dead_letter) = (forwarded.record.clone(), forwarded.reason.is_some());
         let (mut message, targets) = routes::address(
@@ -125,8 +127,13 @@ async fn attempt(
                     &core.broker.own_account,
                 );
                 bytes += fields.len();
+                // A refused dead letter waits in the source's partition for another attempt.
+                let waits_if_refused = is_dead_letter
+                    && partition.is_some()
+                    && target.settings.overflow == Some(Overflow::Refuse);
+                let series = waits_if_refused.then(|| series.entry(target.id).or_default().clone());
                 committed = Some(
-                    core.enqueue(target, (&message, &fields), account)
+                    core.enqueue(target, (&message, &fields), account, series)
                         .await
                         .boxed(),
                 );

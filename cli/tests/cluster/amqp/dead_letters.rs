@@ -52,6 +52,7 @@ async fn no_dead_letter_is_lost_or_holds_up_another() -> Result<()> {
         dead_letters_wait_for_a_route_if_the_strategy_says_so,
         a_full_target_holds_up_only_its_own_dead_letters,
         waiting_dead_letters_follow_their_target,
+        dead_letters_keep_their_order_while_a_full_target_is_drained,
     )
 }
 
@@ -187,6 +188,28 @@ async fn waiting_dead_letters_follow_their_target(cluster: &Cluster) -> Result<(
     // The large dead letter keeps the queue.
     same(client.call(delete).await.is_err(), true)?;
     same(connect(cluster, 2).await?.drain("narrow").await?, ["4"])
+}
+
+async fn dead_letters_keep_their_order_while_a_full_target_is_drained(
+    cluster: &Cluster,
+) -> Result<()> {
+    const COUNT: usize = 24;
+    let (mut client, mut reader) = (connect(cluster, 1).await?, connect(cluster, 2).await?);
+    let limit = [("x-max-length", "1"), ("x-overflow", "reject-publish")];
+    client.declare("drained", &limit).await?;
+    client.declare("bulky", &to_queue("drained")).await?;
+    // Each of these messages needs a batch of its own, so the reader can make space between two.
+    let bodies = Vec::from_iter((0..COUNT).map(|number| format!("{number:<40000}")));
+    client.publish("bulky", &bodies).await?;
+    reader.prefetch(1, false).await?;
+    reader.consume("drained", &[]).await?;
+    reject_all(&mut client, "bulky", COUNT).await?;
+    for expected in 0..COUNT {
+        let message = reader.delivery().await?;
+        same(message.body.trim_end(), &*expected.to_string())?;
+        reader.ack(message.tag, false).await?;
+    }
+    Ok(())
 }
 
 /// This test has its own cluster, because it reads the brokers' totals.
