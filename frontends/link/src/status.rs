@@ -51,13 +51,15 @@ pub fn local(context: &Context, link: &str, topics: &[String]) -> LinkResponse {
                 }));
         });
     }
+    let resting = view.links.iter().filter(|it| it.is_paused || view.is_held);
+    let resting = BTreeSet::from_iter(resting.map(|link| &link.name));
     for (mirror, count) in &view.mirrors {
         if is_selected(&mirror.link) && (named.is_empty() || named.contains(&mirror.topic)) {
             response.topics.push(TopicStatus {
                 mirror: (**mirror).clone(),
                 partition_count: *count,
                 partitions: (0..*count as i32)
-                    .filter_map(|i| partition(context, mirror, i))
+                    .filter_map(|i| partition(context, mirror, i, resting.contains(&mirror.link)))
                     .collect(),
                 missing_offsets: 0,
             });
@@ -80,7 +82,14 @@ fn count_missing_partitions(response: &mut LinkResponse) {
     }
 }
 
-fn partition(context: &Context, mirror: &Mirror, index: i32) -> Option<PartitionStatus> {
+/// `is_resting` says that the link does not ask its source, which may have grown since. The last
+/// known lag is then a lower bound, and a lag of 0 is reported as unknown.
+fn partition(
+    context: &Context,
+    mirror: &Mirror,
+    index: i32,
+    is_resting: bool,
+) -> Option<PartitionStatus> {
     let replica = context.host.led_replica(mirror, index)?;
     let log = replica.log();
     let end = if log.is_mirror {
@@ -106,7 +115,7 @@ fn partition(context: &Context, mirror: &Mirror, index: i32) -> Option<Partition
         has_open_transaction: log.has_open_transaction,
         skipped_offsets: log.skipped_offsets,
         is_full: log.is_full,
-        lag: lag.filter(|_| mirror.failure() == Failure::None),
+        lag: lag.filter(|lag| mirror.failure() == Failure::None && (*lag > 0 || !is_resting)),
         lag_ms,
         ..PartitionStatus::default()
     })

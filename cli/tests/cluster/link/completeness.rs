@@ -47,6 +47,8 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
     run(&west, "link create l --source c0 --everything")?;
     wait_until_complete(&west).await?;
     run(&west, "link pause l")?;
+    // A paused link cannot know that its source has no further records.
+    same(&report(&west, "link describe l")?.1["lag"], &json!(null))?;
     crash(&mut west).await?;
     same(
         &report(&west, "link describe l")?.1["last_check"]["complete"],
