@@ -27,6 +27,6 @@ pub use start::RunningBroker;
 pub use tidelog_broker_cluster::start_error::StartError;
 pub use tidelog_broker_cluster::{connections, data_dir, remote};
 pub use tidelog_broker_kafka as kafka;
-pub use tidelog_broker_metadata::{config, escape, log_levels, metadata};
+pub use tidelog_broker_metadata::{config, log_levels, metadata};
 pub use tidelog_broker_services::inspection::recent_log;
 pub use tidelog_broker_services::{Broker, recovery};

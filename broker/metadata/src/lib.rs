@@ -8,7 +8,7 @@
 //! | [`metadata`] | the image of the cluster, and the state machine that applies commands to it |
 //! | [`settings`] | the effective settings, resolved from the files and the metadata |
 //! | [`api_error`], [`topic_name`] | the errors of Kafka's APIs, and the rules for names of topics |
-//! | [`log_levels`], [`escape`] | the levels of the process's log, and users' text in its lines |
+//! | [`log_levels`] | the levels of the process's log |
 //! | [`sorted`], [`re2`] | small sorted collections, and the regular expressions of subscriptions |
 //! | [`blocking`], [`background`] | work that must not occupy an asynchronous worker |
 //! | [`platform`] | what the broker asks the operating system about the machine |
@@ -21,7 +21,6 @@ pub mod api_error;
 pub mod background;
 pub mod blocking;
 pub mod config;
-pub mod escape;
 pub mod log_levels;
 pub mod metadata;
 pub mod platform;

@@ -3,6 +3,7 @@
 
 use anstream::{AutoStream, ColorChoice, stream::RawStream};
 use std::io::{stderr, stdout};
+use tidelog_values::escape::needs_escape;
 
 /// Applies the choice from the command line. The default is `auto`.
 pub fn choose(choice: clap::ColorChoice) {
@@ -17,11 +18,6 @@ pub fn choose(choice: clap::ColorChoice) {
 /// Whether output to `stream` should be coloured.
 pub fn on(stream: &impl RawStream) -> bool {
     AutoStream::choice(stream) != ColorChoice::Never
-}
-
-/// Whether a character could control a terminal, end a line or reorder the text around it.
-fn needs_escape(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Escapes the characters with which untrusted text could control the terminal or reorder a line.

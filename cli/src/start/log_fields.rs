@@ -2,7 +2,7 @@
 //! whatever text clients or other servers have supplied.
 
 use std::fmt;
-use tidelog_broker::escape::printable;
+use tidelog_values::escape::printable;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};

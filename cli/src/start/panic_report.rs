@@ -3,8 +3,8 @@
 use std::backtrace::Backtrace;
 use std::fmt::Display;
 use std::io::Write;
-use tidelog_broker::escape::printable;
 use tidelog_broker::recent_log;
+use tidelog_values::escape::printable;
 
 /// Replaces the standard panic hook. It writes to standard error directly, so that no log filter
 /// hides a panic.

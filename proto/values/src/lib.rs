@@ -2,7 +2,7 @@
 //! times, positions in a partition and quotas. Brokers, the client, commands and the console share
 //! these parsers, so a value means the same everywhere. [`text`] reads the files that people write,
 //! however their editors have saved them. [`clock`] and [`backoff`] are the times that all of them
-//! use, and [`cold`] sorts what they list.
+//! use, [`cold`] sorts what they list, and [`escape`] makes users' text safe to show.
 //!
 //! This crate depends on no other crate of the workspace. The feature `date-time` adds the modules
 //! that need a calendar.
@@ -15,6 +15,7 @@ pub mod clock;
 pub mod cold;
 #[cfg(feature = "date-time")]
 pub mod date_time;
+pub mod escape;
 pub mod hosts;
 #[cfg(feature = "date-time")]
 pub mod position;

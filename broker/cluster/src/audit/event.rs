@@ -3,7 +3,7 @@
 use crate::security::{Decision, Reason};
 use serde::Serialize;
 use std::net::IpAddr;
-use tidelog_broker_metadata::escape::needs_escape;
+use tidelog_values::escape::needs_escape;
 
 /// Maximum length of a text field, in bytes. Names come from clients, which may send long ones.
 const TEXT_MAX: usize = 500;

@@ -2,8 +2,8 @@
 
 use super::{Detail, format_names};
 use crate::cluster::Cluster;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_values::escape::printable;
 
 pub const GUIDE: &str = "see docs/runbooks/conflicting-copies.md";
 

@@ -23,10 +23,10 @@ use crate::cluster::Cluster;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_proto_recovery::MetadataOutcome;
 use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, METADATA_GROUP, WriteFault};
+use tidelog_values::escape::printable;
 
 /// The most partitions listed by name in one line.
 const MAX_LISTED: usize = 5;

@@ -5,7 +5,7 @@
 
 use super::Detail;
 use crate::cluster::Cluster;
-use tidelog_broker_metadata::escape::printable;
+use tidelog_values::escape::printable;
 
 pub const REMEDY: &str = "Check the identity provider, and the settings sasl.oauthbearer.jwks.endpoint.url \
      and https.ca.location.";

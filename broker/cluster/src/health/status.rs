@@ -3,8 +3,8 @@
 use super::conflicts::GUIDE;
 use super::{Detail, format_brokers};
 use crate::cluster::Cluster;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_replication::{BrokerStatus, Halt};
+use tidelog_values::escape::printable;
 
 /// One line for each reason. Empty if the state of the metadata group explains the status.
 pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<String> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::time::Duration;
-use tidelog_broker_metadata::escape::printable;
+use tidelog_values::escape::printable;
 
 const KEY: &str = "cluster.json";
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_metadata::config::BrokerConfig;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_replication::{BrokerId, Node, RelayConfig, RelayStore};
+use tidelog_values::escape::printable;
 use uuid::Uuid;
 
 /// The parent of all these objects.

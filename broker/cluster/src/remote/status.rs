@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tidelog_broker_metadata::escape::printable;
+use tidelog_values::escape::printable;
 use tokio::time::Instant;
 
 /// Each activity logs at most one failure in this time, however many partitions it affects.

@@ -10,9 +10,9 @@ use tidelog_broker_cluster::listeners::session::Session;
 use tidelog_broker_cluster::quotas::RequestUsage;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, Permission, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::traces::RequestTrace;
+use tidelog_values::escape::printable;
 
 /// The broker, client and API of a request.
 #[derive(Clone)]

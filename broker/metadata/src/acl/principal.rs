@@ -1,8 +1,8 @@
 //! The identity of a connection.
 
-use crate::escape::printable;
 use std::fmt;
 use std::sync::Arc;
+use tidelog_values::escape::printable;
 
 /// Kafka's name for an unauthenticated client.
 const ANONYMOUS: &str = "ANONYMOUS";

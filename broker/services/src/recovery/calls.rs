@@ -7,9 +7,9 @@ use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::recovery::{RecoveryCall, RecoveryReply, RecoveryStep};
 use tidelog_broker_cluster::rpc::{self, PeerCall};
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_replication::{BrokerId, GroupId};
+use tidelog_values::escape::printable;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Inspecting a tiered partition may copy large objects.

@@ -16,11 +16,11 @@ use tidelog_broker_cluster::remote::{Bucket, PartitionKey, RemoteError};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::config::remote::REMOTE_STORAGE_ENABLE;
 use tidelog_broker_metadata::config::validate::{check, normalize, topic_setting};
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::command::{Command, TopicRecord};
 use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
 use tidelog_broker_metadata::metadata::remote::RemoteUse;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_READ_ONLY_TOPICS};
+use tidelog_values::escape::printable;
 use uuid::Uuid;
 
 const CONCURRENT_REQUESTS: usize = 16;

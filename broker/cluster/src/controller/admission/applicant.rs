@@ -4,11 +4,11 @@ use crate::cluster::Cluster;
 use bytes::Bytes;
 use prost::Message as _;
 use std::time::Duration;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::command::{
     Command, Envelope, RegisterBroker, Rejection, Reply,
 };
 use tidelog_replication::{Admission, BrokerId};
+use tidelog_values::escape::printable;
 use tokio::time::Instant;
 
 /// The interval between checks while no member of a cluster has responded.

@@ -6,8 +6,8 @@ use super::{Balancer, MAX_CONCURRENT_MOVES};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_api::stats::Finding;
 use tidelog_broker_metadata::blocking::blocking;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_replication::BrokerId;
+use tidelog_values::escape::printable;
 
 /// The checks whose findings say that the disks of their brokers lack space.
 const CHECKS_OF_SPACE: [&str; 4] = ["disk", "disk-full", "overfill", "space"];

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_api::stats::Finding;
 use tidelog_broker_cluster::rpc::ProbeReply;
-use tidelog_broker_metadata::escape::printable;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_replication::BrokerId;
+use tidelog_values::escape::printable;
 
 /// A finding names a topic only if it `is_visible` to the user.
 pub fn check(
