@@ -137,11 +137,12 @@ count_checks() {
 # Whether this machine can create the network namespaces and links that the partition tests need.
 has_namespaces() {
   [ "$(id -u)" = 0 ] && command -v setpriv ip > /dev/null || return 1
-  local made=1
-  if ip netns add tidelog-probe && ip link add tl-probe type bridge && ip link add tl-probe0 type veth peer name tl-probe1; then made=0; fi
-  ip link del tl-probe0
-  ip link del tl-probe
-  ip netns del tidelog-probe
+  # Another run on this machine may probe at the same time.
+  local made=1 name=tl-$$
+  if ip netns add "$name" && ip link add "$name" type bridge && ip link add "$name-a" type veth peer name "$name-b"; then made=0; fi
+  ip link del "$name-a"
+  ip link del "$name"
+  ip netns del "$name"
   return $made
 } > /dev/null 2>&1
 
