@@ -89,6 +89,8 @@ public final class Cluster {
         return admin = Admin.create(config);
     }
 
+    boolean hasMajority() { return running().size() * 2 > brokers.size(); }
+
     static boolean await(Callable<Boolean> condition) throws Exception {
         for (long end = System.currentTimeMillis() + 20000; System.currentTimeMillis() < end; Thread.sleep(30)) {
             if (condition.call()) return true;
