@@ -12,7 +12,7 @@ use super::Anomaly;
 use crate::history::{AckType, AcquiredRecord, Event, History, Key, Kind, Op, ProcessId};
 
 /// Tolerance, because both sides record times in whole milliseconds.
-const ROUNDING_MS: u64 = 3;
+pub(super) const ROUNDING_MS: u64 = 3;
 
 /// An index in the history, and its time.
 #[derive(Clone, Copy)]

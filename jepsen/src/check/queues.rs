@@ -3,8 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::Anomaly;
+use super::acquisitions::ROUNDING_MS;
 use super::log::Log;
-use crate::history::{AckType, DeadLetter, History, Key, Kind, Op};
+use crate::history::{AckType, AcquiredRecord, DeadLetter, History, Key, Kind, Op, ProcessId};
+
+/// Whether a broker has confirmed an acknowledgement.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Confirmation {
+    #[default]
+    None,
+    /// The lock may have expired before. As in Kafka, the acknowledgement of a record that is finished
+    /// by then succeeds and changes nothing.
+    Late,
+    WhileLocked,
+}
 
 /// The acknowledgements that members sent for a record.
 #[derive(Clone, Copy, Default)]
@@ -12,8 +24,18 @@ struct Acks {
     /// The number of accepts that may have taken effect.
     accepted: i32,
     rejected: i32,
-    surely_accepted: bool,
-    surely_rejected: bool,
+    accept: Confirmation,
+    reject: Confirmation,
+}
+
+impl Acks {
+    fn needs_dead_letter(self) -> bool {
+        match self.reject {
+            Confirmation::None => false,
+            Confirmation::Late => self.accepted == 0,
+            Confirmation::WhileLocked => true,
+        }
+    }
 }
 
 /// The dead letters of each record. A broker writes a duplicate if it does not know whether an
@@ -23,6 +45,8 @@ type DeadLettersByRecord<'a> = BTreeMap<(&'a Key, i64), Vec<&'a DeadLetter>>;
 #[derive(Default)]
 struct Queue<'a> {
     acks: HashMap<(&'a Key, i64), Acks>,
+    /// The earliest possible expiry of each lock, by session and record.
+    lock_ends_ms: HashMap<(u64, &'a Key, i64), u64>,
     drained: BTreeSet<&'a Key>,
     /// `None` until the dead letters have been read.
     dead_letters: Option<DeadLettersByRecord<'a>>,
@@ -31,19 +55,29 @@ struct Queue<'a> {
 }
 
 impl<'a> Queue<'a> {
-    fn record_acks(&mut self, kind: Kind, records: &'a BTreeMap<Key, Vec<(i64, AckType)>>) {
+    fn record_acks(
+        &mut self,
+        kind: Kind,
+        session: u64,
+        at_ms: u64,
+        records: &'a BTreeMap<Key, Vec<(i64, AckType)>>,
+    ) {
         let each = records.iter();
         let each = each.flat_map(|(key, list)| list.iter().map(move |record| (key, record)));
         for (key, (offset, ack_type)) in each {
             let acks = self.acks.entry((key, *offset)).or_default();
-            let (maybe, surely) = match ack_type {
-                AckType::Accept => (&mut acks.accepted, &mut acks.surely_accepted),
-                AckType::Reject => (&mut acks.rejected, &mut acks.surely_rejected),
+            let (maybe, confirmed) = match ack_type {
+                AckType::Accept => (&mut acks.accepted, &mut acks.accept),
+                AckType::Reject => (&mut acks.rejected, &mut acks.reject),
                 AckType::Release | AckType::Renew => continue,
+            };
+            let confirmation = match self.lock_ends_ms.get(&(session, key, *offset)) {
+                Some(end_ms) if at_ms + ROUNDING_MS >= *end_ms => Confirmation::Late,
+                _ => Confirmation::WhileLocked,
             };
             match kind {
                 Kind::Invoke => *maybe += 1,
-                Kind::Ok => *surely = true,
+                Kind::Ok => *confirmed = confirmation.max(*confirmed),
                 Kind::Fail => *maybe -= 1,
                 Kind::Info => {}
             }
@@ -53,11 +87,35 @@ impl<'a> Queue<'a> {
 
 fn queues(history: &History) -> BTreeMap<&str, Queue<'_>> {
     let mut queues: BTreeMap<&str, Queue<'_>> = BTreeMap::new();
+    let mut fetches_sent_ms: HashMap<ProcessId, u64> = HashMap::new();
     for event in &history.events {
         match &event.op {
-            Op::Settle { group, records, .. } => {
+            Op::Take { at_ms, .. } if event.kind == Kind::Invoke => {
+                fetches_sent_ms.insert(event.process, *at_ms);
+            }
+            Op::Take {
+                group,
+                session,
+                at_ms,
+                lock_ms,
+                records,
+            } => {
+                let end_ms = fetches_sent_ms.get(&event.process).unwrap_or(at_ms) + lock_ms;
+                let lock_ends_ms = &mut queues.entry(group).or_default().lock_ends_ms;
+                for (key, all) in records {
+                    let lock = |record: &AcquiredRecord| ((*session, key, record.offset), end_ms);
+                    lock_ends_ms.extend(all.iter().map(lock));
+                }
+            }
+            Op::Settle {
+                group,
+                session,
+                at_ms,
+                records,
+                ..
+            } => {
                 let queue = queues.entry(group).or_default();
-                queue.record_acks(event.kind, records);
+                queue.record_acks(event.kind, *session, *at_ms, records);
             }
             Op::Drained { group, key } => {
                 queues.entry(group).or_default().drained.insert(key);
@@ -106,7 +164,7 @@ impl Queue<'_> {
     ) {
         let identify = |key: &Key, offset: i64| (group.to_owned(), key.clone(), offset);
         for ((key, offset), acks) in &self.acks {
-            if acks.surely_rejected && !dead_letters.contains_key(&(*key, *offset)) {
+            if acks.needs_dead_letter() && !dead_letters.contains_key(&(*key, *offset)) {
                 let (group, key, offset) = identify(key, *offset);
                 found.push(Anomaly::DeadLetterMissing { group, key, offset });
             }
@@ -115,7 +173,7 @@ impl Queue<'_> {
             let acks = self.acks.get(&(*key, *offset)).copied();
             let acks = acks.unwrap_or_default();
             let (group, key, offset) = identify(key, *offset);
-            if acks.surely_accepted {
+            if acks.accept == Confirmation::WhileLocked {
                 found.push(Anomaly::BuriedAlive { group, key, offset });
                 continue;
             }
@@ -153,7 +211,7 @@ impl Queue<'_> {
                     let acks = acks.unwrap_or_default();
                     // A rejected record without a dead letter is reported as a missing dead letter
                     // instead.
-                    let has_end = acks.accepted > 0 || acks.surely_rejected;
+                    let has_end = acks.accepted > 0 || acks.needs_dead_letter();
                     has_end || dead_letters.contains_key(&(*key, *offset))
                 });
                 if !is_finished {
@@ -181,7 +239,7 @@ pub fn duplicate_dead_letters(history: &History) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::super::queue_scenario::{KEY, Scenario};
+    use super::super::queue_scenario::{KEY, LOCK_MS, Scenario};
     use super::*;
     use crate::check;
 
@@ -215,6 +273,31 @@ mod tests {
             found(|scenario| scenario.end(&[(7, 5)])),
             Vec::<String>::new()
         );
+    }
+
+    #[test]
+    fn an_acknowledgement_after_the_end_of_its_lock_may_change_nothing() {
+        let accepted = |confirmed_ms, deliveries| {
+            found(|scenario| {
+                scenario.fetch(1, 100, 2_000, &[(7, deliveries)]);
+                scenario.acknowledge(1, Kind::Ok, 7, AckType::Accept, 2_100, confirmed_ms);
+                scenario.end(&[(7, deliveries)]);
+            })
+        };
+        assert_eq!(accepted(LOCK_MS, 5), ["buried-alive"]);
+        assert_eq!(accepted(LOCK_MS + 100, 5), Vec::<String>::new());
+        assert_eq!(accepted(LOCK_MS + 100, 4), ["given-up-early"]);
+        let rejected = |by_other_member| {
+            found(|scenario| {
+                scenario.fetch(1, 100, 150, &[(7, 1)]);
+                scenario.fetch(2, 6_000, 6_050, &[(7, 2)]);
+                scenario.acknowledge(2, Kind::Ok, 7, by_other_member, 6_100, 6_150);
+                scenario.acknowledge(1, Kind::Ok, 7, AckType::Reject, 7_000, 7_050);
+                scenario.end(&[]);
+            })
+        };
+        assert_eq!(rejected(AckType::Accept), Vec::<String>::new());
+        assert_eq!(rejected(AckType::Release), ["dead-letter-missing"]);
     }
 
     #[test]
