@@ -845,7 +845,7 @@ pub mod refused {
 /// The sender has lost its replica of the group and requests the state of the receiver's replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebuildState {
-    /// A receiver that is being rebuilt too may respond, with `lost`. Otherwise it rejects the request.
+    /// A receiver that is being rebuilt too, or has no replica, may respond with `lost`. Otherwise it rejects the request.
     #[prost(bool, tag = "1")]
     pub accepts_lost: bool,
 }

@@ -49,6 +49,18 @@ impl ReplicaState {
         }
     }
 
+    /// The response of a broker that has no state of the partition. It may have had a replica, so it
+    /// counts as one that is lost.
+    pub fn absent() -> ReplicaState {
+        ReplicaState {
+            last: Some(None),
+            is_empty: true,
+            is_lost: true,
+            committed: Some(GroupMembership::default()),
+            ..ReplicaState::default()
+        }
+    }
+
     /// The newest membership in its log, if it reports memberships.
     pub fn newest(&self) -> Option<&GroupMembership> {
         self.pending.as_ref().or(self.committed.as_ref())
@@ -218,9 +230,9 @@ impl Survey {
     ///
     /// The replicas that it removes need not respond. Every election and commit since the joint
     /// membership before it has needed the other voter, which therefore has every entry and prevents
-    /// a second leader in any term. Waiting for them could take forever: they are deleted, and the
-    /// other voter cannot learn of that commit without this replica's vote. Learners still count,
-    /// because a promoted one could commit with this replica's old acknowledgements.
+    /// a second leader in any term. Waiting for them could take forever: their brokers may have left,
+    /// and the other voter cannot learn of that commit without this replica's vote. Learners still
+    /// count, because a promoted one could commit with this replica's old acknowledgements.
     fn members_with_two_voters(&self) -> Option<&BTreeSet<BrokerId>> {
         let newest = self.memberships().into_iter().max_by_key(|m| m.log_id)?;
         match &newest.members.configs[..] {
@@ -467,11 +479,7 @@ mod tests {
 
     #[test]
     fn a_minority_of_lost_replicas_is_rebuilt_and_a_majority_is_not() {
-        let lost = ReplicaState {
-            is_lost: true,
-            committed: Some(GroupMembership::default()),
-            ..ReplicaState::default()
-        };
+        let lost = ReplicaState::from_wire(&ReplicaState::absent().to_wire());
         let of_five = |id| (id, state(2, 10, 9, &[1, 2, 3, 4, 5]));
         let up = [of_five(2), of_five(3), of_five(4), (5, lost.clone())];
         assert_eq!(survey(&up), bounded(2, 10));

@@ -8,6 +8,7 @@ use crate::group::messages::{
     append_from_wire, leader_transfer_from_wire, response_from_wire, snapshot_from_wire,
     vote_request_from_wire,
 };
+use crate::group::survey::ReplicaState;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::raft::types::*;
 use crate::registry::NodeShared;
@@ -76,6 +77,15 @@ impl Handler for Incoming {
                 }
                 None => to.reject("this broker is still starting"),
             },
+            // A membership may name a broker that will never open the replica. Only a leader can
+            // correct that, and there may be none until the sender is rebuilt.
+            Body::RebuildState(request)
+                if request.accepts_lost
+                    && GroupId(group) != METADATA_GROUP
+                    && !shared.has_group(GroupId(group)) =>
+            {
+                to.send(Body::RebuildStateReply(ReplicaState::absent().to_wire()));
+            }
             group_message => match shared.group(GroupId(group)) {
                 Some(group) => dispatch_to_group(&shared, &group, from, group_message, to),
                 None => to.reject(&format!("Raft group {group} is not open on this broker")),

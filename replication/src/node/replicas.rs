@@ -259,8 +259,7 @@ impl Node {
 
     /// Whether the group is open, or was recovered from the journal.
     pub fn has_group(&self, group: GroupId) -> bool {
-        self.shared.recovered.lock().contains_key(&group)
-            || self.shared.logs.read().contains_key(&group)
+        self.shared.has_group(group)
     }
 }
 

@@ -111,6 +111,13 @@ impl NodeShared {
         self.groups.read().get(&id).cloned()
     }
 
+    /// Whether the group is open, or was recovered from the journal.
+    pub fn has_group(&self, id: GroupId) -> bool {
+        // A group moves between the two maps only under this lock.
+        let recovered = self.recovered.lock();
+        recovered.contains_key(&id) || self.logs.read().contains_key(&id)
+    }
+
     pub fn groups(&self) -> Vec<Arc<RaftGroup>> {
         self.groups.read().values().cloned().collect()
     }

@@ -227,6 +227,29 @@ fn a_rebuild_of_one_of_two_replicas_does_not_wait_for_a_removed_third() {
     }
 }
 
+/// A leader with outdated metadata adds a learner on a broker that has deleted its replica. Only a
+/// leader can remove that learner, and the second replica cannot elect one alone.
+#[test]
+fn a_rebuild_does_not_wait_for_a_learner_whose_broker_has_no_replica() {
+    let dir = tempfile::tempdir().expect("a temp dir");
+    let seeds = seeds(3);
+    let start = || [1, 2].map(|id| Member::start_with(dir.path(), id, &seeds, &[1, 2]));
+    let members = start();
+    let third = Member::start_with_other_partition(dir.path(), 3, &seeds);
+    until("the preferred replica leads", || members[0].leads());
+    let acknowledged = write(&members);
+    members[0].move_to(&[1, 2], &[3]);
+    for member in members {
+        member.crash();
+    }
+    mark_rebuilding(dir.path(), 1);
+    let members = start();
+    assert!(write(&members) > acknowledged);
+    for member in members.into_iter().chain([third]) {
+        member.stop();
+    }
+}
+
 /// Found by jepsen, seed 202. Of two replicas, the rebuilt leader has entries that the other lacks,
 /// and a restart repeats its rebuild because another partition's is still in progress. It cannot
 /// vote for the other replica, so it must campaign.

@@ -18,9 +18,7 @@ impl World {
             .iter()
             .any(|id| self.current(id).recovery.phase.is_lost())
         {
-            return dead == Set(0)
-                && self.can_rebuild(self.lost())
-                && !self.awaits_removed_replica();
+            return dead == Set(0) && self.can_rebuild(self.lost());
         }
         let committed = &self.history.members;
         let has_majority = |members: &Membership, dead: Set| members.majority(|id| !dead.has(id));

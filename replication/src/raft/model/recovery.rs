@@ -1,6 +1,6 @@
 //! Replicas that lose their state: the decisions of `rebuild/`, driven by the model.
 
-use super::action::{Scope, Set};
+use super::action::{Action, Scope, Set};
 use super::world::{Replica, World};
 use crate::group::guard::Phase;
 use crate::group::survey::{Conclusion, ReplicaSource, ReplicaState, Survey};
@@ -152,20 +152,6 @@ impl World {
             && !later.any(|membership| membership.members.nodes.contains(&id))
     }
 
-    /// Whether several lost replicas are half of the voters, and an intact one does not know that the
-    /// removal of a replica is committed. The survey then waits for the removed one, and no leader can
-    /// be elected before it ends. Only a forced recovery helps.
-    pub fn awaits_removed_replica(&self) -> bool {
-        let (lost, newest) = (self.lost(), &self.history.members.members);
-        let lists_removed = |id| {
-            let (committed, _) = self.current(id).node.raft.committed_and_pending_members();
-            !committed.members.nodes.is_subset(&newest.nodes)
-        };
-        lost.iter().count() > 1
-            && !newest.majority(|id| !lost.has(id))
-            && self.all().minus(lost).iter().any(lists_removed)
-    }
-
     /// The replicas listed in the settings and the roster, the admission or the metadata of broker
     /// `id`.
     fn known(&self, id: BrokerId) -> Vec<BrokerId> {
@@ -251,12 +237,18 @@ impl World {
 
     fn survey(&mut self, id: BrokerId, reachable: Set) {
         let known = self.known(id);
-        for other in self.replica(id).recovery.survey.required(&known) {
+        let required = self.replica(id).recovery.survey.required(&known);
+        for other in required.into_iter().filter(|other| reachable.has(*other)) {
             let is_deleted = self.setup.known == ReplicaSource::Replicas && self.is_removed(other);
-            if !is_deleted && reachable.has(other) {
-                let state = self.request_state(id, other);
-                self.replica_mut(id).recovery.survey.record(other, state);
-            }
+            let state = if is_deleted {
+                if self.may_recreate(other) {
+                    self.step((other, Action::Recreate));
+                }
+                ReplicaState::absent()
+            } else {
+                self.request_state(id, other)
+            };
+            self.replica_mut(id).recovery.survey.record(other, state);
         }
         let recovery = &mut self.replica_mut(id).recovery;
         recovery.phase = match (recovery.survey.conclude(&known), recovery.phase) {
