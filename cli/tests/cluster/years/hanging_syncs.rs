@@ -99,10 +99,11 @@ async fn a_leader_whose_syncs_hang_hands_over_and_bounds_its_memory() -> Result<
     .await?;
 
     // Producers keep sending to the partition that no other broker can lead.
-    let mut wire = Wire::connect(broker.kafka).await?;
     let records = batch([vec![b'x'; 900_000].into()])?;
     let request = request(ALONE, 0, records).with_timeout_ms(10);
     for _ in 0..400 {
+        // Once the broker sheds its clients, it closes the connection after each refusal.
+        let mut wire = Wire::connect(broker.kafka).await?;
         let response = wire.call(&request, PRODUCE_VERSION).await?;
         ensure!(response.responses[0].partition_responses[0].error_code != 0);
     }
