@@ -51,15 +51,13 @@ pub fn local(context: &Context, link: &str, topics: &[String]) -> LinkResponse {
                 }));
         });
     }
-    let resting = view.links.iter().filter(|it| it.is_paused || view.is_held);
-    let resting = BTreeSet::from_iter(resting.map(|link| &link.name));
     for (mirror, count) in &view.mirrors {
         if is_selected(&mirror.link) && (named.is_empty() || named.contains(&mirror.topic)) {
             response.topics.push(TopicStatus {
                 mirror: (**mirror).clone(),
                 partition_count: *count,
                 partitions: (0..*count as i32)
-                    .filter_map(|i| partition(context, mirror, i, resting.contains(&mirror.link)))
+                    .filter_map(|i| partition(context, mirror, i))
                     .collect(),
                 missing_offsets: 0,
             });
@@ -82,14 +80,7 @@ fn count_missing_partitions(response: &mut LinkResponse) {
     }
 }
 
-/// `is_resting` says that the link does not ask its source, which may have grown since. The last
-/// known lag is then a lower bound, and a lag of 0 is reported as unknown.
-fn partition(
-    context: &Context,
-    mirror: &Mirror,
-    index: i32,
-    is_resting: bool,
-) -> Option<PartitionStatus> {
+fn partition(context: &Context, mirror: &Mirror, index: i32) -> Option<PartitionStatus> {
     let replica = context.host.led_replica(mirror, index)?;
     let log = replica.log();
     let end = if log.is_mirror {
@@ -115,7 +106,7 @@ fn partition(
         has_open_transaction: log.has_open_transaction,
         skipped_offsets: log.skipped_offsets,
         is_full: log.is_full,
-        lag: lag.filter(|lag| mirror.failure() == Failure::None && (*lag > 0 || !is_resting)),
+        lag: lag.filter(|_| mirror.failure() == Failure::None),
         lag_ms,
         ..PartitionStatus::default()
     })
@@ -151,8 +142,25 @@ pub fn gather<'a>(
             merge(&mut merged, response);
         }
         count_missing_partitions(&mut merged);
+        forget_outdated_zero_lags(&mut merged);
         merged
     })
+}
+
+/// A paused or held link does not ask its source, which may have grown since. Its last known lag is
+/// a lower bound, and is reported as unknown if it is 0 in all partitions.
+fn forget_outdated_zero_lags(response: &mut LinkResponse) {
+    let is_resting = |link: &&Link| link.is_paused || response.is_held;
+    for link in response.links.iter().filter(is_resting) {
+        let topics = response.topics.iter_mut();
+        let topics = topics.filter(|topic| topic.mirror.link == link.name);
+        let partitions = Vec::from_iter(topics.flat_map(|topic| &mut topic.partitions));
+        if partitions.iter().all(|partition| partition.lag <= Some(0)) {
+            for partition in partitions {
+                partition.lag = None;
+            }
+        }
+    }
 }
 
 fn merge(merged: &mut LinkResponse, other: LinkResponse) {
@@ -240,4 +248,38 @@ pub fn stats(context: &Context) -> Vec<LinkStats> {
         });
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The reported lag of a topic whose partitions had these lags.
+    fn lag_of(is_paused: bool, lags: [i64; 2]) -> Option<i64> {
+        let partition = |lag| PartitionStatus {
+            lag: Some(lag),
+            ..PartitionStatus::default()
+        };
+        let mut response = LinkResponse {
+            links: vec![Link {
+                is_paused,
+                ..Link::default()
+            }],
+            topics: vec![TopicStatus {
+                partition_count: 2,
+                partitions: lags.map(partition).to_vec(),
+                ..TopicStatus::default()
+            }],
+            ..LinkResponse::default()
+        };
+        forget_outdated_zero_lags(&mut response);
+        response.topics[0].lag()
+    }
+
+    #[test]
+    fn a_paused_link_reports_its_last_lag_unless_that_is_zero() {
+        assert_eq!(lag_of(true, [1490, 0]), Some(1490));
+        assert_eq!(lag_of(true, [0, 0]), None);
+        assert_eq!(lag_of(false, [0, 0]), Some(0));
+    }
 }
