@@ -1,6 +1,7 @@
 package tidelog.compare;
 
 import static org.apache.kafka.common.protocol.ApiKeys.ALTER_PARTITION_REASSIGNMENTS;
+import static org.apache.kafka.common.protocol.ApiKeys.ALTER_REPLICA_LOG_DIRS;
 import static org.apache.kafka.common.protocol.ApiKeys.API_VERSIONS;
 import static org.apache.kafka.common.protocol.ApiKeys.CREATE_ACLS;
 import static org.apache.kafka.common.protocol.ApiKeys.DELETE_ACLS;
@@ -96,6 +97,17 @@ final class Cluster {
         both.every(DESCRIBE_LOG_DIRS, "what is not there", """
             {topics: [{topic: '$log', partitions: [5, -1]}, {topic: 'nobody-$n', partitions: [0]}]}""");
         both.every(DESCRIBE_LOG_DIRS, "no topics", "{topics: []}");
+        both.prepare(DESCRIBE_LOG_DIRS, "{topics: []}").keep("dir", "/results/0/logDir");
+        move(both, "to the current directory", "$dir", "$log", 0);
+        move(both, "to an unknown directory", "/absent", "$log", 0);
+        move(both, "an unknown partition", "$dir", "$log", 9);
+        move(both, "an unknown topic", "$dir", "absent", 0);
+        both.every(ALTER_REPLICA_LOG_DIRS, "no directories", "{dirs: []}");
+    }
+
+    private static void move(Both both, String what, String dir, String topic, int partition) {
+        both.every(ALTER_REPLICA_LOG_DIRS, what,
+            "{dirs: [{path: '" + dir + "', topics: [{name: '" + topic + "', partitions: [" + partition + "]}]}]}");
     }
 
     private static void reassignments(Both both) {

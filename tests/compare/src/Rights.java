@@ -280,6 +280,8 @@ final class Rights {
         guest.ask(DESCRIBE_CLUSTER, "with operations", "{includeClusterAuthorizedOperations: true}",
             "CREATE CLUSTER kafka-cluster", describe);
         guest.ask(DESCRIBE_LOG_DIRS, "a topic", "{topics: [{topic: '$log', partitions: [0]}]}", describe);
+        guest.ask(ALTER_REPLICA_LOG_DIRS, "an unknown directory",
+            "{dirs: [{path: '/absent', topics: [{name: '$log', partitions: [0]}]}]}", describe, alter);
         guest.ask(DESCRIBE_QUORUM, "the metadata", """
             {topics: [{topicName: '__cluster_metadata', partitions: [{partitionIndex: 1}]}]}""", describe);
         guest.ask(UNREGISTER_BROKER, "unknown", "{brokerId: 99}", describe, alter);
