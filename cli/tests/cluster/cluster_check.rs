@@ -66,7 +66,7 @@ async fn each_finding_names_the_remedy_that_removes_it() -> Result<()> {
         "Before production",
         "2 partitions would be lost",
         "Topics: orders.",
-        "balancing.md#move-replicas-yourself",
+        "risks.md#one-failure-would-stop-writes",
     ];
     wait_for_page(&mut Browser::new(cluster.broker(1).http), "/ui/", &parts).await?;
     for finding in &found {
