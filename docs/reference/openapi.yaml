@@ -638,10 +638,13 @@ components:
 
     Readiness:
       type: object
-      required: [ready, reasons, notes]
+      required: [ready, status, reasons, notes]
       additionalProperties: false
       properties:
         ready: { type: boolean }
+        status:
+          description: The status of the broker, which is `serving` in normal operation.
+          type: string
         reasons:
           description: Why the broker is not ready.
           type: array
