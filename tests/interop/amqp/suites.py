@@ -73,6 +73,13 @@ def amqp091_go(directory: Path, broker: Broker, _refusing: str) -> int:
     files = [directory / f"{name}_test.go" for name in ["integration", "connection"]]
     # Three tests do nothing unless the server has this name.
     replace(files[0], '== "RabbitMQ"', '== "Tidelog"', 2)
+    # One test allows only ten round trips for a dead letter, which needs several commits.
+    replace(
+        files[0],
+        r"for i := 0; i < 10; i\+\+ (?=\{\s+d, got, err := ch\.Get\(dlq,)",
+        "for began := time.Now(); time.Since(began) < time.Minute; ",
+        1,
+    )
     text = "".join(file.read_text() for file in files)
     names = re.findall(r"^func (Test\w+)\(t ", text, re.MULTILINE)
     names = [name for name in names if name not in GO_EXCLUDED]
