@@ -139,7 +139,7 @@ public final class Telemetry {
         for (URI broker : brokers) {
             String text = http.send(HttpRequest.newBuilder(broker).build(), BodyHandlers.ofString()).body();
             boolean found = text.lines().anyMatch(line -> line.startsWith(name + "{") && line.contains(instance)
-                && line.contains(label) && line.endsWith(" " + value));
+                && line.contains(label) && Double.parseDouble(line.substring(line.lastIndexOf(' '))) == value);
             if (found) {
                 return true;
             }
