@@ -1,10 +1,12 @@
 //! The final reads after healing: through a client, and from each broker directly.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
-use tidelog_client::{Admin, StartPosition};
+use anyhow::{Context, Result};
+use tidelog_client::{Admin, StartPosition, TopicInfo};
 use tokio::task::JoinSet;
 
 use super::amqp::{self, AMQP};
@@ -123,7 +125,8 @@ pub async fn read_topics(
 /// A tiered replica serves the records below its own local start offset from the store.
 async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Result<Vec<String>> {
     let admin = Admin::new(nemesis.run.client()).await?;
-    let described = admin.describe_topic(topic).await?;
+    let brokers = nemesis.brokers.iter();
+    let addresses: BTreeMap<i32, String> = brokers.map(|b| (b.id, b.address.clone())).collect();
     let positions = |at| (0..partitions).map(move |p| (topic.to_owned(), p, at));
     let mut differing = Vec::new();
     let ends = admin.offsets(positions(StartPosition::Latest)).await?;
@@ -132,18 +135,14 @@ async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Re
         _ => 0,
     };
     for some in ends.chunks(COMPARE_CONCURRENCY) {
+        let described = admin.describe_topic(topic).await?;
         let mut comparing = JoinSet::new();
         for (_, partition, end) in some.iter().cloned() {
-            let replicas = described.partition(partition).map(|p| p.replicas.clone());
-            let replicas = replicas.unwrap_or_default();
-            let hosts = nemesis.brokers.iter().filter(|b| replicas.contains(&b.id));
-            let addresses: Vec<String> = hosts.map(|b| b.address.clone()).collect();
-            let topic = topic.to_owned();
+            let (admin, addresses) = (admin.clone(), addresses.clone());
+            let (described, topic) = (Arc::clone(&described), topic.to_owned());
             comparing.spawn(async move {
-                let mut copies: Vec<Stored> = Vec::new();
-                for address in &addresses {
-                    copies.push(replicas::read(address, &topic, partition, start..end).await?);
-                }
+                let copies =
+                    read_replicas(&admin, &addresses, &described, partition, start..end).await?;
                 let compacted = topic == TRANSFERRED;
                 let differ = copies.iter().any(|copy| match compacted {
                     true => copy.contradicts(&copies[0]),
@@ -160,4 +159,37 @@ async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Re
         }
     }
     Ok(differing)
+}
+
+/// Reads every replica of a partition. The balancer may move a replica meanwhile, for example back
+/// to a broker that has returned. Its successor is then read instead.
+async fn read_replicas(
+    admin: &Admin,
+    addresses: &BTreeMap<i32, String>,
+    described: &TopicInfo,
+    partition: i32,
+    offsets: Range<i64>,
+) -> Result<Vec<Stored>> {
+    let assignment = |described: &TopicInfo| {
+        let replicas = described.partition(partition).map(|p| p.replicas.clone());
+        replicas.context("no such partition")
+    };
+    let topic = &described.name;
+    let mut assigned = assignment(described)?;
+    let (mut copies, mut moved) = (BTreeMap::new(), BTreeSet::new());
+    while let Some(&id) = assigned.iter().find(|id| !copies.contains_key(*id)) {
+        let address = addresses.get(&id).context("a replica is on no broker")?;
+        match replicas::read(address, topic, partition, offsets.clone()).await {
+            Ok(copy) => {
+                copies.insert(id, copy);
+            }
+            Err(error) => {
+                assigned = assignment(&*admin.describe_topic(topic).await?)?;
+                if assigned.contains(&id) || !moved.insert(id) {
+                    return Err(error);
+                }
+            }
+        }
+    }
+    Ok(copies.into_values().collect())
 }
