@@ -20,7 +20,13 @@ from .entity import REJECTED, Entity
 from .message import Delivery, Lock, Message, Receipt
 from .model import DEAD, ServiceBus
 from .namespace import TARGETS, Namespace
-from .sdk import SOCKET_SECONDS, TIMEOUT_SECONDS, receive_ready, without_prefetch
+from .sdk import (
+    SOCKET_SECONDS,
+    TIMEOUT_SECONDS,
+    is_shut_down,
+    receive_ready,
+    without_prefetch,
+)
 
 PEEK_MAX = 250
 
@@ -273,7 +279,7 @@ class ServiceBusDriver(ModelDriver[ServiceBus]):
     def settle(self, entity: str, receiver: int, age: int, how: str) -> None:
         """`how` is `complete`, `abandon`, `defer`, `dead_letter` or `renew`."""
         opened = self.receivers.get((entity, receiver))
-        if not opened or not opened.held:
+        if not opened or not opened.held or is_shut_down(opened.link):
             return
         if how == "renew" and opened.session:
             if self._request(opened, "renew", opened.link.session.renew_lock):

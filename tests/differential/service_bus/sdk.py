@@ -46,6 +46,11 @@ def without_prefetch(receiver: Any) -> Any:
     return receiver
 
 
+def is_shut_down(receiver: Any) -> bool:
+    """The SDK shuts a receiver down after most refusals. Until its next receive, it refuses to send a settlement."""
+    return not receiver._running
+
+
 def receive_ready(receiver: Any, limit: int) -> list[Any]:
     """Returns the messages that are ready now, and leaves the link without credit.
 
