@@ -10,7 +10,7 @@ from typing import Any
 class Guarantee(enum.Enum):
     """What the reference promises about a delivery."""
 
-    # The message is delivered, and in this order among the others of its source.
+    # The message is delivered, and in this order among the others of its source and lane.
     ORDER = enum.auto()
     # The message is delivered, in any order.
     DELIVERY = enum.auto()
@@ -29,6 +29,9 @@ class Message:
     # Everything else to compare, such as the receiver, flags and headers.
     fields: dict[str, Any] = field(default_factory=dict)
     guarantee: Guarantee = Guarantee.ORDER
+    # A part of the source whose interleaving with the other parts the reference does not promise. The interleaving is
+    # still compared, but a known difference may excuse it.
+    lane: str = ""
 
 
 @dataclass(frozen=True)
@@ -73,14 +76,14 @@ def broken_guarantee(
     for source, identity in missing - _counts(delivered):
         return f"Tidelog lost a delivery of the message {identity} of {source}"
     remaining = {
-        source: iter([m.id for m in delivered if m.source == source])
-        for source in {m.source for m in promised}
+        (source, lane): iter([m.id for m in delivered if m.source == source])
+        for source, lane in {(m.source, m.lane) for m in promised}
     }
     for message in promised:
         # `in` consumes the iterator up to the match, which makes this a test for a subsequence.
         if (
             message.guarantee is Guarantee.ORDER
-            and message.id not in remaining[message.source]
+            and message.id not in remaining[message.source, message.lane]
         ):
             return f"Tidelog delivered the message {message.id} of {message.source} out of order"
     return None

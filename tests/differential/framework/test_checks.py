@@ -23,11 +23,13 @@ SCRIPT: Script = [{"op": "send", "id": id, "options": {"a": 1}} for id in "abcde
 def queue(
     deliver: Callable[[list[str]], list[str]] = list,
     guarantee: Guarantee = Guarantee.ORDER,
+    lane: Callable[[str], str] = lambda _: "",
 ) -> Driver:
     def drive(script: Script, _trial: Trial) -> Generator[Observation, None, None]:
         yield from (Observation() for _ in script)
         delivered = deliver([step["id"] for step in script])
-        yield Observation({}, [Message("q", id, {}, guarantee) for id in delivered])
+        messages = [Message("q", id, {}, guarantee, lane(id)) for id in delivered]
+        yield Observation({}, messages)
 
     return drive
 
@@ -88,6 +90,14 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(self.failure(queue(without_c), queue()), "")
         self.assertIn("lost", self.failure(queue(), queue(without_c)))
         self.assertIn("out of order", self.failure(queue(), queue(backwards)))
+
+    def test_only_the_interleaving_of_lanes_can_be_excused(self) -> None:
+        reference = queue(lane=lambda id: "high" if id == "c" else "")
+        c_first = queue(lambda ids: sorted(ids, key=lambda id: id != "c"))
+        known = Difference("a", SCRIPT)
+        self.assertIn("messages of q", self.failure(reference, c_first))
+        self.assertEqual(self.example(known, reference, c_first), "")
+        self.assertIn("out of order", self.example(known, reference, queue(backwards)))
 
     def test_an_example_must_differ_without_a_loss(self) -> None:
         for known in Difference("a", SCRIPT), Difference("a", SCRIPT, excuse_all):

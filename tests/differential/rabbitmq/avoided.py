@@ -210,6 +210,17 @@ def commits_beyond_a_limit(outline: Outline) -> bool:
     )
 
 
+def shifts_the_turn_of_normal_priority(outline: Outline) -> bool:
+    has_transaction = any(
+        step.get("client") == "tx" for step in outline.steps("publish")
+    )
+    return (
+        any((priority or 0) > 4 for priority in outline.properties("priority"))
+        and (has_transaction or bool(outline.steps("purge")))
+        and any(q.may_be_quorum and q.policies for q in outline.queues.values())
+    )
+
+
 def sets_an_empty_policy(outline: Outline) -> bool:
     return any(not step["definition"] for step in outline.steps("policy"))
 
@@ -234,4 +245,5 @@ AVOIDED = (
     returns_to_an_ending_queue,
     expires_behind_the_head,
     deletes_a_queue_of_an_open_transaction,
+    shifts_the_turn_of_normal_priority,
 )

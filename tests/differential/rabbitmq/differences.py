@@ -60,6 +60,22 @@ DIFFERENCES = (
         ],
     ),
     Difference(
+        "priority-turn",
+        [
+            quorum("q0"),
+            declare("q1"),
+            publish("q0", "m1") | {"client": "tx"},
+            publish("q1", "m4") | {"client": "tx"},
+            {"op": "commit", "client": "tx"},
+            get("q0"),
+            publish("q0", "m2"),
+            publish("q0", "m3") | {"properties": {"priority": 5}},
+            policy("q0", **TO_D0),
+            get("q0"),
+            get("q0"),
+        ],
+    ),
+    Difference(
         "dead-letters-wait",
         [
             declare("d0", max_length=1, overflow="reject-publish"),

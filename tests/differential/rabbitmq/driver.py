@@ -72,6 +72,7 @@ class Session:
         # Whether a queue or a policy has the short time, so that any step may start a timer.
         self._has_short_setting = False
         self._returns = Returns(outline)
+        self._quorum_queues = {n for n, q in outline.queues.items() if q.may_be_quorum}
         self._step = 0
         self._facts: dict[str, Any] = {}
         self._messages: list[Message] = []
@@ -301,8 +302,11 @@ class Session:
         # RabbitMQ promises the original position of a returned message only where that is possible.
         is_displaced = method.redelivered and queue in self._returns.disordered
         guarantee = Guarantee.DELIVERY if is_displaced else Guarantee.ORDER
+        # A quorum queue promises the ratio of its two priorities, but not which of them comes next.
+        is_high = queue in self._quorum_queues and (properties["priority"] or 0) > 4
+        lane = "high" if is_high else ""
         self._messages.append(
-            Message(queue, identity, self._names.neutral(fields), guarantee)
+            Message(queue, identity, self._names.neutral(fields), guarantee, lane)
         )
 
     def _count(self, queue: str) -> object:
