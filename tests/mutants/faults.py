@@ -228,6 +228,12 @@ FAULTS = [
         "earlier",
     ),
     Fault(
+        "rebuild-ends-before-its-snapshot-is-durable",
+        "rebuild/barrier.rs",
+        "applied_end.min(raft.committed())",
+        "applied_end",
+    ),
+    Fault(
         "replacement-of-a-voter-keeps-a-low-floor",
         "group/survey.rs",
         "longest.max(floor)",

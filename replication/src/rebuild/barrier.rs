@@ -1,6 +1,7 @@
 //! When a replica that is catching up has every entry that it may have helped to commit.
 
 use crate::group::survey::Bounds;
+use crate::raft::RaftView;
 
 /// The lowest index that a confirmed leader has reported as the end of its log.
 ///
@@ -19,9 +20,13 @@ impl Barrier {
         self.0.is_some()
     }
 
-    /// Whether a replica in `term` that has applied the entries before `applied_end` no longer needs
-    /// its `bounds`.
-    pub fn is_passed(self, bounds: Bounds, term: u64, applied_end: u64) -> bool {
-        term >= bounds.term && self.0.is_some_and(|index| applied_end > index)
+    /// Whether a replica that has applied the entries before `applied_end` no longer needs its
+    /// `bounds`.
+    ///
+    /// A snapshot is applied before it is durable, and only then enters the Raft log. Until that
+    /// happens, the replica would vote with its earlier log, so Raft must have the entries too.
+    pub fn is_passed(self, bounds: Bounds, raft: &dyn RaftView, applied_end: u64) -> bool {
+        let end = applied_end.min(raft.committed());
+        raft.term() >= bounds.term && self.0.is_some_and(|index| end > index)
     }
 }

@@ -17,7 +17,7 @@
 //!    rebuild its own log may be the longest.
 //! 3. A leader confirms its leadership with a majority and reports the end of its log. By leader
 //!    completeness that log has every entry that this replica helped to commit. Once the replica
-//!    has applied that many entries, it is an ordinary member again.
+//!    has that many entries in its log and has applied them, it is an ordinary member again.
 
 mod barrier;
 mod join;
@@ -167,8 +167,9 @@ impl<'a> Rebuilding<'a> {
         group.guard.end_survey(bounds, LEADER_LEASE);
         while !group.is_stopping() {
             let (term, applied_end) = (group.term(), group.machine.applied_end());
+            let is_passed = group.inspect(|raft| barrier.is_passed(bounds, raft, applied_end));
             // A leader has applied all committed entries when it is ready.
-            if barrier.is_passed(bounds, term, applied_end) || group.is_ready_leader() {
+            if is_passed || group.is_ready_leader() {
                 group.guard.enter(Phase::Member);
                 tracing::info!(group = group.id.0, "rebuilt from the other replicas");
                 return shared.request_election_check();

@@ -264,15 +264,14 @@ impl World {
     }
 
     pub fn end_rebuilds(&mut self) {
-        for Replica { node, recovery, .. } in &mut self.replicas {
+        for replica in &mut self.replicas {
+            let (node, recovery) = (&replica.node, &mut replica.recovery);
             if let Phase::CatchingUp(bounds) = recovery.phase {
                 let (raft, applied) = (&node.raft, node.io.applied);
                 let is_ready = raft.is_leader() && applied.is_some_and(|id| id.term == raft.term());
-                if recovery
-                    .barrier
-                    .is_passed(bounds, raft.term(), end_of(applied))
-                    || is_ready
-                {
+                // A broker applies a snapshot at some time before it finishes the installation.
+                let applied = replica.snapshot.as_ref().map(|it| it.last).or(applied);
+                if recovery.barrier.is_passed(bounds, raft, end_of(applied)) || is_ready {
                     recovery.phase = Phase::Member;
                 }
             }

@@ -328,6 +328,25 @@ fn a_rebuild_ends_although_its_leader_is_transferring_to_it() {
     s.assert_progress_without(&[]);
 }
 
+/// Found by jepsen, seed 1.
+#[test]
+fn a_lost_replica_elects_no_stale_log_while_its_snapshot_becomes_durable() {
+    let mut s = Script::new(partition(3, &[1, 2, 3]));
+    s.run(1, Propose, with(&[2]));
+    s.act(1, Purge);
+    s.act(2, CorruptJournal);
+    while s.phase(2) == Phase::Lost {
+        s.run(2, Recover, with(&[1, 3]).hops(0));
+    }
+    s.run(2, Recover, with(&[1]));
+    assert!(s.has_snapshot(2) && s.raft(3).end() < s.raft(1).committed());
+    s.run(3, Campaign, with(&[2]));
+    assert!(!s.raft(3).is_leader() && s.phase(2).is_lost());
+    s.act(2, FinishSnapshot);
+    assert_eq!(s.phase(2), Phase::Member);
+    s.assert_progress_without(&[]);
+}
+
 #[test]
 fn a_rebuild_ends_although_the_entries_that_its_first_leader_named_are_truncated() {
     let mut s = Script::new(partition(3, &[1, 2, 3]));
