@@ -43,10 +43,17 @@ class PubSub(Model):
 
     def set_topic_retention(self, seconds: int) -> None:
         # A retention applies to earlier messages too, unless they have been deleted. [Topic]
+        earlier_ms = self.topic_retention_ms
         self.topic_retention_ms = seconds * SECOND_MS
         for subscription in self.subscriptions.values():
             entries = subscription.backlog()
             self.retained |= {e.message for e in entries if not e.is_optional}
+            own_ms = subscription.retention_ms
+            is_changed = max(own_ms, earlier_ms) != max(own_ms, self.topic_retention_ms)
+            # Only an operation on the subscription itself counts as use. [Subscription]
+            if is_changed and subscription.settings.get("ttl"):
+                self.note_difference("topic-retention-is-use")
+                self.use(subscription)
 
     def subscribe(self, name: str, settings: Mapping[str, Any]) -> None:
         self.subscriptions[name] = Subscription(self, dict(settings), self.now_ms)

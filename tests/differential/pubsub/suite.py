@@ -44,6 +44,13 @@ IDLE_SUBSCRIPTION: Script = [
     {"op": "subscribe", "subscription": "s1", "settings": {}},
     {"op": "advance", "seconds": 32 * DAY},
 ]
+INHERITED_RETENTION: Script = [
+    {"op": "subscribe", "subscription": "s1", "settings": {"ttl": DAY}},
+    {"op": "advance", "seconds": DAY * 3 // 4},
+    {"op": "set_topic_retention", "seconds": 10 * DAY},
+    {"op": "advance", "seconds": DAY * 3 // 4},
+    {"op": "pull", "subscription": "s1", "limit": 1},
+]
 RAISED_RETENTION: Script = [
     {
         "op": "subscribe",
@@ -79,6 +86,7 @@ class PubSubSuite(Suite):
         known("old-ack-id-succeeds", LATE_ACKNOWLEDGEMENT),
         known("snapshot-lives-seven-days", SNAPSHOT_OF_BACKLOG),
         known("no-default-expiration", IDLE_SUBSCRIPTION),
+        known("topic-retention-is-use", INHERITED_RETENTION),
         known("expired-returns", RAISED_RETENTION),
         known("seek-beyond-retention", SEEK_BEYOND_RETENTION),
     )
