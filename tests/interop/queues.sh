@@ -83,6 +83,16 @@ all_work() {
   done
 }
 
+# work_until_gone RECORDS PID: prints that many lines, and then more until the process has ended. The members therefore
+# have work when the broker dies, however fast they are.
+work_until_gone() {
+  seq 1 "$1"
+  until gone "$2"; do
+    seq 1 100 || return
+    sleep 0.01
+  done
+}
+
 # A member of each library works on one queue while the broker dies that coordinates their group, and leads a third of
 # the partitions. No record is confirmed twice, all are done, and each member goes on.
 queue_with_a_killed_broker() {
@@ -103,11 +113,17 @@ queue_with_a_killed_broker() {
   trap "kill ${members[*]} 2> /dev/null || true" EXIT
   await 120 "work for every member" all_work "$topic"
   coordinator=$(share_groups --describe --group "$topic" --state | sed -nE "s/^$topic .*\(([0-9]+)\).*/\1/p")
-  seq 1 "$records" | kcat -P -q -b "$BOOTSTRAP" -t "$topic" -X acks=all -X enable.idempotence=true
-  records=$((records + GIVEN))
-  await 60 "a tenth of the work" has_words DU $((GIVEN + (records - GIVEN) / 10))
+  local coordinator_pid producer
+  coordinator_pid=$(broker_pid "$coordinator")
+  work_until_gone "$records" "$coordinator_pid" | tee "$WORK/queue.given" |
+    kcat -P -q -E -b "$BOOTSTRAP" -t "$topic" -X acks=all -X enable.idempotence=true &
+  producer=$!
+  # shellcheck disable=SC2064
+  trap "kill ${members[*]} $producer 2> /dev/null || true" EXIT
+  await 60 "a tenth of the work" has_words DU $((GIVEN + records / 10))
   kill_broker "$coordinator"
-  if has_words DU "$records"; then echo "all was done before the broker died"; return 1; fi
+  wait "$producer"
+  records=$((GIVEN + $(wc -l < "$WORK/queue.given")))
   await 120 "every record" has_words DU "$records"
   touch "$WORK/queue.mark"
   GIVEN=0
