@@ -230,7 +230,7 @@ FAULTS = [
     Fault(
         "rebuild-ends-before-its-snapshot-is-durable",
         "rebuild/barrier.rs",
-        "applied_end.min(raft.committed())",
+        "applied_end.min(raft.committed()).min(raft.end())",
         "applied_end",
     ),
     Fault(

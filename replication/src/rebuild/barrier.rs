@@ -26,7 +26,7 @@ impl Barrier {
     /// A snapshot is applied before it is durable, and only then enters the Raft log. Until that
     /// happens, the replica would vote with its earlier log, so Raft must have the entries too.
     pub fn is_passed(self, bounds: Bounds, raft: &dyn RaftView, applied_end: u64) -> bool {
-        let end = applied_end.min(raft.committed());
+        let end = applied_end.min(raft.committed()).min(raft.end());
         raft.term() >= bounds.term && self.0.is_some_and(|index| end > index)
     }
 }
