@@ -81,6 +81,8 @@ impl Node {
     /// Fails if the replica cannot be checkpointed. It is then stopped, and the call can be repeated.
     #[boxed]
     pub async fn close_replica(&self, group: GroupId) -> Result<(), ReplicationError> {
+        // A replica that is not rebuilt yet must still count as such in its report.
+        self.shared.rebuild.clear_all_open();
         self.shared.partitions.write().remove(&group);
         let open = self.shared.groups.write().remove(&group);
         if let Some(open) = open {

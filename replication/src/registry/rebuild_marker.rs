@@ -46,12 +46,17 @@ impl Rebuild {
 
     /// Begins the rebuild whose marker has just been written.
     pub fn activate(&self) {
-        self.all_open.store(false, Ordering::Release);
+        self.clear_all_open();
         self.status.update(|facts| facts.is_rebuilding = true);
     }
 
     pub fn set_all_open(&self) {
         self.all_open.store(true, Ordering::Release);
+    }
+
+    /// Keeps the rebuild from ending until all replicas are reported as open again.
+    pub fn clear_all_open(&self) {
+        self.all_open.store(false, Ordering::Release);
     }
 
     /// The phase in which the replica of broker `me` starts.
@@ -160,8 +165,9 @@ pub fn begin(
 pub async fn watch_end(shared: Arc<NodeShared>) {
     while shared.rebuild.is_active() {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let all_open = shared.rebuild.all_open.load(Ordering::Acquire);
-        if !all_open || shared.groups().iter().any(|g| g.guard.is_lost()) {
+        // The list of groups is complete only if no replica was opened or closed while it was read.
+        let all_open = || shared.rebuild.all_open.load(Ordering::Acquire);
+        if !all_open() || shared.groups().iter().any(|g| g.guard.is_lost()) || !all_open() {
             continue;
         }
         // A replica applies committed entries before they are durable here. Without the marker, a

@@ -116,8 +116,10 @@ pub async fn run(cluster: Arc<Cluster>) {
             if !std::mem::replace(&mut has_opened_all, true) {
                 tracing::info!("the broker has opened its {} replicas", opened.len());
             }
-            // A rebuild must not end while a replica that it has skipped can be reassigned back.
-            if removal::dropped(&cluster, &image).next().is_none() {
+            // A rebuild must not end while a replica that it has skipped can be reassigned back,
+            // or is closed for a forced recovery.
+            let is_choosing = matches!(image.recoveries.position(), Some((_, Stage::Choosing)));
+            if !is_choosing && removal::dropped(&cluster, &image).next().is_none() {
                 cluster.node.mark_all_replicas_open();
             }
             reconciled = (!cluster.node.facts().is_rebuilding).then(|| Reconciled {

@@ -52,6 +52,7 @@ pub const CASES: &[Case] = cases![
     metadata::two_survivors_wait_for_each_other_and_continue_with_the_better_log,
     partitions::a_frozen_replica_stays_closed_until_every_survivor_has_reported,
     metadata::an_absent_broker_blocks_no_rebuild_and_an_unknown_one_returns,
+    partitions::a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact,
 ];
 
 pub async fn run_case(testbed: Arc<Testbed>) -> Result<()> {

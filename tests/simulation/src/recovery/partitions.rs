@@ -60,6 +60,42 @@ pub async fn a_frozen_replica_stays_closed_until_every_survivor_has_reported(
     site.expect_values(TOPIC, &[lagging, BEST], 0..13).await
 }
 
+/// The rebuild must not end just because the recovery has closed the replica that it waits for.
+pub async fn a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact(
+    testbed: Arc<Testbed>,
+) -> Result<()> {
+    // These brokers are not among the five voters of the metadata, whose rebuild therefore ends.
+    const LOST: i32 = 6;
+    const DELAYED: i32 = 7;
+    let (site, [rebuilt, ..]) = start::<5>(testbed).await?;
+    site.start(&[LOST, DELAYED]).await?;
+    site.create_on(TOPIC, &[LOST, rebuilt, DELAYED]).await?;
+    site.write(TOPIC, 0..10).await?;
+    site.expect_values(TOPIC, &[rebuilt, DELAYED], 0..10)
+        .await?;
+    site.await_durable().await;
+    site.take_down(DELAYED).await?;
+    site.lose_disks(&[LOST]).await?;
+    site.stop(rebuilt).await?;
+    // An interrupted rebuild leaves the marker, and a log that may lack acknowledged entries.
+    let marker = site.data_dir(rebuilt).join("journal.rebuild");
+    fs::write(&marker, "")?;
+    site.spawn(rebuilt).await;
+    site.await_log(rebuilt, "still being rebuilt").await?;
+
+    let command = site.force_recover(&[LOST]);
+    until("the recovery begins", async || command.begin().await).await?;
+    site.start(&[DELAYED]).await?;
+    let report = command.report().await?;
+    ensure!(entry(&report, TOPIC, 0)?.may_have_lost, "{report:?}");
+    site.write(TOPIC, 10..11).await?;
+    until("the rebuild ends", async || {
+        ensure!(!marker.exists());
+        Ok(())
+    })
+    .await
+}
+
 pub async fn a_sole_replica_that_was_lost_with_a_disk_is_reopened(
     testbed: Arc<Testbed>,
 ) -> Result<()> {
