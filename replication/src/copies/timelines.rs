@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 use tidelog_proto_peer::peer::Timeline;
 use tidelog_storage::journal::Journal;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// The timelines of this broker's directory and of its peers' directories.
@@ -27,6 +27,8 @@ pub struct Timelines {
     journal: OnceLock<Journal>,
     /// The envelopes carry the journal's end, from which the peers record this run.
     is_announced: AtomicBool,
+    /// The broker already takes part, but has not tried to announce this run.
+    is_alone: watch::Sender<bool>,
     has_changed: AtomicBool,
     has_new_runs: AtomicBool,
     on_change: Notify,
@@ -285,6 +287,25 @@ impl Timelines {
     /// Whether a peer has been accepted in this run.
     pub fn has_met_peer(&self) -> bool {
         !self.state.lock().claims.is_empty()
+    }
+
+    /// Lets the broker take part without announcing its run. Returns false if it has accepted a peer.
+    pub fn begin_alone(&self) -> bool {
+        let state = self.state.lock();
+        self.is_alone.send_replace(state.claims.is_empty());
+        state.claims.is_empty()
+    }
+
+    /// Records that the run is announced, or that it will not be.
+    pub fn end_alone(&self) {
+        self.is_alone.send_replace(false);
+    }
+
+    /// Waits until the broker may work with a peer that it has accepted. The peer would not record the
+    /// votes and acknowledgements of an unannounced run, and so could not notice a copy that lacks them.
+    pub async fn may_work_with_peer(&self) {
+        // The channel cannot close, because this value holds its sender.
+        let _ = self.is_alone.subscribe().wait_for(|alone| !alone).await;
     }
 
     /// Waits until a peer has been accepted in this run. Only one task may wait, and only once.

@@ -92,13 +92,14 @@ pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
                 shared.request_election_check();
             };
             // A broker that reaches no peer serves what it can, but its run does not count yet.
-            if !transport.timelines.has_met_peer() {
+            if transport.timelines.begin_alone() {
                 pass_check();
                 transport.timelines.met_peer().await;
             }
             if !transport.status.facts().is_refused {
                 announce_run(transport).await;
             }
+            transport.timelines.end_alone();
             pass_check();
             record_taking_part(transport, &metadata).await;
         };

@@ -78,7 +78,9 @@ impl Transport {
         if let Some(peer) = self.peer(id) {
             peer.set_supported_metadata_version(supported_metadata_version(hello));
         }
-        Ok((id, self.fence.pass(id, incarnation.id, claim)))
+        let pass = self.fence.pass(id, incarnation.id, claim);
+        self.timelines.may_work_with_peer().await;
+        Ok((id, pass))
     }
 
     /// Carries out the consequence of an objection, and returns the rejection for the peer.

@@ -94,6 +94,24 @@ async fn a_newer_directory_is_accepted_only_after_the_older_one_is_fenced_durabl
 }
 
 #[tokio::test]
+async fn a_broker_that_has_started_alone_announces_its_run_before_its_first_handshake_ends() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (here, hello) = (member(dir.path()), hello_of(0));
+    assert!(here.timelines.begin_alone());
+    let mut handshake = std::pin::pin!(accept(&here, &hello));
+    tokio::select! {
+        biased;
+        _ = &mut handshake => panic!("the handshake has ended before the announcement"),
+        () = here.timelines.met_peer() => {}
+    }
+    here.timelines.end_alone();
+    assert!(handshake.await.is_ok());
+    // A broker that meets a peer during its check needs the handshakes to finish that check.
+    assert!(!here.timelines.begin_alone());
+    assert_eq!(rejection(&here, &hello).await, None);
+}
+
+#[tokio::test]
 async fn a_newer_directory_is_rejected_while_the_fence_cannot_be_stored() {
     let dir = tempfile::tempdir().expect("a directory");
     let missing = dir.path().join("missing");
