@@ -5,8 +5,10 @@ use crate::script::{Testbed, until};
 use anyhow::{Result, ensure};
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 use tidelog_proto_recovery::Stage;
 use tidelog_tests::batch::Batch;
+use tokio::time::sleep;
 
 /// A survivor that is down is never skipped, because it may have the best log.
 pub async fn a_frozen_replica_stays_closed_until_every_survivor_has_reported(
@@ -67,6 +69,8 @@ pub async fn a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact(
     // These brokers are not among the five voters of the metadata, whose rebuild therefore ends.
     const LOST: i32 = 6;
     const DELAYED: i32 = 7;
+    // In this simulated time, a broker checks several times whether its rebuild may end.
+    const END_OF_REBUILD: Duration = Duration::from_secs(1);
     let (site, [rebuilt, ..]) = start::<5>(testbed).await?;
     site.start(&[LOST, DELAYED]).await?;
     site.create_on(TOPIC, &[LOST, rebuilt, DELAYED]).await?;
@@ -85,6 +89,13 @@ pub async fn a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact(
 
     let command = site.force_recover(&[LOST]);
     until("the recovery begins", async || command.begin().await).await?;
+    sleep(END_OF_REBUILD).await;
+    // After a restart, the broker does not open the frozen replica at all.
+    site.kill(&[rebuilt]).await;
+    site.spawn(rebuilt).await;
+    site.await_log(rebuilt, "the broker has opened its").await?;
+    sleep(END_OF_REBUILD).await;
+    ensure!(marker.exists(), "the rebuild has ended during the recovery");
     site.start(&[DELAYED]).await?;
     let report = command.report().await?;
     ensure!(entry(&report, TOPIC, 0)?.may_have_lost, "{report:?}");
