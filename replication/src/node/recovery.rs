@@ -82,7 +82,9 @@ impl Node {
     #[boxed]
     pub async fn close_replica(&self, group: GroupId) -> Result<(), ReplicationError> {
         // A replica that is not rebuilt yet must still count as such in its report.
-        self.shared.rebuild.clear_all_open();
+        if self.shared.group(group).is_some() {
+            self.shared.rebuild.clear_all_open();
+        }
         self.shared.partitions.write().remove(&group);
         let open = self.shared.groups.write().remove(&group);
         if let Some(open) = open {

@@ -16,8 +16,12 @@ impl Cluster {
             0 => String::new(),
             count => format!("; replicas that wait for disk space: {count}"),
         };
+        let recovery = match image.has_frozen_replica(self.id) {
+            true => "; the rebuild waits for the forced recovery",
+            false => "",
+        };
         Some(format!(
-            "{} of {replicas} replicas are complete, and {} MiB are copied{waiting}",
+            "{} of {replicas} replicas are complete, and {} MiB are copied{waiting}{recovery}",
             progress.rebuilt_replicas.min(replicas),
             progress.bytes >> 20
         ))

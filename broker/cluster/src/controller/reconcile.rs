@@ -118,8 +118,9 @@ pub async fn run(cluster: Arc<Cluster>) {
             }
             // A rebuild must not end while a replica that it has skipped can be reassigned back,
             // or is closed for a forced recovery.
-            let is_choosing = matches!(image.recoveries.position(), Some((_, Stage::Choosing)));
-            if !is_choosing && removal::dropped(&cluster, &image).next().is_none() {
+            if !image.has_frozen_replica(cluster.id)
+                && removal::dropped(&cluster, &image).next().is_none()
+            {
                 cluster.node.mark_all_replicas_open();
             }
             reconciled = (!cluster.node.facts().is_rebuilding).then(|| Reconciled {

@@ -71,7 +71,7 @@ pub async fn a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact(
     const DELAYED: i32 = 7;
     // In this simulated time, a broker checks several times whether its rebuild may end.
     const END_OF_REBUILD: Duration = Duration::from_secs(1);
-    let (site, [rebuilt, ..]) = start::<5>(testbed).await?;
+    let (site, [rebuilt, uninvolved, ..]) = start::<5>(testbed).await?;
     site.start(&[LOST, DELAYED]).await?;
     site.create_on(TOPIC, &[LOST, rebuilt, DELAYED]).await?;
     site.write(TOPIC, 0..10).await?;
@@ -96,6 +96,14 @@ pub async fn a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact(
     site.await_log(rebuilt, "the broker has opened its").await?;
     sleep(END_OF_REBUILD).await;
     ensure!(marker.exists(), "the rebuild has ended during the recovery");
+
+    // A broker without a frozen replica finishes its own rebuild, and becomes ready.
+    site.stop(uninvolved).await?;
+    fs::write(site.data_dir(uninvolved).join("journal.rebuild"), "")?;
+    site.start(&[uninvolved]).await?;
+    site.await_log(uninvolved, "all replicas are rebuilt")
+        .await?;
+
     site.start(&[DELAYED]).await?;
     let report = command.report().await?;
     ensure!(entry(&report, TOPIC, 0)?.may_have_lost, "{report:?}");

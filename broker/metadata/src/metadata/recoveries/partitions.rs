@@ -3,6 +3,7 @@
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use std::sync::Arc;
 use tidelog_proto_recovery::PartitionRecovery;
+use tidelog_replication::BrokerId;
 
 /// A partition of a recovery, with its current metadata.
 #[derive(Clone, Copy)]
@@ -24,6 +25,15 @@ impl MetadataImage {
             let topic = self.topic(&part.topic)?;
             let meta = topic.partitions.get(part.partition as usize)?;
             (meta.group.0 == part.group).then_some(Recovering { part, topic, meta })
+        })
+    }
+
+    /// Whether the running recovery keeps a replica of this broker closed, other than a lost one.
+    pub fn has_frozen_replica(&self, broker: BrokerId) -> bool {
+        self.recovering().any(|Recovering { meta, .. }| {
+            self.recoveries.is_frozen(meta.group)
+                && meta.replicas.contains(&broker)
+                && !self.replacements.is_lost(broker, meta.group)
         })
     }
 
