@@ -27,6 +27,8 @@ pub struct Timelines {
     journal: OnceLock<Journal>,
     /// The envelopes carry the journal's end, from which the peers record this run.
     is_announced: AtomicBool,
+    /// The next durable write of the file announces this run.
+    must_announce: AtomicBool,
     /// The broker already takes part, but has not tried to announce this run.
     is_alone: watch::Sender<bool>,
     has_changed: AtomicBool,
@@ -207,13 +209,10 @@ impl Timelines {
     /// on the disk.
     ///
     /// # Errors
-    /// Fails if the file cannot be written. The run then stays unannounced.
+    /// Fails if the file cannot be written. The next durable [`Timelines::store`] then announces the run.
     pub fn announce(&self) -> io::Result<()> {
-        if let Some(file) = self.file.lock().as_mut() {
-            file.write(self.all(), true)?;
-            self.is_announced.store(true, Ordering::Release);
-        }
-        Ok(())
+        self.must_announce.store(true, Ordering::Release);
+        self.store(true)
     }
 
     /// Records that the journal has not been written for a while.
@@ -415,16 +414,17 @@ impl Timelines {
         let mut file = self.file.lock();
         self.has_changed.store(false, Ordering::SeqCst);
         let is_durable = self.has_new_runs.swap(false, Ordering::AcqRel) || is_durable;
+        let is_announced = self.is_announced.load(Ordering::Acquire)
+            || is_durable && self.must_announce.load(Ordering::Acquire);
         let mut all = self.all();
-        if let Some(own) = all.first_mut()
-            && !self.is_announced.load(Ordering::Acquire)
-        {
+        if let Some(own) = all.first_mut().filter(|_| !is_announced) {
             own.journal_end = UNANNOUNCED;
         }
-        match file.as_mut() {
-            Some(file) => file.write(all, is_durable),
-            None => Ok(()),
+        if let Some(file) = file.as_mut() {
+            file.write(all, is_durable)?;
+            self.is_announced.store(is_announced, Ordering::Release);
         }
+        Ok(())
     }
 
     /// Stores the timelines for the last time. Blocks on the disk.
@@ -469,8 +469,7 @@ mod tests {
         assert_eq!(JournalOrigin::Same.previous_end(5, 9), 5);
     }
 
-    /// Starts a broker on the directory, and returns its own timeline as a peer sees it.
-    fn start(dir: &Path, is_accepted: bool) -> Timeline {
+    fn begin_run(dir: &Path) -> (Timelines, Journal) {
         let config = tidelog_storage::journal::JournalConfig {
             dir: dir.join("journal"),
             file_bytes: 1 << 20,
@@ -483,6 +482,12 @@ mod tests {
         timelines
             .begin_run(dir, (PEER, 7), &journal, JournalOrigin::Same)
             .expect("a run");
+        (timelines, journal)
+    }
+
+    /// Starts a broker on the directory, and returns its own timeline as a peer sees it.
+    fn start(dir: &Path, is_accepted: bool) -> Timeline {
+        let (timelines, journal) = begin_run(dir);
         if is_accepted {
             timelines.announce().expect("stored");
         }
@@ -507,6 +512,29 @@ mod tests {
         for _ in 0..40 {
             assert_eq!(verdict(), timeline::Verdict::OlderCopy(PEER));
         }
+    }
+
+    #[test]
+    fn an_announcement_that_has_failed_is_made_by_the_next_durable_write() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (timelines, journal) = begin_run(dir.path());
+        // The file must grow for this timeline, and a directory is in the way of its successor.
+        timelines.adopt(&Timeline {
+            broker: 1,
+            incarnation: vec![1; 1 << 16].into(),
+            ..process(5)
+        });
+        let obstacle = dir.path().join("timelines.tmp");
+        std::fs::create_dir(&obstacle).expect("created");
+        assert!(timelines.announce().is_err());
+        std::fs::remove_dir(&obstacle).expect("removed");
+        for is_durable in [false, true] {
+            timelines.store(is_durable).expect("stored");
+            let (_, stored) = TimelineFile::open(dir.path()).expect("read");
+            assert_eq!(stored[0].journal_end != UNANNOUNCED, is_durable);
+            assert_eq!(timelines.journal_end() != UNANNOUNCED, is_durable);
+        }
+        journal.close();
     }
 
     #[tokio::test]

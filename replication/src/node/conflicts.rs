@@ -149,7 +149,7 @@ async fn announce_run(transport: &Transport) {
     {
         tracing::warn!(
             "cannot write {}, so the other brokers will not notice an older copy of the data \
-             directory until its next start: {error}",
+             directory until a later write of that file succeeds: {error}",
             copies::FILE_NAME
         );
     }
