@@ -11,7 +11,7 @@ pub use reasons::replaced_message;
 use super::formation::PeerStanding;
 use super::hello::{HelloRejection, incarnation_from_wire, supported_metadata_version};
 use super::{AddressSource, Transport};
-use crate::copies::{Claim, Contest};
+use crate::copies::{self, Claim, Contest};
 use crate::ids::BrokerId;
 use crate::lineage::conflicts::Halt;
 use crate::lineage::fence::Pass;
@@ -22,8 +22,13 @@ use crate::tasks;
 use evidence::own_timeline;
 use reasons::two_processes;
 use std::sync::Arc;
+use std::time::Duration;
 use tidelog_proto_peer::peer::refused::Kind;
 use tidelog_proto_peer::peer::{Hello, Refused};
+use tokio::time::timeout;
+
+/// Shorter than the time for which a peer waits for the response to its hello.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Transport {
     /// Checks a peer's hello. If the peer has replaced an earlier data directory, that one is fenced
@@ -79,8 +84,21 @@ impl Transport {
             peer.set_supported_metadata_version(supported_metadata_version(hello));
         }
         let pass = self.fence.pass(id, incarnation.id, claim);
-        self.timelines.may_work_with_peer().await;
+        self.await_announcement().await?;
         Ok((id, pass))
+    }
+
+    /// Names the disk as the cause before the peer gives up, which would blame the network.
+    async fn await_announcement(&self) -> Result<(), HelloRejection> {
+        let announced = timeout(ANNOUNCEMENT_TIMEOUT, self.timelines.may_work_with_peer());
+        announced.await.map_err(|_| {
+            let reason = format!(
+                "broker {} cannot record its start in {}, because its disk does not respond",
+                self.identity.broker,
+                copies::FILE_NAME
+            );
+            HelloRejection::new(Kind::Other, reason)
+        })
     }
 
     /// Carries out the consequence of an objection, and returns the rejection for the peer.

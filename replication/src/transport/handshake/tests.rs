@@ -1,7 +1,6 @@
 use super::*;
 use crate::host::Host;
 use crate::transport::{Identity, PROTOCOL_VERSION, Timing};
-use std::time::Duration;
 
 fn transport(broker: i32, metadata_version: u32) -> Arc<Transport> {
     let identity = Identity {
@@ -93,19 +92,16 @@ async fn a_newer_directory_is_accepted_only_after_the_older_one_is_fenced_durabl
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broker_that_has_started_alone_announces_its_run_before_its_first_handshake_ends() {
     let dir = tempfile::tempdir().expect("a directory");
     let (here, hello) = (member(dir.path()), hello_of(0));
     assert!(here.timelines.begin_alone());
-    let mut handshake = std::pin::pin!(accept(&here, &hello));
-    tokio::select! {
-        biased;
-        _ = &mut handshake => panic!("the handshake has ended before the announcement"),
-        () = here.timelines.met_peer() => {}
-    }
-    here.timelines.end_alone();
-    assert!(handshake.await.is_ok());
+    let why = accept(&here, &hello).await.err().expect("rejected");
+    assert!(why.reason.contains("its disk"), "{}", why.reason);
+    let announce = async { here.timelines.end_alone() };
+    let (accepted, ()) = tokio::join!(biased; accept(&here, &hello), announce);
+    assert!(accepted.is_ok());
     // A broker that meets a peer during its check needs the handshakes to finish that check.
     assert!(!here.timelines.begin_alone());
     assert_eq!(rejection(&here, &hello).await, None);
