@@ -173,6 +173,8 @@ impl Drop for PowerLossGuard {
     fn drop(&mut self) {
         let mut random = self.machine.random.lock();
         let kept = match random.below(3) {
+            // A record is lost only if all of its replicas lose it, which would otherwise be rare.
+            _ if self.machine.lies => 0,
             0 => 0,
             1 => usize::MAX,
             _ => random.below(16 * 1024),
