@@ -221,7 +221,8 @@ pub async fn read_all_replicas(
 /// call.
 ///
 /// # Errors
-/// Fails if the records are not all read within a minute.
+/// Fails if none of the remaining records arrives for a minute. The whole read has no limit, because a
+/// load writes more records the longer its test takes.
 pub async fn read_by_client(
     bootstrap: &str,
     topic: &str,
@@ -246,19 +247,23 @@ pub async fn read_by_client(
     consumer.assign(topic, (0..partitions).collect()).await?;
     let mut seen: Vec<Vec<(i64, u64)>> = vec![Vec::new(); ends.len()];
     let next = |read: &[(i64, u64)]| read.last().map_or(0, |(offset, _)| offset + 1);
-    let what = "every record read by the client";
-    wait::until(what, READ_TIMEOUT, async || {
-        // A poll returns at most 500 records, so a pause after each would take most of the time.
-        while seen.iter().zip(&ends).any(|(read, end)| next(read) < *end) {
+    let positions = |seen: &[Vec<(i64, u64)>]| {
+        let partitions = seen.iter().zip(&ends);
+        Vec::from_iter(partitions.map(|(read, end)| next(read).min(*end)))
+    };
+    while positions(&seen) != ends {
+        let from = positions(&seen);
+        let what = format!("the client to read {topic} from the offsets {from:?} to {ends:?}");
+        wait::until(&what, READ_TIMEOUT, async || {
             for record in consumer.poll(Duration::from_millis(200)).await? {
                 let value = record.value.context("a value")?;
                 let read = &mut seen[usize::try_from(record.partition)?];
                 read.push((record.offset, number(&value)?));
             }
-        }
-        Ok(Some(()))
-    })
-    .await?;
+            Ok((positions(&seen) != from).then_some(()))
+        })
+        .await?;
+    }
     consumer.close().await?;
     Ok(seen)
 }
