@@ -315,14 +315,17 @@ class Sqs(Model):
     ) -> None:
         """The source of these rules is ChangeMessageVisibility."""
         message, visible_ms = receipt.message, self.now_ms + seconds * SECOND_MS
+        excess_ms = visible_ms - receipt.received_ms - VISIBILITY_MAX_MS
         if not self._is_in_flight(queue, receipt):
             # A change never affects a later receipt. ["Amazon SQS visibility timeout"]
             is_refused = not succeeds or not receipt.is_latest
             require(is_refused, f"{message.id} is not in flight")
-        elif visible_ms > receipt.received_ms + VISIBILITY_MAX_MS:
+        elif excess_ms >= SECOND_MS:
             require(not succeeds, "the timeout ends at most 12 hours after the receive")
         else:
-            require(succeeds or message.is_optional, f"{message.id} is in flight")
+            # The limit is stated in whole seconds, which leaves a smaller excess open.
+            may_fail = message.is_optional or excess_ms > 0
+            require(succeeds or may_fail, f"{message.id} is in flight")
             if succeeds:
                 message.visible_ms = visible_ms
 
