@@ -320,6 +320,10 @@ class Sqs(Model):
             # A change never affects a later receipt. ["Amazon SQS visibility timeout"]
             is_refused = not succeeds or not receipt.is_latest
             require(is_refused, f"{message.id} is not in flight")
+        elif excess_ms >= SECOND_MS and succeeds and queue.is_fifo:
+            # Every receive from a FIFO queue has an attempt id.
+            self.note_difference("attempt-extends-beyond-limit")
+            message.visible_ms = visible_ms
         elif excess_ms >= SECOND_MS:
             require(not succeeds, "the timeout ends at most 12 hours after the receive")
         else:

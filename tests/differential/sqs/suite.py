@@ -57,6 +57,22 @@ EXPIRED_IN_FLIGHT: Script = [
     {"op": "receive", "queue": "main", "options": {}},
     {"op": "advance", "seconds": 200},
 ]
+EXTENDED_ATTEMPT: Script = [
+    {
+        "op": "create",
+        "queue": "main.fifo",
+        "attributes": {"ContentBasedDeduplication": True},
+    },
+    {
+        "op": "send",
+        "queue": "main.fifo",
+        "ids": ["m1"],
+        "options": {"MessageGroupId": "a"},
+    },
+    {"op": "receive", "queue": "main.fifo", "options": {"VisibilityTimeout": 600}},
+    {"op": "advance", "seconds": 400},
+    {"op": "change_visibility", "queue": "main.fifo", "age": 0, "seconds": 43_000},
+]
 
 
 class SqsSuite(Suite):
@@ -71,6 +87,7 @@ class SqsSuite(Suite):
         known("delayed-counts-as-visible", COUNTED_DELAY),
         known("expired-returns", RAISED_RETENTION),
         known("expired-dead-letter", EXPIRED_IN_FLIGHT),
+        known("attempt-extends-beyond-limit", EXTENDED_ATTEMPT),
     )
     jobs = 2
     shares_servers = False
