@@ -88,7 +88,7 @@ impl Transport {
         Ok((id, pass))
     }
 
-    /// Names the disk as the cause before the peer gives up, which would blame the network.
+    /// Rejects the peer before its hello times out, because a timeout would suggest a network fault.
     async fn await_announcement(&self) -> Result<(), HelloRejection> {
         let announced = timeout(ANNOUNCEMENT_TIMEOUT, self.timelines.may_work_with_peer());
         announced.await.map_err(|_| {
