@@ -251,4 +251,16 @@ FAULTS = [
         "!vote.committed || vote.term < self.vote.term",
         "!vote.committed",
     ),
+    Fault(
+        "work-with-a-peer-before-the-announcement",
+        "transport/handshake/mod.rs",
+        "self.await_announcement().await?;",
+        "let _ = self.await_announcement();",
+    ),
+    Fault(
+        "a-failed-announcement-is-not-repeated",
+        "copies/timelines.rs",
+        "file.write(all, is_durable)?;",
+        "self.must_announce.store(false, Ordering::Release); file.write(all, is_durable)?;",
+    ),
 ]

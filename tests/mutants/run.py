@@ -18,6 +18,7 @@ TEST = ["cargo", "test", "--locked", "-p", "tidelog-replication", "--lib"]
 # The quick tests come first, so that most faults are caught within a second.
 SUITES = [
     [
+        "copies::timelines::",
         "group::guard::",
         "group::survey::",
         "registry::rebuild_marker::",
