@@ -96,6 +96,8 @@ pub async fn a_frozen_replica_that_is_not_rebuilt_is_not_reported_as_intact(
     site.await_log(rebuilt, "the broker has opened its").await?;
     sleep(END_OF_REBUILD).await;
     ensure!(marker.exists(), "the rebuild has ended during the recovery");
+    site.await_unready(rebuilt, "the rebuild waits for the forced recovery")
+        .await?;
 
     // A broker without a frozen replica finishes its own rebuild, and becomes ready.
     site.stop(uninvolved).await?;

@@ -209,6 +209,17 @@ impl Site {
         .await
     }
 
+    /// Waits until `/readyz` of a broker would fail with a reason that contains `expected`.
+    pub async fn await_unready(&self, broker: i32, expected: &str) -> Result<()> {
+        until("the broker reports why it is not ready", async || {
+            let reasons = self.process(broker)?.state.unready_reasons();
+            let is_reported = reasons.iter().any(|reason| reason.contains(expected));
+            ensure!(is_reported, "broker {broker}: {reasons:?}");
+            Ok(())
+        })
+        .await
+    }
+
     /// Waits until a broker has finished its start, which needs no controller.
     pub async fn await_running(&self, broker: i32) -> Result<()> {
         until("the broker runs", async || {
