@@ -52,6 +52,9 @@ class SqsDriver(ModelDriver[Sqs]):
         """Also moves the clock beyond the time that the change may take."""
         state = self.model.queues.get(queue)
         if state and attributes and self._has_target(state, attributes):
+            if "maxReceiveCount" in attributes:
+                # A request ends the timeouts that the clock has passed, so that the new limit does not apply to them.
+                self._attributes(queue, COUNTS)
             self.client.set_queue_attributes(
                 QueueUrl=self.urls[queue], Attributes=self._encode(state, attributes)
             )
