@@ -63,9 +63,18 @@ def _with_expired_in_flight(
         and it.fields.get("dup")
         and (it.source, it.id) not in known
     ]
-    if [it for it in actual.messages if it not in repeated] == list(expected.messages):
-        return dataclasses.replace(expected, messages=actual.messages)
-    return dataclasses.replace(expected, messages=[*expected.messages, *repeated])
+    # Other rules may still apply to the other messages, so each repetition is placed by the ids that follow it.
+    messages = list(expected.messages)
+    for message in repeated:
+        following = actual.messages[actual.messages.index(message) :]
+        later = {it.id for it in following if it.source == message.source}
+        places = (
+            index
+            for index, it in enumerate(messages)
+            if it.source == message.source and it.id in later
+        )
+        messages.insert(next(places, len(messages)), message)
+    return dataclasses.replace(expected, messages=messages)
 
 
 def _step(op: str, client: str = "d1", **entries: object) -> Step:
