@@ -7,6 +7,7 @@ from ..framework.differences import Difference, Fields, field_rule
 from ..framework.observation import Message, Observation
 from ..framework.script import Script, Step
 from .client import GROUP
+from .generator import VIRTUAL_QUEUE, VIRTUAL_TOPIC
 
 
 def send(client: str, destination: str, *ids: str, **properties: object) -> Step:
@@ -145,6 +146,24 @@ def nacks_several(script: Script) -> bool:
     )
 
 
+def creates_virtual_queue_before_commit(script: Script) -> bool:
+    """Whether the queue is first used while a transaction holds a message for its virtual topic."""
+    begun: set[str] = set()
+    uncommitted: set[str] = set()
+    for step in script:
+        client, destination = step["client"], step.get("destination")
+        if destination == VIRTUAL_QUEUE:
+            return bool(uncommitted)
+        if step["op"] == "begin":
+            begun.add(client)
+        elif step["op"] in ("commit", "rollback", "disconnect", "drop"):
+            begun.discard(client)
+            uncommitted.discard(client)
+        elif destination == VIRTUAL_TOPIC and (client == "jms-tx" or client in begun):
+            uncommitted.add(client)
+    return False
+
+
 DIFFERENCES = (
     Difference(
         "nack-is-cumulative",
@@ -252,10 +271,18 @@ DIFFERENCES = (
     Difference(
         "destination-of-copy",
         [
-            subscribe("jms-auto", "/queue/Consumer.A.VirtualTopic.t", "s1"),
-            send("jms-auto", "/topic/VirtualTopic.t", "m1"),
+            subscribe("jms-auto", VIRTUAL_QUEUE, "s1"),
+            send("jms-auto", VIRTUAL_TOPIC, "m1"),
         ],
         field_rule(name_real_destination),
+    ),
+    Difference(
+        "virtual-topic-at-commit",
+        [
+            send("jms-tx", VIRTUAL_TOPIC, "m1"),
+            subscribe("stomp-a", VIRTUAL_QUEUE, "s1"),
+            {"op": "commit", "client": "jms-tx"},
+        ],
     ),
     Difference(
         "wildcard-queues",
@@ -273,4 +300,5 @@ AVOIDED = (
     is_durable_without_local,
     nacks_several,
     acknowledges_in_transaction_with_prefetch,
+    creates_virtual_queue_before_commit,
 )

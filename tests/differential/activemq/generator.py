@@ -11,10 +11,11 @@ from .driver import SHARED_QUEUE
 
 STOMP_CLIENTS = ("stomp-a", "stomp-b", "stomp-c")
 JMS_CLIENTS = ("jms-auto", "jms-client", "jms-tx")
+VIRTUAL_TOPIC = "/topic/VirtualTopic.t"
 VIRTUAL_QUEUE = "/queue/Consumer.A.VirtualTopic.t"
 QUEUES = ("/queue/q0", "/queue/q0", "/queue/q1", SHARED_QUEUE, VIRTUAL_QUEUE)
 # Only senders use these, because a consumer of several queues gets their messages in no defined order.
-COPYING = ("/queue/q0,q1", "/queue/q1,/topic/t.a", "/topic/VirtualTopic.t")
+COPYING = ("/queue/q0,q1", "/queue/q1,/topic/t.a", VIRTUAL_TOPIC)
 TOPICS = ("/topic/t.a", "/topic/t.a", "/topic/t.b", "/topic/t.a.b")
 TOPIC_PATTERNS = (*TOPICS, "/topic/t.*", "/topic/t.>", "/topic/t.a.>", "/topic/t.*.b")
 COLOURS = ("red", "green", "blue")
