@@ -51,6 +51,7 @@ pub mod serve_topic;
 mod sessions;
 mod size_limit;
 mod stream;
+mod stream_read;
 mod subscribers;
 mod target;
 mod topics;
@@ -77,6 +78,7 @@ pub struct Core {
     forwarders: Arc<forwarders::Registry>,
     delivery_lines: Arc<delivery_quota::Lines>,
     producers: Arc<transactions::Producers>,
+    read_allowances: Arc<stream_read::Allowances>,
 }
 
 impl Core {
@@ -89,6 +91,7 @@ impl Core {
             forwarders: Arc::default(),
             delivery_lines: Arc::default(),
             producers: Arc::default(),
+            read_allowances: Arc::default(),
         }
     }
 

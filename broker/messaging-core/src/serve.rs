@@ -2,6 +2,7 @@
 //! for its publishers; everything else goes to [`tidelog_broker_queues`].
 
 use super::size_limit;
+use super::stream_read::withhold_excess;
 use super::traces::TracedAppend;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -205,6 +206,7 @@ async fn serve_stream(broker: Arc<Broker>, replica: LocalReplica, call: QueueCal
             offset: Some(offset),
             messages,
             bytes,
+            bytes_max,
             ..
         }) => {
             let changed = Arc::new(Notify::new());
@@ -217,7 +219,8 @@ async fn serve_stream(broker: Arc<Broker>, replica: LocalReplica, call: QueueCal
                     .filter(|left| *left > 0)
                     .unwrap_or(usize::MAX)
             };
-            return read(&mut source, offset, (limit(messages), limit(bytes)));
+            let reply = read(&mut source, offset, (limit(messages), limit(bytes)));
+            return withhold_excess(reply, bytes_max);
         }
         QueueCall::Read(StreamRead {
             time_ms: Some(time_ms),

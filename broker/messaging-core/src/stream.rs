@@ -2,14 +2,15 @@
 
 use super::Core;
 use super::consumer::{Allowance, reserve};
-use super::deliveries::{deliveries, memory_bytes};
+use super::deliveries::deliveries;
+use super::stream_read::read_charged;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use std::collections::VecDeque;
 use std::future::ready;
 use std::sync::Arc;
-use tidelog_broker_cluster::rpc::{QueueCall, QueueReply, StreamRead};
+use tidelog_broker_cluster::rpc::{QueueCall, StreamRead};
 use tidelog_broker_queues::partitions_of;
 use tidelog_messaging::catalog::{Queue, Use};
 use tidelog_messaging::{
@@ -110,18 +111,16 @@ async fn fetch(
     core: &Core,
     (client, queue): (&Client, &Queue),
     (partition, offset): (i32, i64),
-    credit: Credit,
+    (credit, has_backlog): (Credit, bool),
 ) -> Result<(Vec<Delivery>, i64)> {
-    let read = QueueCall::Read(StreamRead {
+    let read = StreamRead {
         offset: Some(offset),
         messages: credit.messages.max(1),
         bytes: credit.bytes.max(1),
         ..StreamRead::default()
-    });
-    let mut charge = client.account.read_ahead();
-    let request = || core.request(queue, partition, read.clone());
-    let size_of = |reply: &QueueReply| memory_bytes(&reply.records);
-    let reply = charge.read(request, size_of).await?;
+    };
+    let (reply, charge) =
+        read_charged(core, (client, queue), (partition, read), has_backlog).await?;
     let permit = core.permit_delivery(client, queue, Use::Browse)?;
     Ok((
         deliveries(&permit, partition, reply.records, charge),
@@ -150,15 +149,15 @@ async fn read(
                 (partition, image.recovery_of(topic), offset)
             })
     };
-    let start = |(partition, recovery, offset): Position, credit| async move {
-        let fetched = fetch(core, (client, queue), (partition, offset), credit).await;
+    let start = |(partition, recovery, offset): Position, demand| async move {
+        let fetched = fetch(core, (client, queue), (partition, offset), demand).await;
         (partition, recovery, fetched)
     };
     let mut next_partition = offsets.last().map_or(0, |(partition, _)| partition + 1);
     let begin = |(partition, offset)| surviving(partition, u64::MAX, offset);
     let mut parked: Vec<Position> = offsets.into_iter().map(begin).collect();
     let messages_min = filter.as_ref().map_or(0, |_| FILTERED_READ_MESSAGES);
-    let mut reads = FuturesUnordered::new();
+    let (mut reads, mut has_backlog) = (FuturesUnordered::new(), false);
     let (mut credit, mut buffered) = (Allowance::default(), VecDeque::<Delivery>::new());
     let (mut admission, mut is_admitted) = (Box::pin(core.admit_delivery(client)), false);
     loop {
@@ -170,6 +169,7 @@ async fn read(
             },
             Some((partition, recovery, fetched)) = reads.next() => {
                 let (deliveries, next_offset): (Vec<Delivery>, i64) = fetched?;
+                has_backlog = !deliveries.is_empty();
                 let passes = |it: &Delivery| filter.as_ref().is_none_or(|f| f.matches(&it.message));
                 buffered.extend(deliveries.into_iter().filter(passes));
                 parked.push(surviving(partition, recovery, next_offset));
@@ -194,7 +194,8 @@ async fn read(
                 bytes: left.bytes / parked.len() as u64,
             };
             for (partition, recovery, offset) in parked.drain(..) {
-                reads.push(start(surviving(partition, recovery, offset), part));
+                let position = surviving(partition, recovery, offset);
+                reads.push(start(position, (part, has_backlog)));
             }
         }
     }

@@ -330,6 +330,10 @@ pub struct StreamRead {
     pub messages: u64,
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// If the records take more than this, the reply has only [`QueueReply::withheld_bytes`]. Older
+    /// releases ignore this limit.
+    #[prost(uint64, optional, tag = "6")]
+    pub bytes_max: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -397,6 +401,9 @@ pub struct QueueReply {
     /// The append time of a batch in a topic with `LogAppendTime`.
     #[prost(int64, tag = "21")]
     pub append_time_ms: i64,
+    /// The memory that the reader needs for the records which exceed [`StreamRead::bytes_max`].
+    #[prost(uint64, tag = "22")]
+    pub withheld_bytes: u64,
 }
 
 impl QueueReply {

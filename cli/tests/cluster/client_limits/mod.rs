@@ -12,5 +12,6 @@ mod owners;
 mod peer;
 mod pools;
 mod site;
+mod stream_readers;
 mod well_behaved;
 mod work;

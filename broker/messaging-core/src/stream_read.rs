@@ -1,0 +1,70 @@
+//! Reads a stream's records from its leader, within the budget of the client.
+//!
+//! A response takes memory from its arrival on, but its reader can charge it only later. Thousands of
+//! consumers may read at once, so the leader withholds records that exceed what the reader has charged
+//! by more than an allowance. The reader then charges their size, and reads again.
+
+use super::Core;
+use super::deliveries::memory_bytes;
+use tidelog_broker_cluster::rpc::{QueueCall, QueueReply, StreamRead};
+use tidelog_budget::Charge;
+use tidelog_messaging::catalog::Queue;
+use tidelog_messaging::{Client, Result};
+use tokio::sync::Semaphore;
+
+/// The allowance of any read. It is less than the fixed charge of a consumer.
+const SMALL_ALLOWANCE_BYTES: usize = 4 << 10;
+/// The allowance that spares a consumer with a backlog its second request.
+const LARGE_ALLOWANCE_BYTES: usize = 1 << 20;
+const LARGE_ALLOWANCES: usize = 16;
+
+/// The large allowances of a broker. No read waits for one.
+pub struct Allowances(Semaphore);
+
+impl Default for Allowances {
+    fn default() -> Allowances {
+        Allowances(Semaphore::new(LARGE_ALLOWANCES))
+    }
+}
+
+/// Returns the leader's response, and a charge that covers its records. `expects_records` is false for a
+/// read that will probably wait at the end of the stream.
+pub async fn read_charged(
+    core: &Core,
+    (client, queue): (&Client, &Queue),
+    (partition, mut read): (i32, StreamRead),
+    expects_records: bool,
+) -> Result<(QueueReply, Charge)> {
+    let mut charge = client.account.read_ahead();
+    loop {
+        let bytes = {
+            let large = expects_records.then(|| core.read_allowances.0.try_acquire());
+            let allowance = match large {
+                Some(Ok(_)) => LARGE_ALLOWANCE_BYTES,
+                _ => SMALL_ALLOWANCE_BYTES,
+            };
+            read.bytes_max = Some((charge.bytes() + allowance) as u64);
+            let reply = core
+                .request(queue, partition, QueueCall::Read(read))
+                .await?;
+            let bytes = memory_bytes(&reply.records) + reply.withheld_bytes as usize;
+            if reply.withheld_bytes == 0 && charge.resize_if_free(bytes) {
+                return Ok((reply, charge));
+            }
+            bytes
+        };
+        charge.resize(bytes).await?;
+    }
+}
+
+/// Replaces the records of the leader's response with their size, if they exceed `bytes_max`.
+pub fn withhold_excess(reply: QueueReply, bytes_max: Option<u64>) -> QueueReply {
+    let bytes: usize = reply.records.iter().map(|it| it.fields.len()).sum();
+    if bytes_max.is_none_or(|max| bytes as u64 <= max) {
+        return reply;
+    }
+    QueueReply {
+        withheld_bytes: memory_bytes(&reply.records) as u64,
+        ..QueueReply::ok()
+    }
+}
