@@ -241,8 +241,24 @@ impl Charge {
                 }
                 bytes
             };
-            self.resize(bytes).await?;
+            self.resize_from(before, bytes).await?;
         }
+    }
+
+    /// Grows to `bytes`, but keeps only `kept_bytes` while it waits. Readers whose results have grown
+    /// would otherwise fill the share with charges that no client can release, and wait for each other.
+    ///
+    /// # Errors
+    /// Fails if the account is closed meanwhile.
+    pub async fn resize_from(
+        &mut self,
+        kept_bytes: usize,
+        bytes: usize,
+    ) -> Result<(), BudgetError> {
+        if !self.resize_if_free(bytes) {
+            self.set(kept_bytes);
+        }
+        self.resize(bytes).await
     }
 
     /// Keeps the charge until the last reference to the result is dropped.

@@ -228,6 +228,22 @@ async fn reads_that_end_together_keep_no_more_than_the_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_whose_results_grow_do_not_wait_for_each_other() {
+    let budget = budget(64 * MIB);
+    let consume = async |()| {
+        let (mut charge, mut bytes) = (budget.open(user("ann"), TERMS).read_ahead(), 0);
+        let read = || {
+            bytes = (bytes + MIB).min(3 * MIB);
+            tokio::time::sleep(Duration::from_millis(1)).map(move |()| Ok::<_, BudgetError>(bytes))
+        };
+        charge.read(read, |bytes| *bytes).await.expect("not closed");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    };
+    let all = timeout(UNREAD_TIMEOUT, join_all([(); 100].map(consume)));
+    all.await.expect("no reader waits for ever");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_throttle_applies_to_all_connections_of_the_owner() {
     let second = Duration::from_secs(1);
     let budget = Budget::new(MIB, move |_, time| second * u32::from(!time.is_zero()));

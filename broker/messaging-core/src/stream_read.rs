@@ -53,7 +53,7 @@ pub async fn read_charged(
             }
             bytes
         };
-        charge.resize(bytes).await?;
+        charge.resize_from(0, bytes).await?;
     }
 }
 
