@@ -31,6 +31,7 @@ mod lost_majority;
 pub mod mqtt;
 mod names;
 pub mod output;
+pub mod partial;
 mod partitions;
 mod paused_forwarders;
 mod platform;
