@@ -1,7 +1,8 @@
 # Three brokers on one machine: docker compose -f deploy/container/compose.yaml up --build --detach
 # Other containers of this project reach them at broker-1:9092, broker-2:9092 and broker-3:9092. All other clients use
-# HOST:9092, :9093 and :9094, where HOST is TIDELOG_HOST or 127.0.0.1. On three machines, build the image and run one
-# service on each, publish port 9192, and replace the addresses with those of the machines.
+# HOST:9092, :9093 and :9094, where HOST is TIDELOG_HOST or 127.0.0.1. These ports have no authentication, so they are
+# published on 127.0.0.1 unless TIDELOG_BIND is another address. On three machines, build the image and run one service on
+# each, publish port 9192, and replace the addresses with those of the machines.
 x-broker: &broker
   image: tidelog
   pull_policy: never
@@ -17,6 +18,8 @@ x-settings: &settings
   TIDELOG_LISTENERS: "INTERNAL://0.0.0.0:9092,EXTERNAL://0.0.0.0:9094"
   TIDELOG_LISTENER_SECURITY_PROTOCOL_MAP: "INTERNAL:PLAINTEXT,EXTERNAL:PLAINTEXT"
   TIDELOG_SEED_BROKERS: "1@broker-1:9192,2@broker-2:9192,3@broker-3:9192"
+  # On three machines, omit this line, and run `tidelog cluster form` once.
+  TIDELOG_CLUSTER_FORMATION_ENABLE: "true"
   TIDELOG_DEFAULT_REPLICATION_FACTOR: "3"
   TIDELOG_NUM_PARTITIONS: "6"
 
@@ -31,7 +34,7 @@ services:
       <<: *settings
       TIDELOG_BROKER_ID: "1"
       TIDELOG_ADVERTISED_LISTENERS: "INTERNAL://broker-1:9092,EXTERNAL://${TIDELOG_HOST:-127.0.0.1}:9092"
-    ports: ["9092:9094", "127.0.0.1:9292:9292"]
+    ports: ["${TIDELOG_BIND:-127.0.0.1}:9092:9094", "127.0.0.1:9292:9292"]
     volumes: ["data-1:/var/lib/tidelog"]
   broker-2:
     <<: *broker
@@ -39,7 +42,7 @@ services:
       <<: *settings
       TIDELOG_BROKER_ID: "2"
       TIDELOG_ADVERTISED_LISTENERS: "INTERNAL://broker-2:9092,EXTERNAL://${TIDELOG_HOST:-127.0.0.1}:9093"
-    ports: ["9093:9094", "127.0.0.1:9293:9292"]
+    ports: ["${TIDELOG_BIND:-127.0.0.1}:9093:9094", "127.0.0.1:9293:9292"]
     volumes: ["data-2:/var/lib/tidelog"]
   broker-3:
     <<: *broker
@@ -47,7 +50,7 @@ services:
       <<: *settings
       TIDELOG_BROKER_ID: "3"
       TIDELOG_ADVERTISED_LISTENERS: "INTERNAL://broker-3:9092,EXTERNAL://${TIDELOG_HOST:-127.0.0.1}:9094"
-    ports: ["9094:9094", "127.0.0.1:9294:9292"]
+    ports: ["${TIDELOG_BIND:-127.0.0.1}:9094:9094", "127.0.0.1:9294:9292"]
     volumes: ["data-3:/var/lib/tidelog"]
 
 volumes:

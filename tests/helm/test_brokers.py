@@ -85,6 +85,7 @@ class Brokers(unittest.TestCase):
         cases += [
             {
                 "auth": {"secretName": "tidelog-admin"},
+                "tls": {"peers": "off"},
                 "frontEnds": ["amqp", "mqtt", "stomp"],
             },
             {

@@ -24,6 +24,7 @@ KINDS = {
     "v1": ["ConfigMap", "Service"],
     "apps/v1": ["StatefulSet"],
     "policy/v1": ["PodDisruptionBudget"],
+    "networking.k8s.io/v1": ["NetworkPolicy"],
 }
 
 
@@ -36,7 +37,7 @@ class ApiServer(BaseHTTPRequestHandler):
                 "name": name,
                 "versions": [{"groupVersion": f"{name}/v1", "version": "v1"}],
             }
-            for name in ("apps", "policy")
+            for name in ("apps", "policy", "networking.k8s.io")
         ]
         pages = {
             "/version": {"major": "1", "minor": "31", "gitVersion": "v1.31.0"},
@@ -193,7 +194,9 @@ class Rendering(unittest.TestCase):
                 ]
                 del after.objects["ConfigMap", "tidelog-formation"]
                 self.assertEqual(before.set, after.set)
-                self.assertEqual(before.objects.keys(), after.objects.keys())
+                self.assertEqual(
+                {*before.objects, ("NetworkPolicy", "tidelog")}, set(after.objects)
+            )
 
     def test_each_cloud_gets_only_its_own_credentials(self):
         azure = {"url": "az://a", "account": "acme"}
@@ -298,7 +301,9 @@ class Rendering(unittest.TestCase):
 
     def test_the_first_user_stays_a_super_user(self):
         values = {"auth": {"secretName": "a"}, "settings": {"super.users": "User:b"}}
+        values["tls"] = {"peers": "off"}
         found = Release(values).environment(secrets={"a": {"password": "c"}})
+        self.assertEqual(found["TIDELOG_PEER_TLS"], "off")
         self.assertEqual(found["TIDELOG_SUPER_USERS"], "User:admin;User:b")
 
     def test_names_that_look_like_other_types_stay_strings(self):
@@ -360,6 +365,19 @@ class Rendering(unittest.TestCase):
         ]
         self.assertEqual(found, ["tidelog-brokers"])
 
+    def test_by_default_only_brokers_reach_the_peer_port(self) -> None:
+        release = Release({"frontEnds": ["amqp", "rest"]})
+        brokers, everyone = release.spec("NetworkPolicy")["ingress"]
+        self.assertEqual(brokers, {"from": [{"podSelector": release.set["selector"]}]})
+        self.assertNotIn("from", everyone)
+        ranges = [(p["port"], p.get("endPort", p["port"])) for p in everyone["ports"]]
+        admitted = {port for low, high in ranges for port in range(low, high + 1)}
+        self.assertEqual(set(range(1, 65536)) - admitted, {9192})
+        listed = {low for low, _ in ranges}
+        self.assertEqual(set(release.ports.values()) - listed, {9192})
+        without = Release({"networkPolicy": {"peers": False}})
+        self.assertNotIn(("NetworkPolicy", "tidelog"), without.objects)
+
     def test_invalid_values_are_rejected(self):
         node_port = {"type": "NodePort", "allowInsecure": True}
         for values, message in [
@@ -391,6 +409,7 @@ class Rendering(unittest.TestCase):
             ({"replicas": 1, "external": {"addresses": ["a:70000"]}}, "65535"),
             ({"replicas": 1, "external": {"addresses": ["a:1"]}}, "allowInsecure"),
             ({"frontEnds": ["rest"], "auth": {"secretName": "a"}}, "HTTPS"),
+            ({"auth": {"secretName": "a"}}, "tls.peers=off"),
             ({"tieredStorage": {"url": "s3://a"}}, "needs secretName"),
             ({"tieredStorage": {"secretName": "a", "roleArn": "b"}}, "not both"),
             ({"tieredStorage": {"url": "gs://a"}}, "needs secretName"),

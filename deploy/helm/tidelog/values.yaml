@@ -87,6 +87,7 @@ tls:
   # Reads the Secret's tls-combined.pem instead, so that a renewed certificate needs no restart.
   combined: false
   # The setting peer.tls. A running cluster needs one upgrade each for "accept", "connect" and "require".
+  # `auth` without a Secret here needs "off", which leaves the peer port to the NetworkPolicy.
   peers: require
 
 auth:
@@ -148,6 +149,10 @@ serviceMonitor:
   labels: {}
 
 networkPolicy:
+  # Admits only brokers to the peer port, and everyone to the other ports. Set it to false if policies of your own cover
+  # the brokers, because Kubernetes allows what any policy allows.
+  peers: true
+  # Restricts all ports.
   enabled: false
   # `from` entries for the client ports and for the HTTP port; empty: the pods of this namespace.
   clients: []

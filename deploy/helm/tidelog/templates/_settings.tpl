@@ -16,6 +16,8 @@ ssl.truststore.location: /etc/tidelog/tls/ca.crt
 peer.tls: {{ .Values.tls.peers | default "require" | quote }}
 peer.hosts: "*.{{ include "tidelog.domain" . }}"
 http.tls: "true"
+{{- else if eq (toString (.Values.tls).peers) "off" }}
+peer.tls: "off"
 {{- end }}
 {{- if (.Values.auth).secretName }}
 first.user: "{{ include "tidelog.user" . }}:$(FIRST_PASSWORD)"

@@ -50,6 +50,10 @@
 {{- if and (include "tidelog.hasHttpFrontEnd" .) (eq (include "tidelog.protocol" .) "SASL_PLAINTEXT") }}
 {{- fail "the front ends registry and rest accept passwords only over HTTPS: set tls.secretName" }}
 {{- end }}
+{{- $hasPeerTls := hasKey (merge (dict) (.Values.settings | default dict) (.Values.secretSettings | default dict)) "peer.tls" }}
+{{- if and (eq (include "tidelog.protocol" .) "SASL_PLAINTEXT") (ne (toString (.Values.tls).peers) "off") (not $hasPeerTls) }}
+{{- fail "with auth but no TLS, a pod that reaches the peer port can act as any user: set tls.secretName, or --set tls.peers=off if your network plugin enforces NetworkPolicies" }}
+{{- end }}
 {{- with .Values.tieredStorage }}
 {{- if and .secretName .roleArn }}{{ fail "tieredStorage takes secretName or roleArn, not both" }}{{ end }}
 {{- $isAzure := hasPrefix "az:" (toString .url) }}

@@ -1,4 +1,5 @@
-{{- if (.Values.networkPolicy).enabled }}
+{{- $policy := .Values.networkPolicy | default dict }}
+{{- if or $policy.enabled (dig "peers" true $policy) }}
 {{- $namespace := list (dict "podSelector" dict) -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -14,6 +15,15 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "tidelog.selector" . | nindent 14 }}
+    {{- if not $policy.enabled }}
+    # The known ports are listed too, because some network plugins ignore endPort.
+    - ports:
+        {{- range concat (list 9092 9094 9292) (include "tidelog.frontEndPorts" . | fromYaml | values | sortAlpha) }}
+        - port: {{ . }}
+        {{- end }}
+        - {port: 1, endPort: 9191}
+        - {port: 9193, endPort: 65535}
+    {{- else }}
     - from: {{ .Values.networkPolicy.clients | default $namespace | toJson }}
       ports:
         - port: 9092
@@ -44,5 +54,6 @@ spec:
     # Nodes and load balancers replace the source address of outside clients.
     - ports:
         - port: 9094
+    {{- end }}
     {{- end }}
 {{- end }}
