@@ -2,6 +2,7 @@
 //! configuration files.
 
 use crate::start::Settings;
+use crate::start::refusals::refusals;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use std::io::Write;
@@ -18,9 +19,9 @@ pub enum Config {
         after_help = "Example:\n  tidelog config show --config broker.toml --set broker.id=1"
     )]
     Show(Show),
-    /// Validate configuration files without reading the environment or starting a broker. Several
-    /// files are checked for consistency as the brokers of one cluster. For an Apache Kafka file,
-    /// prints how each line is translated
+    /// Validate configuration files without starting a broker, and fail on unsafe settings that a
+    /// broker refuses. Several files are checked for consistency as the brokers of one cluster. For
+    /// an Apache Kafka file, prints how each line is translated
     #[command(
         after_help = "Examples:\n  tidelog config check /etc/tidelog/broker.toml\n  \
                       tidelog config check broker-1.toml broker-2.toml broker-3.toml\n  \
@@ -28,8 +29,11 @@ pub enum Config {
     )]
     Check {
         /// Configuration files, one per broker
-        #[arg(required = true, value_name = "FILE")]
+        #[arg(required_unless_present = "env", value_name = "FILE")]
         files: Vec<PathBuf>,
+        /// Also read the settings in TIDELOG_* variables, as a broker in a container does
+        #[arg(long)]
+        env: bool,
     },
 }
 
@@ -45,7 +49,7 @@ impl Config {
     pub fn run(self) -> Result<()> {
         let show = match self {
             Config::Show(show) => show,
-            Config::Check { files } => return check(&files),
+            Config::Check { files, env } => return check(&files, env),
         };
         let config = show.settings.load()?;
         let mut out = std::io::stdout().lock();
@@ -63,24 +67,32 @@ impl Config {
 }
 
 /// # Errors
-/// Reports the first invalid file, or all inconsistencies that keep the brokers from forming a
-/// cluster.
-fn check(files: &[PathBuf]) -> Result<()> {
-    let mut brokers = Vec::new();
-    for file in files {
-        let config = BrokerConfig::load(Some(file), std::iter::empty(), &[])?;
-        let shown = file.display().to_string();
+/// Reports the first invalid file, or all refusals of a start and all inconsistencies that keep the
+/// brokers from forming a cluster.
+fn check(files: &[PathBuf], reads_environment: bool) -> Result<()> {
+    let (mut brokers, mut problems) = (Vec::new(), Vec::new());
+    let without_file = files.is_empty().then_some(None);
+    for file in files
+        .iter()
+        .map(|file| Some(file.as_path()))
+        .chain(without_file)
+    {
+        let environment = std::env::vars().filter(|_| reads_environment);
+        let config = BrokerConfig::load(file, environment, &[])?;
+        let shown = file.map_or("environment".to_owned(), |file| file.display().to_string());
         let mut out = std::io::stdout().lock();
         writeln!(out, "{shown}: broker {}", config.broker_id())?;
         print_kafka_lines(config.kafka_lines.iter(), &mut out)?;
         for warning in warnings(&config) {
             eprintln!("tidelog: warning: {shown}: {warning}");
         }
+        let refused = refusals(&config).into_iter();
+        problems.extend(refused.map(|refusal| format!("{shown}: {refusal}")));
         brokers.push((shown, config));
     }
-    let disagreements = cluster::conflicts(&brokers);
-    if !disagreements.is_empty() {
-        bail!(disagreements.join("\n"));
+    problems.extend(cluster::conflicts(&brokers));
+    if !problems.is_empty() {
+        bail!(problems.join("\n"));
     }
     Ok(())
 }

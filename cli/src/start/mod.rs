@@ -2,6 +2,7 @@
 
 mod log_fields;
 mod panic_report;
+pub mod refusals;
 mod remedy;
 
 use crate::dev::temporary::ParentPipe;
@@ -66,6 +67,10 @@ impl Start {
         platform::adapt_to_data_limit();
         let config = self.settings.load()?;
         frontends::check(&config)?;
+        let refusals = refusals::refusals(&config);
+        if !refusals.is_empty() {
+            bail!(refusals.join("\n"));
+        }
         panic_report::install();
         let stop_logging = start_logging();
         log_ignored_kafka_settings(&config.kafka_lines);

@@ -282,6 +282,7 @@ async fn tokens_are_refreshed_and_failures_have_their_kinds() -> Result<()> {
         ("ssl.keystore.type", "PEM"),
         ("ssl.keystore.location", &keystore.to_string_lossy()),
         ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"),
+        ("sasl.oauthbearer.allow.unverified.issuer", "true"),
         (
             "sasl.oauthbearer.jwks.endpoint.url",
             &format!("file://{}", keys.display()),

@@ -62,6 +62,7 @@ impl Fixture {
             "listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{sasl_address}'\n\
              sasl.enabled.mechanisms = 'SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER'\n\
              sasl.oauthbearer.jwks.endpoint.url = 'file://{}'\n\
+             sasl.oauthbearer.allow.unverified.issuer = true\n\
              schema.registry.enable = true\n",
             broker.kafka,
             keys.display()

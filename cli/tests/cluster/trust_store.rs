@@ -67,6 +67,7 @@ async fn a_listener_without_signing_keys_has_a_note_and_a_finding() -> Result<()
     let settings = format!(
         "\nsasl.enabled.mechanisms = \"OAUTHBEARER\"\n\
          sasl.oauthbearer.jwks.endpoint.url = \"http://{http}/no-keys\"\n\
+         sasl.oauthbearer.expected.issuer = \"acme\"\n\
          amqp.listeners = \"SASL_PLAINTEXT://"
     );
     let config = fs::read_to_string(&broker.config_path)?;

@@ -17,6 +17,7 @@ pub mod cold;
 pub mod date_time;
 pub mod escape;
 pub mod hosts;
+pub mod mqtt_routes;
 #[cfg(feature = "date-time")]
 pub mod position;
 pub mod quota;

@@ -119,6 +119,7 @@ def with_tokens(binary: str, files: Path) -> None:
         *tls_settings(files, "SASL_SSL"),
         "sasl.enabled.mechanisms=SCRAM-SHA-256,OAUTHBEARER",
         f"sasl.oauthbearer.jwks.endpoint.url=file://{files}/keys.json",
+        "sasl.oauthbearer.allow.unverified.issuer=true",
         "first.user=bob:secret",
     ]
     with cluster(binary, *settings, brokers=1) as (broker,):

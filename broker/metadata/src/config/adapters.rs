@@ -3,8 +3,8 @@
 //! Their names have the same meaning as those in `listeners`. Listeners of one name have the same
 //! security protocol and settings, and share their connection limits.
 
-use super::addresses::ClientListener;
-use super::{BrokerConfig, endpoint};
+use super::addresses::{ClientListener, LISTENERS};
+use super::{Address, BrokerConfig, endpoint};
 
 /// What a listener serves, other than Kafka's protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,11 +88,28 @@ impl BrokerConfig {
         Ok(listeners.collect())
     }
 
+    /// The valid listeners of all protocols, each with the setting that has its address.
+    pub fn listeners_by_setting(&self) -> Vec<(&'static str, ClientListener)> {
+        let of_services = Service::ALL.map(|it| (it.setting(), self.listeners_of(it)));
+        let all = std::iter::once((LISTENERS, self.client_listeners())).chain(of_services);
+        all.flat_map(|(setting, all)| all.into_iter().flatten().map(move |one| (setting, one)))
+            .collect()
+    }
+
     /// The valid listeners of all protocols. A name may repeat.
     pub fn all_listeners(&self) -> Vec<ClientListener> {
-        let of_services = Service::ALL.map(|service| self.listeners_of(service));
-        let all = std::iter::once(self.client_listeners()).chain(of_services);
-        all.flat_map(Result::unwrap_or_default).collect()
+        let all = self.listeners_by_setting().into_iter();
+        all.map(|(_, listener)| listener).collect()
+    }
+
+    /// Whether a setting has this address without a listener name before it.
+    pub fn is_unnamed(&self, setting: &str, address: &Address) -> bool {
+        let written = match setting {
+            LISTENERS => &self.written_listeners,
+            _ => self.configured(setting).unwrap_or_default(),
+        };
+        let mut unnamed = written.split(',').filter(|part| !part.contains("://"));
+        unnamed.any(|part| Address::parse_listener(part.trim()).is_ok_and(|it| it == *address))
     }
 }
 

@@ -5,7 +5,7 @@ use super::{Address, BrokerConfig, Source};
 use tidelog_replication::{BrokerId, PeerAddress};
 
 pub(super) const SEEDS: &str = "seed.brokers";
-const LISTENERS: &str = "listeners";
+pub(super) const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 

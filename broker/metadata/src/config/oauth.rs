@@ -3,7 +3,7 @@
 
 use super::per_listener::Effective;
 use super::table::broker_name;
-use super::{BrokerConfig, ConfigError, Mechanism, Source};
+use super::{BrokerConfig, ConfigError, Mechanism};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -87,11 +87,6 @@ impl BrokerConfig {
         let audiences = of(AUDIENCE).value.split(',').map(str::trim);
         let audiences = audiences.filter(|audience| !audience.is_empty());
         let issuer = of(ISSUER).value.trim();
-        let any_issuer = of(ANY_ISSUER);
-        if issuer.is_empty() && any_issuer.value == "false" {
-            let reason = format!("requires {ISSUER}: set it to the `iss` claim of the tokens");
-            return Err(self.invalid_setting(&any_issuer, reason));
-        }
         let time = |setting| Duration::from_millis(number(&of(setting)));
         Ok(Some(OAuthSettings {
             keys: KeySettings {
@@ -118,7 +113,7 @@ impl BrokerConfig {
         if file.value.is_empty() || !applies {
             return Ok(None);
         }
-        if !Url::parse(url).is_ok_and(|url| url.is_encrypted() || url.is_loopback()) {
+        if !is_confidential(url) {
             let reason = format!("{KEYS} must use https://, unless its host is a loopback address");
             return Err(self.invalid_setting(&file, reason));
         }
@@ -144,13 +139,24 @@ impl BrokerConfig {
     /// Whether a listener has no expected issuer, although the operator has not allowed that.
     pub fn lacks_expected_issuer(&self, listener: &str) -> bool {
         self.effective_for(listener, ISSUER).value.trim().is_empty()
-            && self.effective_for(listener, ANY_ISSUER).source == &Source::Default
+            && self.effective_for(listener, ANY_ISSUER).value != "true"
     }
 
     /// The error for signing keys that cannot be used.
     pub fn unusable_keys(&self, listener: &str, reason: String) -> ConfigError {
         self.invalid_setting(&self.effective_for(listener, KEYS), reason)
     }
+}
+
+impl KeyLocation {
+    /// Whether a host on the network could replace the keys on their way to the broker.
+    pub fn is_unprotected(&self) -> bool {
+        matches!(self, KeyLocation::Server { url, .. } if !is_confidential(url))
+    }
+}
+
+fn is_confidential(url: &str) -> bool {
+    Url::parse(url).is_ok_and(|url| url.is_encrypted() || url.is_loopback())
 }
 
 /// The value is a number because it was validated against the setting's kind.
@@ -227,10 +233,6 @@ mod tests {
             (
                 &["sasl.oauthbearer.jwks.endpoint.url=/keys.json"],
                 "http://",
-            ),
-            (
-                &[KEYS, "sasl.oauthbearer.allow.unverified.issuer=false"],
-                ISSUER,
             ),
             (&[KEYS, "sasl.oauthbearer.sub.claim.name="], "usually sub"),
         ] {

@@ -82,18 +82,26 @@ impl BrokerConfig {
         !listener.protocol.has_sasl && !clients.is_some_and(|c| c.is_required)
     }
 
-    /// Whether the HTTP port accepts unauthenticated requests from this address. It does if a
-    /// client listener reachable from there accepts unauthenticated clients.
+    /// Whether a listener of any protocol demands credentials. Other machines then get anonymous
+    /// access only to the ports that the settings open by name.
+    pub fn authenticates(&self) -> bool {
+        let listeners = self.all_listeners();
+        listeners.iter().any(|l| !self.allows_anonymous(l))
+    }
+
+    /// Whether the HTTP port accepts unauthenticated requests from this address. Unless
+    /// `http.allow.anonymous` is set, a Kafka listener must accept them from there too.
     pub fn allows_anonymous_http(&self, from: IpAddr) -> bool {
         let http = self.fixed.http_listener.parse::<Address>();
+        let is_reachable = |open: &ClientListener| {
+            let is_same_host = |http: &Address| http.host == open.address.host;
+            open.address.is_unspecified() || http.as_ref().is_ok_and(is_same_host)
+        };
+        let is_local = from.to_canonical().is_loopback();
         let listeners = self.client_listeners().unwrap_or_default();
         let mut open = listeners.iter().filter(|l| self.allows_anonymous(l));
-        open.any(|open| {
-            let is_same_host = |http: &Address| http.host == open.address.host;
-            from.to_canonical().is_loopback()
-                || open.address.is_unspecified()
-                || http.as_ref().is_ok_and(is_same_host)
-        })
+        self.fixed.http_allow_anonymous
+            || open.any(|open| is_local || (!self.authenticates() && is_reachable(open)))
     }
 
     /// The name and password of the bootstrap user, if one is to be created.
@@ -219,27 +227,27 @@ mod tests {
 
     #[test]
     fn http_allows_anonymous_access_only_where_a_client_listener_does() {
-        for (listeners, from, expected) in [
-            ("PLAINTEXT://127.0.0.1:2", "127.0.0.1", true),
-            ("PLAINTEXT://127.0.0.1:2", "10.0.0.7", false),
-            ("PLAINTEXT://:2", "10.0.0.7", true),
-            ("PLAINTEXT://10.0.0.1:2", "10.0.0.7", true),
-            ("PLAINTEXT://10.1.0.1:2", "10.0.0.7", false),
-            ("PLAINTEXT://10.1.0.1:2", "::ffff:127.0.0.1", true),
-            ("SASL_PLAINTEXT://:2", "127.0.0.1", false),
+        const SASL: &str = "redis.listeners=SASL_PLAINTEXT://:1";
+        const OPEN: &str = "http.allow.anonymous=true";
+        for (listeners, more, from, expected) in [
+            ("PLAINTEXT://127.0.0.1:2", &[SASL][..], "127.0.0.1", true),
+            ("PLAINTEXT://127.0.0.1:2", &[], "10.0.0.7", false),
+            ("PLAINTEXT://:2", &[], "10.0.0.7", true),
+            ("PLAINTEXT://:2", &[SASL], "10.0.0.7", false),
+            ("PLAINTEXT://:2", &[SASL, OPEN], "10.0.0.7", true),
+            ("PLAINTEXT://10.0.0.1:2", &[], "10.0.0.7", true),
+            ("PLAINTEXT://10.1.0.1:2", &[], "10.0.0.7", false),
+            ("PLAINTEXT://10.1.0.1:2", &[], "::ffff:127.0.0.1", true),
+            ("SASL_PLAINTEXT://:2", &[], "127.0.0.1", false),
         ] {
-            let set = [
-                format!("listeners=LOGIN://:1,{listeners}"),
-                "listener.security.protocol.map=LOGIN:SASL_PLAINTEXT,\
-                 SASL_PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT"
-                    .to_owned(),
+            let mut set = vec![
+                format!("listeners={listeners}"),
                 "http.listener=10.0.0.1:9292".to_owned(),
-                "first.user=a:b".to_owned(),
             ];
+            set.extend(more.iter().map(|setting| (*setting).to_owned()));
             let config = BrokerConfig::load(None, std::iter::empty(), &set).expect("valid");
-            let from = from.parse().expect("an address");
-            let allowed = config.allows_anonymous_http(from);
-            assert_eq!(allowed, expected, "{listeners} {from}");
+            let allowed = config.allows_anonymous_http(from.parse().expect("an address"));
+            assert_eq!(allowed, expected, "{set:?} {from}");
         }
     }
 

@@ -130,6 +130,10 @@ impl Site {
                 "sasl.oauthbearer.jwks.endpoint.url",
                 format!("file://{keys}"),
             ),
+            (
+                "sasl.oauthbearer.allow.unverified.issuer",
+                "true".to_owned(),
+            ),
             ("first.user", format!("{ADMIN}:{PASSWORD}")),
             (
                 "authorizer.class.name",

@@ -26,6 +26,7 @@ async fn calls_need_a_token_and_permissions() -> Result<()> {
     std::fs::write(&keys, known["jwks"].to_string())?;
     let settings = [
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512,OAUTHBEARER"),
+        ("sasl.oauthbearer.allow.unverified.issuer", "true"),
         (
             "sasl.oauthbearer.jwks.endpoint.url",
             &format!("file://{}", keys.path().display()),

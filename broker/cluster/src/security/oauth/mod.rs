@@ -18,10 +18,6 @@ use tidelog_replication::tasks::Tasks;
 use tidelog_values::clock::now_ms;
 use token::Token;
 
-/// The remedy for a listener that accepts the tokens of any issuer.
-pub const ISSUER_REMEDY: &str = "Set sasl.oauthbearer.expected.issuer. If no other issuer has the same \
-     keys, you may set sasl.oauthbearer.allow.unverified.issuer = true instead.";
-
 /// The identity that a valid token establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenIdentity {
@@ -52,11 +48,6 @@ impl TokenValidator {
         let Some(settings) = config.oauth_settings(listener)? else {
             return Ok(None);
         };
-        if config.lacks_expected_issuer(listener) {
-            tracing::warn!(
-                "the listener {listener} does not check the issuer of tokens. {ISSUER_REMEDY}"
-            );
-        }
         let source = KeySource::open(settings.keys, tasks);
         let source = source.map_err(|reason| config.unusable_keys(listener, reason))?;
         Ok(Some(TokenValidator {
