@@ -15,15 +15,18 @@ use tokio::io::DuplexStream;
 /// The peer of a connection. Every request has one in its extensions.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller {
+    /// The unspecified address if the request is proxied.
     pub address: SocketAddr,
     pub has_tls: bool,
+    /// Whether a proxy on this machine has forwarded the request for a client of unknown address.
+    pub is_proxied: bool,
 }
 
 impl Caller {
     /// Whether the connection is confidential: TLS or loopback.
     #[must_use]
     pub fn is_private(&self) -> bool {
-        self.has_tls || self.address.ip().to_canonical().is_loopback()
+        self.has_tls || self.is_proxied || self.address.ip().to_canonical().is_loopback()
     }
 }
 

@@ -4,6 +4,7 @@ use super::{
     authentication, budget, copies, links, peers, process, quotas, records, registry, remote,
     renamed, rest, scalars, shares, status, tls, transactions,
 };
+use tidelog_broker_cluster::health::Detail;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::metrics::scrape::MetricType::Histogram;
 use tidelog_broker_services::metrics::scrape::{Descriptor, Labels, Scrape, Value};
@@ -15,8 +16,19 @@ pub const JOURNAL_SYNC: Descriptor = (
     "Duration of journal syncs",
 );
 
+/// The labels whose values name no topic, group, link, user or client. A label that is not listed
+/// here is confidential.
+const PUBLIC_LABELS: [&str; 9] = [
+    "how", "listener", "outlook", "peer", "protocol", "quota", "reason", "status", "task",
+];
+
 /// Renders all metrics.
 pub fn render(broker: &Broker) -> String {
+    render_with_detail(broker, Detail::Names)
+}
+
+/// With [`Detail::Counts`], omits the confidential labels and the metrics that clients have sent.
+pub fn render_with_detail(broker: &Broker, detail: Detail) -> String {
     let mut scrape = Scrape::default();
     let node = broker.cluster.node.metrics();
     scalars::collect(&mut scrape, broker, &node);
@@ -54,7 +66,10 @@ pub fn render(broker: &Broker) -> String {
     for (current, former) in renamed::RENAMED {
         scrape.add_alias(current, former);
     }
-    broker.telemetry.collect(&mut scrape);
+    match detail {
+        Detail::Names => broker.telemetry.collect(&mut scrape),
+        Detail::Counts => scrape.keep_labels(&PUBLIC_LABELS),
+    }
     broker.metrics.encode() + &scrape.into_text()
 }
 

@@ -4,8 +4,9 @@ use super::FrontEnd;
 use std::collections::HashMap;
 use tidelog_broker_api::stats::{Cluster, Finding, Replica, Series};
 use tidelog_broker_api::{BrokerHandle as _, User};
-use tidelog_broker_cluster::rpc::{ReplicasQuery, StatsQuery};
+use tidelog_broker_cluster::rpc::{ReplicasQuery, ReportQuery, StatsQuery};
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
+use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_services::stats::{checks, cluster};
 use tidelog_proto_kafka::TopicPartition;
 
@@ -18,10 +19,18 @@ impl FrontEnd {
         if !self.can_describe(user, ResourceType::Cluster, CLUSTER) {
             return None;
         }
-        let mut state = cluster::collect(&self.broker().stats).await;
         // Describe on the cluster reveals counts. Names need Describe on the topic or group.
         let can_describe_topic = |name: &str| self.can_describe(user, ResourceType::Topic, name);
         let sees_group = |name: &str| self.can_describe(user, ResourceType::Group, name);
+        let image = self.broker().cluster.metadata.load_full();
+        // Authorizing thousands of topics can be slow.
+        let omits_names = blocking(|| {
+            image
+                .topics
+                .values()
+                .any(|it| !can_describe_topic(&it.name))
+        });
+        let mut state = cluster::collect(&self.broker().stats, ReportQuery { omits_names }).await;
         state
             .leaderless
             .1
@@ -35,7 +44,7 @@ impl FrontEnd {
             report.most_lagging.retain(|one| sees_group(&one.group));
             report
                 .blocked_dead_letters
-                .retain(|one| sees_group(&one.group));
+                .retain(|one| sees_group(&one.group) && can_describe_topic(&one.partition.topic));
         }
         Some(state)
     }

@@ -4,6 +4,7 @@ use super::accept::Caller;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tidelog_broker_api::authentication::basic_credentials;
+use tidelog_broker_cluster::health::Detail;
 use tidelog_broker_cluster::security::sasl::credential::constant_time_eq;
 use tidelog_broker_metadata::config::ports::HttpCertificates;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Secret};
@@ -15,6 +16,8 @@ pub struct Access {
     user: String,
     /// Empty if no password is required.
     password: Secret,
+    /// Whether anonymous callers on other machines get no names of topics, groups and users.
+    hides_names: bool,
 }
 
 /// The requirement that a request fails.
@@ -28,7 +31,9 @@ pub enum Denied {
 
 impl Access {
     pub fn of(config: &BrokerConfig) -> Access {
+        let is_secured = config.authenticates() || !config.fixed.authorizer_class_name.is_empty();
         Access {
+            hides_names: is_secured && !config.fixed.http_allow_anonymous,
             needs_tls: config.fixed.http_tls,
             certificates: config.http_certificates(),
             user: config.fixed.http_user.clone(),
@@ -36,32 +41,27 @@ impl Access {
         }
     }
 
-    /// Returns a warning if the port is reachable from other hosts and insufficiently secured.
+    /// Returns a warning if the password would cross the network without TLS.
     pub fn warning(&self, listener: &str) -> Option<String> {
         let is_loopback = listener.parse::<Address>().is_ok_and(|a| a.is_loopback());
-        if is_loopback {
-            return None;
-        }
-        let is_unauthenticated =
-            self.password.is_empty() && self.certificates == HttpCertificates::Ignored;
-        let warning = if is_unauthenticated {
-            "/metrics can be read without authentication: set http.password"
-        } else if !self.needs_tls {
-            "the password for /metrics is sent in plain text: set http.tls"
-        } else {
-            return None;
-        };
-        Some(format!("http.listener is {listener}, and {warning}"))
+        (!is_loopback && !self.password.is_empty() && !self.needs_tls).then(|| {
+            format!(
+                "http.listener is {listener}, and the password for /metrics is sent in plain text: \
+                 set http.tls"
+            )
+        })
     }
 
+    /// Returns how much the caller may see.
+    ///
     /// # Errors
     /// Returns the requirement that the request fails.
-    pub fn check(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Denied> {
+    pub fn check(&self, caller: &Caller, headers: &HeaderMap) -> Result<Detail, Denied> {
         if self.needs_tls && !caller.has_tls {
             return Err(Denied::Encryption);
         }
         match self.certificates {
-            HttpCertificates::Sufficient if caller.has_certificate => return Ok(()),
+            HttpCertificates::Sufficient if caller.has_certificate => return Ok(Detail::Names),
             HttpCertificates::Sufficient if self.password.is_empty() => {
                 return Err(Denied::Certificate);
             }
@@ -71,13 +71,19 @@ impl Access {
             _ => {}
         }
         if self.password.is_empty() {
-            return Ok(());
+            let is_certified = self.certificates == HttpCertificates::Required;
+            return Ok(
+                match is_certified || caller.is_local() || !self.hides_names {
+                    true => Detail::Names,
+                    false => Detail::Counts,
+                },
+            );
         }
         let (user, password) = basic_credentials(headers).ok_or(Denied::Password(None))?;
         if user == self.user
             && constant_time_eq(password.as_bytes(), self.password.reveal().as_bytes())
         {
-            Ok(())
+            Ok(Detail::Names)
         } else {
             Err(Denied::Password(Some(user)))
         }
@@ -212,11 +218,11 @@ mod tests {
     }
 
     #[test]
-    fn an_exposed_metrics_port_causes_a_warning() {
+    fn a_password_in_plain_text_causes_a_warning() {
         let warning = |set: &[&str], listener| access(set).warning(listener).unwrap_or_default();
         let password = "http.password=x";
         assert_eq!(warning(&[], "127.0.0.1:9292"), "");
-        assert!(warning(&[], "0.0.0.0:9292").contains("set http.password"));
+        assert_eq!(warning(&[], "0.0.0.0:9292"), "");
         assert!(warning(&[password], "10.0.0.1:1").contains("set http.tls"));
         assert_eq!(warning(&[password, "http.tls=true"], "10.0.0.1:1"), "");
     }

@@ -167,10 +167,13 @@ fn handler(
     let account = extensions.get::<Account>().cloned().unwrap_or_default();
     move |mut request: Request<Incoming>| {
         request.extensions_mut().extend(extensions.clone());
+        let proxied = caller.behind_local_proxy(request.headers());
+        let caller = proxied.unwrap_or(caller);
         request.extensions_mut().insert(ConnectInfo(caller));
         request.extensions_mut().insert(tidelog_broker_api::Caller {
             address: caller.address,
             has_tls: caller.has_tls,
+            is_proxied: proxied.is_some(),
         });
         // The body gets an idle timeout of its own.
         drop(activity.busy());

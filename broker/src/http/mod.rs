@@ -102,7 +102,7 @@ async fn reject_if_halted(
 
 impl Server {
     /// Checks access to `/metrics`. A wrong password is audited, and reported after a delay.
-    async fn check(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Denied> {
+    async fn check(&self, caller: &Caller, headers: &HeaderMap) -> Result<Detail, Denied> {
         let checked = self.access.check(caller, headers);
         if let Err(Denied::Password(Some(user))) = &checked {
             let (principal, from) = (Principal::named(user), (caller.address, &self.listener));
@@ -122,10 +122,8 @@ async fn readyz(
     headers: HeaderMap,
 ) -> impl IntoResponse {
     // Only callers that can read topic names in /metrics get them here.
-    let detail = match server.check(&caller, &headers).await {
-        Ok(()) => Detail::Names,
-        Err(_) => Detail::Counts,
-    };
+    let detail = server.check(&caller, &headers).await;
+    let detail = detail.unwrap_or(Detail::Counts);
     // Slow with thousands of partitions.
     let health = blocking(|| Health::with_detail(&server.broker.cluster, detail));
     health_response(&health, &headers)
@@ -155,11 +153,12 @@ async fn metrics(
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
 ) -> Response {
-    if let Err(denied) = server.check(&caller, &headers).await {
-        return denied.into_response();
-    }
+    let detail = match server.check(&caller, &headers).await {
+        Ok(detail) => detail,
+        Err(denied) => return denied.into_response(),
+    };
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    let page = blocking(|| page::render(&server.broker));
+    let page = blocking(|| page::render_with_detail(&server.broker, detail));
     ([(header::CONTENT_TYPE, kind)], page).into_response()
 }
 

@@ -9,11 +9,18 @@ pub struct StatsRequest {
     pub query: Option<StatsQuery>,
 }
 
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct ReportQuery {
+    /// Whether the reasons and notes have only counts, because the user may not see every topic.
+    #[prost(bool, tag = "1")]
+    pub omits_names: bool,
+}
+
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum StatsQuery {
     /// The broker's own report.
     #[prost(message, tag = "1")]
-    Broker(()),
+    Broker(ReportQuery),
     /// The write rates of this topic, in the partitions that the broker leads.
     #[prost(string, tag = "2")]
     Topic(String),

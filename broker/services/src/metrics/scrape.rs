@@ -6,6 +6,7 @@ pub use prometheus_client::metrics::MetricType;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, text};
 use prometheus_client::registry::Registry;
+use std::collections::BTreeMap;
 use std::fmt;
 
 const PREFIX: &str = "tidelog_";
@@ -40,6 +41,29 @@ impl From<u64> for Value {
 }
 
 impl Value {
+    /// Combines two series. Gauges yield their maximum, so that an alert on any of them still fires.
+    fn merge(&mut self, kind: MetricType, other: &Value) {
+        match (self, other) {
+            (Value::Number(own), Value::Number(other)) => match kind {
+                MetricType::Counter => *own += other,
+                _ => *own = own.max(*other),
+            },
+            (
+                Value::Histogram { sum, buckets },
+                Value::Histogram {
+                    sum: added,
+                    buckets: others,
+                },
+            ) => {
+                *sum += added;
+                for (own, other) in buckets.iter_mut().zip(others) {
+                    own.1 += other.1;
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Encodes a whole number without a fraction, because scripts parse counts as integers.
     fn encode(&self, kind: MetricType, encoder: &mut MetricEncoder<'_>) -> fmt::Result {
         let number = match self {
@@ -129,6 +153,22 @@ impl Scrape {
         }
     }
 
+    /// Removes all other labels, and merges the series that differed only in those.
+    pub fn keep_labels(&mut self, names: &[&str]) {
+        for family in &mut self.families {
+            let mut merged = BTreeMap::<Labels, Value>::new();
+            for (labels, value) in family.series.drain(..) {
+                let kept = labels.iter().filter(|(name, _)| names.contains(name));
+                let kept = kept.fold(Labels::NONE, |all, (name, text)| all.and(name, text));
+                merged
+                    .entry(kept)
+                    .and_modify(|own| own.merge(family.kind, &value))
+                    .or_insert(value);
+            }
+            family.series.extend(merged);
+        }
+    }
+
     /// Encodes the metrics in the OpenMetrics text format, with the marker that ends a page.
     pub fn into_text(self) -> String {
         let mut registry = Registry::default();
@@ -159,6 +199,26 @@ impl Collector for Scrape {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn series_without_their_labels_are_merged() {
+        let mut scrape = Scrape::default();
+        let series = [("a", 2.0), ("b", 3.0)];
+        let series =
+            series.map(|(topic, value)| (Labels::of("topic", topic).and("how", "x"), value));
+        scrape.add(("lag", MetricType::Gauge, "Help"), series.clone());
+        scrape.add(("read", MetricType::Counter, "Help"), series);
+        scrape.keep_labels(&["how"]);
+        let text = scrape.into_text();
+        let lines = Vec::from_iter(text.lines().filter(|line| !line.starts_with('#')));
+        assert_eq!(
+            lines,
+            [
+                "tidelog_lag{how=\"x\"} 3",
+                "tidelog_read_total{how=\"x\"} 5"
+            ]
+        );
+    }
 
     #[test]
     fn series_are_encoded_and_empty_metrics_are_omitted() {

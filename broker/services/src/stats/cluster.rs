@@ -6,7 +6,9 @@ use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::stats::{Broker, BrokerReport, Cluster, CopyReport, Series};
-use tidelog_broker_cluster::rpc::{self, PeerCall, StatsQuery, StatsRequest, StatsResponse};
+use tidelog_broker_cluster::rpc::{
+    self, PeerCall, ReportQuery, StatsQuery, StatsRequest, StatsResponse,
+};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::config::Address;
 use tidelog_broker_metadata::metadata::BrokerMeta;
@@ -18,13 +20,13 @@ use tidelog_replication::{BrokerId, METADATA_GROUP};
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reads the local metadata and requests a report from every broker.
-pub async fn collect(collector: &Collector) -> Cluster {
+pub async fn collect(collector: &Collector, report: ReportQuery) -> Cluster {
     let mut state = blocking(|| local_view(collector));
     let request = state.brokers.iter().map(|other| async {
         if other.error.is_some() {
             return None;
         }
-        query(collector, BrokerId(other.id), StatsQuery::Broker(())).await
+        query(collector, BrokerId(other.id), StatsQuery::Broker(report)).await
     });
     let report = join_all(request).await;
     for (other, report) in state.brokers.iter_mut().zip(report) {

@@ -4,10 +4,10 @@ use super::{Collector, copies, self_check};
 use std::collections::BTreeMap;
 use tidelog_broker_api::stats::{ClientMemory, MemoryUse};
 use tidelog_broker_cluster::cluster::Cluster;
-use tidelog_broker_cluster::health::Health;
+use tidelog_broker_cluster::health::{Detail, Health};
 use tidelog_broker_cluster::rpc::{
-    ReplicaStats, ReplicasQuery, StatsQuery, StatsRequest, StatsResponse, StuckDeadLetters,
-    TopicIndex,
+    ReplicaStats, ReplicasQuery, ReportQuery, StatsQuery, StatsRequest, StatsResponse,
+    StuckDeadLetters, TopicIndex,
 };
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_budget::Usage;
@@ -19,7 +19,7 @@ pub const MAX_LISTED: usize = 20;
 /// Handles a statistics request from this broker or another one.
 pub fn handle(collector: &Collector, request: StatsRequest) -> StatsResponse {
     match request.query {
-        Some(StatsQuery::Broker(())) => broker_report(collector),
+        Some(StatsQuery::Broker(query)) => broker_report(collector, query),
         Some(StatsQuery::Topic(name)) => {
             let image = collector.cluster.metadata.load();
             let id = image.topic(&name).map(|topic| topic.id);
@@ -48,10 +48,14 @@ pub fn handle(collector: &Collector, request: StatsRequest) -> StatsResponse {
     }
 }
 
-fn broker_report(collector: &Collector) -> StatsResponse {
+fn broker_report(collector: &Collector, query: ReportQuery) -> StatsResponse {
+    let detail = match query.omits_names {
+        true => Detail::Counts,
+        false => Detail::Names,
+    };
     let cluster = &collector.cluster;
     // Slow with thousands of partitions.
-    let health = blocking(|| Health::of(cluster));
+    let health = blocking(|| Health::with_detail(cluster, detail));
     let partitions = health.partitions;
     let (disk_total_bytes, disk_free_bytes) = cluster.disk_space();
     let (busiest, most_lagging) = collector.history.top(&cluster.metadata.load());

@@ -81,6 +81,7 @@ impl Browser {
             caller: Caller {
                 address: (address, 1).into(),
                 has_tls,
+                is_proxied: false,
             },
             cookie: String::new(),
         }
