@@ -222,7 +222,7 @@ impl Core {
             charge.set(memory_bytes(&reply.records));
         }
         let permit = self
-            .gate(&self.broker.cluster.metadata.load(), &client.user)
+            .gate_of(&self.broker.cluster.metadata.load(), client)
             .permit_delivery(&attempt.queue, client.protocol, Use::Consume);
         // The attempt returns the messages if the permission was revoked while it waited.
         let permit = permit.inspect_err(|_| attempt.called.extend([partition]))?;

@@ -1,13 +1,15 @@
 //! Authorizes requests by the configured super users and the ACLs in the metadata, like Kafka's
 //! `StandardAuthorizer`.
 
+use super::subtrees;
 use arc_swap::ArcSwap;
-use std::collections::HashSet;
+use bytes::Bytes;
+use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::acl::permissions::UserRules;
-use tidelog_broker_metadata::acl::{AclBinding, Pattern};
+use tidelog_broker_metadata::acl::{AclBinding, EVERYONE, Pattern};
 use tidelog_broker_metadata::acl::{AclIndex, AclMatch, Acls};
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::config::BrokerConfig;
@@ -33,6 +35,8 @@ pub enum Reason {
     NotAllowed,
     /// The broker has not loaded the cluster's ACLs yet.
     NotLoaded,
+    /// Only an ACL for all users allows the operation, which grants just the user's subtree in MQTT.
+    OnlySubtree,
 }
 
 /// Stands for a resource name without its own ACLs, as in Kafka.
@@ -43,6 +47,7 @@ pub struct Authorizer {
     is_enabled: bool,
     super_users: HashSet<Principal>,
     allow_if_no_acl: bool,
+    mqtt_routes: String,
     snapshot: ArcSwap<AclSnapshot>,
 }
 
@@ -58,6 +63,9 @@ struct AclSnapshot {
     last_indexed: Option<(Arc<Acls>, AclIndex)>,
     /// Built on first use too.
     user_rules: OnceLock<UserRules>,
+    /// The stored routes of MQTT, from which `topics_with_subtrees` is derived.
+    mqtt_layout: Bytes,
+    topics_with_subtrees: BTreeSet<String>,
 }
 
 impl AclSnapshot {
@@ -78,6 +86,7 @@ impl Authorizer {
             is_enabled: !fixed.authorizer_class_name.is_empty(),
             super_users: named.map(Principal::named).collect(),
             allow_if_no_acl: fixed.allow_everyone_if_no_acl_found,
+            mqtt_routes: fixed.mqtt_routes.clone(),
             snapshot: ArcSwap::default(),
         }
     }
@@ -95,7 +104,12 @@ impl Authorizer {
     pub fn on_metadata_update(&self, image: &MetadataImage) {
         let snapshot = self.snapshot.load();
         let is_loaded = !image.cluster_id.is_empty();
-        if snapshot.is_loaded != is_loaded || !Arc::ptr_eq(&snapshot.acls, &image.access.acls) {
+        let layout = image.catalog.document(subtrees::LAYOUT_DOCUMENT);
+        let mqtt_layout = layout.map(|it| it.value.clone()).unwrap_or_default();
+        if snapshot.is_loaded != is_loaded
+            || !Arc::ptr_eq(&snapshot.acls, &image.access.acls)
+            || snapshot.mqtt_layout != mqtt_layout
+        {
             let indexed = snapshot.index.get();
             let indexed = indexed.map(|index| (snapshot.acls.clone(), index.clone()));
             self.snapshot.store(Arc::new(AclSnapshot {
@@ -104,6 +118,8 @@ impl Authorizer {
                 acls: image.access.acls.clone(),
                 index: OnceLock::new(),
                 user_rules: OnceLock::new(),
+                topics_with_subtrees: subtrees::topics(&self.mqtt_routes, &mqtt_layout),
+                mqtt_layout,
                 last_indexed: indexed.or_else(|| snapshot.last_indexed.clone()),
             }));
         }
@@ -116,7 +132,49 @@ impl Authorizer {
 
     /// Decides whether `principal`, connected from `address`, may perform `operation` on the
     /// resource `name`.
+    ///
+    /// On the topic of an MQTT route with `{user}`, an ACL for all users grants only the user's
+    /// subtree. Reading or writing the whole topic needs an ACL that names the user, or Alter.
     pub fn authorize(
+        &self,
+        caller: (&Principal, IpAddr),
+        operation: Operation,
+        (resource, name): (ResourceType, &str),
+    ) -> Decision {
+        let decision = self.authorize_subtree(caller, operation, (resource, name));
+        let is_for_everyone = |acl: &AclBinding| acl.principal == EVERYONE;
+        let may_be_confined = decision.is_allowed
+            && resource == ResourceType::Topic
+            && matches!(operation, Operation::Read | Operation::Write)
+            && matches!(&decision.reason, Reason::Acl(acl) if is_for_everyone(acl));
+        if !may_be_confined {
+            return decision;
+        }
+        let snapshot = self.snapshot.load();
+        if !snapshot.topics_with_subtrees.contains(name) {
+            return decision;
+        }
+        let own = snapshot
+            .index()
+            .of_principal(caller.0, resource, false)
+            .find(|acl| {
+                !is_for_everyone(acl)
+                    && acl.pattern.covers(name)
+                    && acl.matches_client(caller.0, caller.1.to_canonical())
+                    && acl.matches_operation(operation)
+            });
+        if let Some(acl) = own {
+            return Decision::allowed(Reason::Acl(acl.clone()));
+        }
+        let alter = self.authorize_subtree(caller, Operation::Alter, (resource, name));
+        match alter.is_allowed {
+            true => alter,
+            false => Decision::denied(Reason::OnlySubtree),
+        }
+    }
+
+    /// Like [`Authorizer::authorize`], but for MQTT, which itself confines the user to its subtree.
+    pub fn authorize_subtree(
         &self,
         (principal, address): (&Principal, IpAddr),
         operation: Operation,

@@ -17,6 +17,7 @@ pub mod kerberos;
 pub mod oauth;
 pub mod sasl;
 pub mod sealing;
+mod subtrees;
 pub mod tokens;
 
 pub use authorizer::{Authorizer, Decision, Reason};

@@ -19,6 +19,8 @@ pub struct Gate<'a> {
     pub(super) feature_topics: &'a FeatureTopics,
     pub(super) image: &'a MetadataImage,
     pub(super) user: &'a User,
+    /// Whether the request comes from MQTT, which confines the user to its subtree of a topic.
+    pub(super) has_subtrees: bool,
     pub(super) audit: Option<&'a Audit<'a>>,
 }
 
@@ -60,6 +62,7 @@ impl Gate<'_> {
                 feature_topics: self.feature_topics,
                 image: self.image,
                 user: &user,
+                has_subtrees: false,
                 audit: None,
             })
         };
@@ -89,11 +92,11 @@ impl Gate<'_> {
             return true;
         }
         let (authorizer, principal) = (self.authorizer, &Principal::named(&self.user.name));
-        let decision = authorizer.authorize(
-            (principal, self.user.address.ip()),
-            operation,
-            (resource, name),
-        );
+        let caller = (principal, self.user.address.ip());
+        let decision = match self.has_subtrees {
+            true => authorizer.authorize_subtree(caller, operation, (resource, name)),
+            false => authorizer.authorize(caller, operation, (resource, name)),
+        };
         let decision =
             authorizer.with_permissions(decision, (principal, operation), || match subject? {
                 subject if subject.resource == name => {

@@ -30,7 +30,7 @@ use tidelog_broker_cluster::security::Decision;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, Permission, Principal, ResourceType};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
-use tidelog_messaging::catalog::{BrokerSessionId, DEFAULT_NAMESPACE, Kind, Queue, Use};
+use tidelog_messaging::catalog::{BrokerSessionId, DEFAULT_NAMESPACE, Kind, Protocol, Queue, Use};
 use tidelog_messaging::{Client, Error, Result, User};
 
 /// Fails with `Locked` if another connection owns the queue.
@@ -77,7 +77,16 @@ impl Core {
             feature_topics: &self.feature_topics,
             image,
             user,
+            has_subtrees: false,
             audit: None,
+        }
+    }
+
+    /// Like [`Core::gate`], but for a request that may come from MQTT.
+    pub(super) fn gate_of<'a>(&'a self, image: &'a MetadataImage, client: &'a Client) -> Gate<'a> {
+        Gate {
+            has_subtrees: client.protocol == Protocol::Mqtt,
+            ..self.gate(image, &client.user)
         }
     }
 
@@ -106,7 +115,7 @@ impl Core {
                 audit.record_authorization(&self.audited_session(client), api, request, decision);
             }
         };
-        let mut gate = self.gate(image, &client.user);
+        let mut gate = self.gate_of(image, client);
         if audit.is_enabled() {
             gate.audit = Some(&record);
         }

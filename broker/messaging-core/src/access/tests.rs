@@ -184,6 +184,7 @@ fn decide(rules: &[Rule], attempt: impl Fn(&Gate) -> bool) -> bool {
             feature_topics,
             image: &image,
             user: &ann(),
+            has_subtrees: false,
             audit: None,
         })
     };

@@ -1,6 +1,7 @@
 //! The topics that enabled features create on first use.
 
 use super::BrokerConfig;
+use tidelog_values::mqtt_routes;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
@@ -27,9 +28,8 @@ impl FeatureTopics {
         let fixed = &config.fixed;
         let has_mqtt =
             !fixed.mqtt_listeners.is_empty() || !fixed.mqtt_websocket_listeners.is_empty();
-        let routes = fixed.mqtt_routes.split(',').filter(|_| has_mqtt);
-        let topics = routes.filter_map(|route| route.rsplit_once('=')?.1.split(':').next());
-        let mut all = Vec::from_iter(topics.map(|topic| (topic.trim().to_owned(), Feature::Mqtt)));
+        let targets = mqtt_routes::targets(&fixed.mqtt_routes).filter(|_| has_mqtt);
+        let mut all = Vec::from_iter(targets.map(|it| (it.topic.to_owned(), Feature::Mqtt)));
         all.extend(
             fixed
                 .schema_registry_enable

@@ -3,11 +3,11 @@
 use crate::system::is_system_filter;
 use crate::topic::{self, covers, covers_levels, first_level, overlaps};
 use std::str::FromStr;
+use tidelog_values::mqtt_routes::USER_LEVEL;
 
 /// The prefix of the names `$kafka/TOPIC/KEY`, which address any Kafka topic directly.
 const DIRECT: &str = "$kafka/";
 const SHARED: &str = "$share/";
-const USER: &str = "{user}";
 
 #[derive(Debug, Clone)]
 pub struct Route {
@@ -44,7 +44,7 @@ impl Route {
             Some((name, levels)) => (name, levels.parse().ok().filter(|levels| *levels > 0)?),
             None => (target, topic::LEVELS_MAX),
         };
-        let filter = pattern.replace(USER, "+");
+        let filter = pattern.replace(USER_LEVEL, "+");
         let is_valid = topic::is_filter(&filter)
             && !filter.contains(['{', '}'])
             && ![DIRECT, SHARED]
@@ -55,7 +55,7 @@ impl Route {
         let user_levels = pattern
             .split('/')
             .enumerate()
-            .filter(|(_, level)| *level == USER);
+            .filter(|(_, level)| *level == USER_LEVEL);
         is_valid.then(|| Route {
             text: format!("{pattern}={target}"),
             filter,

@@ -5,7 +5,7 @@ use crate::codec::{Property, Publish, Reason, id};
 use crate::envelope::message_of;
 use crate::failure::{Failure, Result};
 use crate::feed::Feeds;
-use crate::layout::{Layouts, Placement};
+use crate::layout::{Layout, Layouts, Placement};
 use crate::retained::{self, Retained};
 use crate::routes::{self, Route, Routes};
 use crate::session::discards::Counting;
@@ -148,8 +148,8 @@ impl Server {
     }
 
     /// Returns whether the user sees the whole Kafka topic, and not only a subtree.
-    pub(crate) fn is_unconfined(&self, routes: &Routes, user: &User, topic: &str) -> bool {
-        !routes.confines(topic) || self.core.administers_topic(user, topic)
+    pub(crate) fn is_unconfined(&self, layout: &Layout, user: &User, topic: &str) -> bool {
+        !layout.has_confined(topic) || self.core.administers_topic(user, topic)
     }
 
     pub(crate) fn admits(&self, user: &User, route: &Route, name_or_filter: &str) -> bool {
@@ -181,7 +181,7 @@ impl Server {
         name: &'a str,
     ) -> Result<Location<'a>> {
         let (topic, partition_key) = match (routes::direct(name), routes.of(name)) {
-            (Some((topic, key)), _) if self.is_unconfined(routes, user, topic) => {
+            (Some((topic, key)), _) if self.is_unconfined(&self.layouts.current(), user, topic) => {
                 (topic, key.unwrap_or(client_id))
             }
             (None, Some(route)) if self.admits(user, route, name) => {

@@ -47,7 +47,7 @@ impl Server {
     ) -> Result<Vec<Topic>> {
         let names: BTreeSet<&str> = match address.direct {
             Some(topic) => self
-                .is_unconfined(layout.routes(), &client.user, topic)
+                .is_unconfined(layout, &client.user, topic)
                 .then_some(topic)
                 .into_iter()
                 .collect(),
@@ -126,7 +126,7 @@ impl Server {
         !is_own
             && address.matches(key)
             && match address.direct {
-                Some(_) => self.is_unconfined(layout.routes(), user, &topic.name),
+                Some(_) => self.is_unconfined(layout, user, &topic.name),
                 None => layout
                     .route_of(key, (topic, envelope.partition()), envelope.offset())
                     .is_some_and(|route| self.admits(user, route, key)),

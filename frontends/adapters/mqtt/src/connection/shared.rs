@@ -133,7 +133,8 @@ fn selector(keys: &str) -> Option<Filter> {
 }
 
 fn is_unconfined(link: &Link, topic: &str) -> bool {
-    !link.layout.has_confined(topic) || link.server.core.administers_topic(&link.client.user, topic)
+    link.server
+        .is_unconfined(&link.layout, &link.client.user, topic)
 }
 
 /// Returns the generation of the routes in which a queue was created.
