@@ -418,6 +418,15 @@ impl Users for Core {
                 "a user has at most {TAGS_MAX} tags, each of 1 to {NAME_BYTES_MAX} bytes without a comma"
             )));
         }
+        // A cluster without any authentication stores permissions, so that a test setup applies.
+        let is_enforced = self.broker.access.is_enabled();
+        if !expressions.is_empty() && !is_enforced && self.broker.cluster.config.authenticates() {
+            return Err(Error::Invalid(
+                "the permission would restrict nothing, because ACLs are not enforced: set \
+                 authorizer.class.name on the brokers"
+                    .to_owned(),
+            ));
+        }
         let check = |expression: &String| permissions::compile(expression).map(drop);
         blocking(|| expressions.iter().try_for_each(check)).map_err(Error::Invalid)
     }

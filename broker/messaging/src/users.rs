@@ -108,7 +108,7 @@ pub trait Users: Send + Sync + 'static {
     /// Returns whether ACLs, and therefore permissions, are enforced.
     fn is_authorization_enabled(&self) -> bool;
     /// Validates a user. Fails with `Invalid` if the name, a tag or an expression could not be
-    /// stored.
+    /// stored, or if users authenticate and the expressions would not be enforced.
     fn check_user(&self, name: &str, tags: &[String], expressions: &[String]) -> Result<()>;
 
     /// Creates or changes a user, and replaces its tags.

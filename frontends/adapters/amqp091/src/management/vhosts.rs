@@ -70,13 +70,14 @@ async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> 
         .records
         .get(name)
         .is_some_and(|record| record.tags.is_some());
+    let everything = [".*"; 3].map(str::to_owned);
     if has_tags
+        && call.core().check_user(name, &[], &everything).is_ok()
         && directory
             .granted_tags(call, name)
             .iter()
             .any(|tag| tag == ADMINISTRATOR_TAG)
     {
-        let everything = [".*"; 3].map(str::to_owned);
         let granted = call
             .core()
             .set_permission(client, name, Some(&everything), OtherAcls::Keep);
