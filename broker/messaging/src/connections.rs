@@ -48,6 +48,9 @@ pub trait Session: Send + Sync + 'static {
     fn is_encrypted(&self) -> bool;
     /// Returns whether the listener checks passwords, signatures and tokens.
     fn has_sasl(&self) -> bool;
+    /// Returns the further origins whose web pages may open a WebSocket, separated by commas. A
+    /// listener with SASL returns `*`, because a page needs credentials there.
+    fn web_origins(&self) -> &str;
     /// Returns whether [`Credentials::Certificate`] can succeed.
     fn has_certificate(&self) -> bool;
 

@@ -237,6 +237,13 @@ impl tidelog_messaging::Session for AdapterSession {
         self.session.listener.sasl.is_some()
     }
 
+    fn web_origins(&self) -> &str {
+        match self.has_sasl() {
+            true => "*",
+            false => &self.broker.cluster.config.fixed.websocket_origins,
+        }
+    }
+
     /// As for Kafka clients, a certificate does not replace SASL.
     fn has_certificate(&self) -> bool {
         self.session.listener.sasl.is_none() && self.session.principal != Principal::anonymous()

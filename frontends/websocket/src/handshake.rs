@@ -1,6 +1,7 @@
 //! Decides on a client's upgrade request.
 
 use crate::Endpoint;
+use crate::origin::Sender;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -12,9 +13,11 @@ const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 const BAD_REQUEST: &str = "400 Bad Request";
 
 /// Returns the HTTP response and the chosen subprotocol, or the response that refuses the request.
+/// `origins` is as for [`accept`](crate::accept).
 pub fn respond(
     request: &[u8],
     endpoint: &Endpoint,
+    origins: &str,
 ) -> Result<(String, Option<&'static str>), String> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut parsed = httparse::Request::new(&mut headers);
@@ -49,6 +52,18 @@ pub fn respond(
         return Err(refusal(
             "426 Upgrade Required",
             "This port serves only WebSocket",
+        ));
+    }
+    let first = |name| values(name).next().unwrap_or_default();
+    let sender = |origin| Sender {
+        origin,
+        host: first("host"),
+        user_agent: first("user-agent"),
+    };
+    if !values("origin").all(|origin| sender(origin).is_admitted(origins)) {
+        return Err(refusal(
+            "403 Forbidden",
+            "This listener has no SASL, so the page's origin must be in websocket.origins",
         ));
     }
     let is_nonce = |key: &&str| STANDARD.decode(key).is_ok_and(|nonce| nonce.len() == 16);

@@ -6,6 +6,7 @@
 
 pub mod frame;
 pub mod handshake;
+mod origin;
 mod stream;
 #[cfg(test)]
 mod tests;

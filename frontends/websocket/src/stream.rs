@@ -20,12 +20,16 @@ pub struct Upgraded {
 
 /// Performs the handshake. The caller limits its duration.
 ///
+/// A web page must come from the browser's own machine, from the server's IP address, or from one of
+/// `origins`, which are separated by commas. `*` admits every page.
+///
 /// # Errors
 /// `InvalidData` after the client has been sent an HTTP error.
 pub async fn accept(
     mut input: Input,
     mut output: Output,
     endpoint: &Endpoint,
+    origins: &str,
 ) -> io::Result<Upgraded> {
     let mut request = Vec::with_capacity(1024);
     let mut end = None;
@@ -44,15 +48,17 @@ pub async fn accept(
             .or(is_foreign.then_some(0));
     }
     let early = request.split_off(end.unwrap_or(0));
-    let decision = handshake::respond(&request, endpoint);
+    let decision = handshake::respond(&request, endpoint, origins);
     let (Ok((response, _)) | Err(response)) = &decision;
     output.write_all(response.as_bytes()).await?;
     output.flush().await?;
     let Ok((_, subprotocol)) = decision else {
         output.shutdown().await?;
+        // A browser shows no response to a page, so the log must have the reason.
+        let reason = response.lines().last().unwrap_or_default();
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "invalid WebSocket handshake",
+            format!("invalid WebSocket handshake: {reason}"),
         ));
     };
     let sink = Arc::new(Mutex::new(Sink {

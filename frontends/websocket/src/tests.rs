@@ -45,7 +45,7 @@ async fn a_connection_carries_messages_and_responds_to_control_frames() {
     ];
     client.write_all(&sent.concat()).await.unwrap();
     let (input, output) = tokio::io::split(server);
-    let mut server = accept(Box::new(input), Box::new(output), &ENDPOINT)
+    let mut server = accept(Box::new(input), Box::new(output), &ENDPOINT, "")
         .await
         .unwrap();
     let mut text = String::new();
@@ -67,7 +67,7 @@ async fn a_large_message_is_copied_in_pieces_and_arrives_as_one_frame() {
     let (mut client, server) = tokio::io::duplex(4 << 20);
     client.write_all(REQUEST.as_bytes()).await.unwrap();
     let (input, output) = tokio::io::split(server);
-    let mut server = accept(Box::new(input), Box::new(output), &ENDPOINT)
+    let mut server = accept(Box::new(input), Box::new(output), &ENDPOINT, "")
         .await
         .unwrap();
     let message = vec![b'm'; 1 << 20];
@@ -100,7 +100,7 @@ fn other_requests_get_an_http_error() {
         ("old, new", "other", "400"),
         ("\r\n\r\n", "", "400"),
     ] {
-        let refusal = handshake::respond(REQUEST.replace(from, to).as_bytes(), &ENDPOINT);
+        let refusal = handshake::respond(REQUEST.replace(from, to).as_bytes(), &ENDPOINT, "");
         assert_eq!(&refusal.unwrap_err()[9..12], status, "{from}");
     }
 }

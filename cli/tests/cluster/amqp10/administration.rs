@@ -144,8 +144,8 @@ async fn tokens_and_acls_limit_the_administration_api() -> Result<()> {
     let skipped = Vec::from_iter(skipped.iter().map(|entry| &entry["name"]));
     ensure!(skipped == ["cq", "a/$b", "loop"], "{report}");
 
-    let from_page = "upgrade: websocket\r\nuser-agent: Mozilla/5.0\r\n";
-    call(open, ("GET /$servicebus/websocket", from_page, ""), 403).await?;
+    let from_page = "user-agent: Mozilla/5.0\r\n";
+    call(open, ("GET /jobs", from_page, ""), 403).await?;
     call(open, ("DELETE /jobs", "authorization: any\r\n", ""), 200).await?;
     ensure!(!run("queue list")?.contains("Jobs"));
     Ok(())

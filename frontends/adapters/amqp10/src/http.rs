@@ -95,15 +95,14 @@ async fn open(
     }
     let is_upgrade =
         header(&head, "upgrade").is_some_and(|value| value.eq_ignore_ascii_case(b"websocket"));
-    // A listener without SASL rejects browsers, because any page that a browser shows could
-    // otherwise use a broker on the same machine or network. Other WebSocket clients send `Origin`
-    // too, but a page cannot change the `User-Agent` of a WebSocket. It can change that of other
-    // requests, but those then have `Origin` or `Sec-Fetch-Site`.
+    // Without SASL, the administration API rejects browsers, because any page that a browser shows
+    // could otherwise use a broker on the same machine or network. A page can change `User-Agent`,
+    // but its request then has `Origin` or `Sec-Fetch-Site`. WebSocket has its own rule.
     let is_browser = header(&head, "user-agent")
         .is_some_and(|agent| agent.starts_with(b"Mozilla/"))
         || header(&head, "sec-fetch-site").is_some()
-        || (!is_upgrade && header(&head, "origin").is_some());
-    if is_browser && !session.has_sasl() {
+        || header(&head, "origin").is_some();
+    if is_browser && !is_upgrade && !session.has_sasl() {
         session.log_close("a listener without authentication refuses web pages");
         writer.write_all(NO_WEB_PAGES).await.ok()?;
         writer.shutdown().await.ok()?;
@@ -117,7 +116,7 @@ async fn open(
             session,
         }));
     }
-    let upgraded = tidelog_websocket::accept(reader, writer, &WEBSOCKET)
+    let upgraded = tidelog_websocket::accept(reader, writer, &WEBSOCKET, session.web_origins())
         .await
         .inspect_err(|error| session.log_read_failure(error))
         .ok()?;

@@ -57,8 +57,9 @@ pub fn serve_websocket(core: Arc<dyn Messaging>, accepted: Accepted) -> BoxFutur
             writer,
             session,
         } = accepted;
-        let upgrade = tidelog_websocket::accept(reader, writer, &WEBSOCKET);
-        if let Some(upgraded) = session.read_in_time(CONNECT_TIMEOUT, upgrade).await {
+        let upgrade = tidelog_websocket::accept(reader, writer, &WEBSOCKET, session.web_origins());
+        let upgraded = session.read_in_time(CONNECT_TIMEOUT, upgrade).await;
+        if let Some(upgraded) = upgraded {
             let (reader, writer) = (Box::new(upgraded.reader), Box::new(upgraded.writer));
             serve(
                 core,

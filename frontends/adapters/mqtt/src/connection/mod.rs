@@ -47,7 +47,9 @@ pub fn serve(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> 
 /// Performs the WebSocket handshake, and then serves the connection like [`serve`].
 pub fn serve_websocket(server: Arc<Server>, accepted: Accepted) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let upgrade = tidelog_websocket::accept(accepted.reader, accepted.writer, &ENDPOINT);
+        let origins = accepted.session.web_origins();
+        let upgrade =
+            tidelog_websocket::accept(accepted.reader, accepted.writer, &ENDPOINT, origins);
         let upgraded = accepted
             .session
             .read_in_time(handshake::CONNECT_TIMEOUT, upgrade)
