@@ -23,6 +23,12 @@ pub struct Partial {
 }
 
 impl Partial {
+    /// As if the user had passed `--allow-partial`.
+    pub const ALLOWED: Partial = Partial {
+        allow_partial: true,
+        _require_complete: false,
+    };
+
     pub fn is_allowed(self) -> bool {
         self.allow_partial
     }
@@ -57,8 +63,7 @@ mod tests {
     #[test]
     fn a_gap_fails_a_command_unless_the_user_accepts_it() {
         let gaps = Vec::from_iter((0..12).map(|number| format!("gap {number}")));
-        let (strict, mut lenient) = (Partial::default(), Partial::default());
-        lenient.allow_partial = true;
+        let (strict, lenient) = (Partial::default(), Partial::ALLOWED);
         assert!(strict.check("incomplete", &[]).is_ok());
         assert!(lenient.check("incomplete", &gaps).is_ok());
         let error = strict.check("incomplete", &gaps).unwrap_err().to_string();

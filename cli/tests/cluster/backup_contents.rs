@@ -85,7 +85,7 @@ async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn a_backup_by_a_regular_user_warns_and_has_no_credentials() -> Result<()> {
+async fn a_backup_by_a_regular_user_is_partial_and_has_no_credentials() -> Result<()> {
     let dir = TempDir::new()?;
     let backup = dir.path().to_str().context("a UTF-8 path")?;
     let secured = secured_cluster().await?;
@@ -94,12 +94,12 @@ async fn a_backup_by_a_regular_user_warns_and_has_no_credentials() -> Result<()>
     let strict = ["cluster", "backup", backup, "--require-complete"];
     let refused = secured.user("ann", "ann's secret", &strict, "")?;
     ensure!(
-        !refused.status.success() && String::from_utf8(refused.stderr)?.contains("may be partial")
+        !refused.status.success() && String::from_utf8(refused.stderr)?.contains("may hide topics")
     );
-    let args = ["cluster", "backup", backup, "--output", "json"];
+    let args = ["cluster", "backup", backup, "--allow-partial", "--json"];
     let output = secured.user("ann", "ann's secret", &args, "")?;
     let warning = String::from_utf8(output.stderr.clone())?;
-    ensure!(warning.contains("continuing without users"), "{warning}");
+    ensure!(warning.contains("without users"), "{warning}");
     let summary: Value = serde_json::from_str(&succeeded(&args, output)?)?;
     ensure!(
         summary["missing"][0] == "users" && summary["acls"] == 3,
@@ -117,7 +117,7 @@ async fn a_backup_by_a_regular_user_warns_and_has_no_credentials() -> Result<()>
         "acl add --user ann --cluster --describe --describe-configs",
     )?;
     run(&target, "acl add --user ann --topic orders --all")?;
-    let args = ["cluster", "restore", backup];
+    let args = ["cluster", "restore", backup, "--allow-partial"];
     let summary = succeeded(&args, target.user("ann", "ann's secret", &args, "")?)?;
     ensure!(
         summary.ends_with("without users, quotas, ACLs\n"),

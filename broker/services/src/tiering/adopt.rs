@@ -22,6 +22,8 @@ pub struct Contents {
     pub uploaded_start: i64,
     /// The transactions that are cut at the end, once they are searched for.
     pub cut: Found,
+    /// The latest time by which retention judges any object that [`Contents::verify`] has read.
+    pub newest_ms: Option<i64>,
     /// The offsets of the objects that [`Contents::verify`] has found corrupt.
     corrupt: Vec<Range<i64>>,
 }
@@ -69,7 +71,7 @@ impl Contents {
                     self.corrupt
                         .push(range.base.max(self.start_offset)..range.end);
                 }
-                other => drop(other?),
+                other => self.newest_ms = self.newest_ms.max(Some(other?.0.retention_timestamp)),
             }
         }
         Ok(())

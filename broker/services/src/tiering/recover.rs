@@ -20,6 +20,7 @@ use tidelog_broker_metadata::metadata::command::{Command, TopicRecord};
 use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
 use tidelog_broker_metadata::metadata::remote::RemoteUse;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_READ_ONLY_TOPICS};
+use tidelog_values::clock::now_ms;
 use tidelog_values::escape::printable;
 use uuid::Uuid;
 
@@ -28,6 +29,7 @@ const CONCURRENT_REQUESTS: usize = 16;
 const VERIFIED_OBJECTS_MAX: usize = 2_000;
 /// The most topics that an error message lists.
 const LISTED_MAX: usize = 20;
+const RETENTION_MS: &str = "retention.ms";
 
 /// What a recovery may do to a store that belongs to another cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,6 +121,9 @@ pub async fn recover(cluster: &Cluster, request: Request<'_>) -> Result<Recovery
     if partitions.iter().all(|contents| contents.ranges.is_empty()) {
         return Err(invalid("Remote storage has no records of this topic."));
     }
+    if !request.new.configs.contains_key(RETENTION_MS) {
+        check_expiry(&new.configs, &partitions)?;
+    }
     let former_owner = bucket
         .owner()
         .await?
@@ -135,6 +140,32 @@ pub async fn recover(cluster: &Cluster, request: Request<'_>) -> Result<Recovery
         ignored_settings,
         partitions,
     })
+}
+
+/// Fails if the first retention check would delete all records, and with them their only copy.
+fn check_expiry(
+    configs: &BTreeMap<String, String>,
+    partitions: &[Contents],
+) -> Result<(), ApiError> {
+    let deletes = configs
+        .get("cleanup.policy")
+        .is_some_and(|it| it.contains("delete"));
+    let retention_ms = configs
+        .get(RETENTION_MS)
+        .and_then(|it| it.parse::<i64>().ok());
+    let newest_ms = partitions.iter().filter_map(|it| it.newest_ms).max();
+    match retention_ms.zip(newest_ms) {
+        Some((retention_ms @ 0.., newest_ms))
+            if deletes && now_ms().saturating_sub(newest_ms) > retention_ms =>
+        {
+            Err(invalid(format!(
+                "All stored records are older than the topic's {RETENTION_MS} of {retention_ms}, so \
+                 retention would delete them at once. Decide with --config {RETENTION_MS}=DURATION; \
+                 -1 keeps the records."
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// What the store has of the first `count` partitions of a topic.

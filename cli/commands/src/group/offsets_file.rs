@@ -1,5 +1,6 @@
 //! The input of `group reset-offsets --to-file`: a topic, a partition and an offset on each line.
 
+use crate::partial::Partial;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,9 +9,8 @@ use tidelog_ops::Offsets;
 
 const SEPARATORS: [char; 4] = [',', ';', ' ', '\t'];
 
-/// Reads the offsets of existing partitions. Lines for other partitions are reported on standard
-/// error.
-pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
+/// Reads the offsets of existing partitions. A line for any other partition is a gap.
+pub async fn read(path: &Path, admin: &Admin, partial: Partial) -> Result<Offsets> {
     let shown = path.display();
     let text = tidelog_values::text::read(path).with_context(|| format!("read {shown}"))?;
     let mut lines = Vec::new();
@@ -25,7 +25,7 @@ pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
     }
     let names: BTreeSet<_> = lines.iter().map(|(_, p, _)| p.topic.to_string()).collect();
     let topics = admin.existing_topics(&Vec::from_iter(names)).await?;
-    let mut offsets = Offsets::new();
+    let (mut offsets, mut gaps) = (Offsets::new(), Vec::new());
     for (number, topic_partition, offset) in lines {
         let missing = match topics
             .iter()
@@ -40,8 +40,14 @@ pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
                 continue;
             }
         };
-        eprintln!("tidelog: skipping line {number} of {shown}: {missing} does not exist");
+        gaps.push(format!(
+            "line {number} of {shown}: {missing} does not exist"
+        ));
     }
+    partial.check(
+        "no offset was changed, because some lines cannot be applied",
+        &gaps,
+    )?;
     ensure!(
         !offsets.is_empty(),
         "{shown} has no offsets for existing partitions"

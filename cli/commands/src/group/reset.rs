@@ -3,6 +3,7 @@
 use super::explain;
 use super::offsets_file;
 use crate::output::Table;
+use crate::partial::Partial;
 use crate::partitions::position::{Position, position, seconds_hint, time_hint};
 use crate::partitions::{self, PartitionSelector, parse_selector};
 use anyhow::{Result, bail};
@@ -51,6 +52,8 @@ pub struct ResetOffsets {
     /// Only show the plan; this is the default
     #[arg(long = "dry-run", alias = "validate-only", conflicts_with = "execute")]
     _dry_run: bool,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 impl ResetOffsets {
@@ -59,7 +62,7 @@ impl ResetOffsets {
             eprintln!("tidelog: {hint}");
         }
         let file_offsets = match &self.to_file {
-            Some(file) => Some(offsets_file::read(file, admin).await?),
+            Some(file) => Some(offsets_file::read(file, admin, self.partial).await?),
             None => None,
         };
         let description = admin.describe_group(&self.group).await?;

@@ -4,6 +4,7 @@
 use super::{print_result, warn_if_too_few_replicas};
 use crate::color::plain;
 use crate::output::{Table, topic_id};
+use crate::partial::Partial;
 use crate::progress::ProgressLine;
 use crate::settings::{self, Assignment, assignment};
 use anyhow::{Context, Result, bail};
@@ -53,6 +54,8 @@ pub struct Recover {
     /// Only report what the store has
     #[arg(long, alias = "validate-only")]
     dry_run: bool,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 impl Recover {
@@ -64,6 +67,9 @@ impl Recover {
             true => "reading the store, and checking that its owner is gone",
             false => "reading the store",
         });
+        if !self.dry_run && !self.partial.is_allowed() {
+            self.check_gaps(&admin.recover_topic(&recovery, true).await?)?;
+        }
         let topic = admin.recover_topic(&recovery, self.dry_run).await?;
         drop(progress);
         // Report before waiting: once the topic exists, the command cannot be repeated.
@@ -72,8 +78,28 @@ impl Recover {
         if !self.dry_run {
             wait_for_partitions(admin, name, topic.partitions.len()).await?;
             warn_if_too_few_replicas(admin, name, &self.config).await;
+        } else if !self.partial.is_allowed() {
+            self.check_gaps(&topic)?;
         }
         Ok(())
+    }
+
+    fn check_gaps(&self, topic: &RecoveredTopic) -> Result<()> {
+        let mut gaps = Vec::new();
+        for (index, partition) in topic.partitions.iter().enumerate() {
+            gaps.extend(partition.gaps.iter().map(|Range { start, end }| {
+                format!(
+                    "partition {index} has lost the offsets {start} to {}",
+                    end - 1
+                )
+            }));
+        }
+        let ignored = topic.ignored_settings.iter();
+        gaps.extend(ignored.map(|name| format!("this cluster does not accept the setting {name}")));
+        self.partial.check(
+            "nothing was recovered, because the topic would be incomplete",
+            &gaps,
+        )
     }
 
     fn recovery(&self) -> Result<TopicRecovery> {
@@ -268,6 +294,7 @@ mod tests {
             replication_factor: None,
             config: Vec::new(),
             dry_run: true,
+            partial: Partial::default(),
         }
     }
 

@@ -46,7 +46,10 @@ async fn a_restored_topic_has_its_subscriptions_and_a_paused_webhook() -> Result
     // A queue that has taken the name keeps it. The restored progress would prevent its declaration.
     run(cluster, "group delete eu")?;
     run(cluster, "queue create eu --topic events.dlq")?;
-    assert_eq!(restore("")?["missing"], json!(["queue \"eu\""]));
+    assert_eq!(
+        restore(" --allow-partial")?["missing"],
+        json!(["queue \"eu\""])
+    );
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use tidelog_client::{
     AclBinding, AclBindingFilter, Admin, ConfigResource, Error, ErrorCode, NamePattern, Operation,
     ResourceType, Result,
 };
-use tidelog_values::hosts;
+use tidelog_values::{hosts, mqtt_routes};
 
 const SUPER_USERS: &str = "super.users";
 pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
@@ -21,6 +21,7 @@ pub struct AclEvaluator {
     /// Apache Kafka reports neither this setting nor the next.
     super_users: Option<String>,
     allow_everyone: Option<bool>,
+    mqtt_routes: String,
 }
 
 /// A request by `principal` to perform `operation` on the named resource.
@@ -42,6 +43,8 @@ pub enum Verdict<'a> {
     NoAcls,
     /// ACLs match the resource, but none matches this request.
     NotGranted,
+    /// Only an ACL for all users matches, which grants just the user's subtree in MQTT.
+    OnlySubtree,
 }
 
 impl Verdict<'_> {
@@ -84,11 +87,13 @@ impl AclEvaluator {
             }
             Err(error) => return Err(error),
         };
-        let [super_users, allow_everyone] = settings(admin, [SUPER_USERS, ALLOW_EVERYONE]).await?;
+        let names = [SUPER_USERS, ALLOW_EVERYONE, "mqtt.routes"];
+        let [super_users, allow_everyone, mqtt_routes] = settings(admin, names).await?;
         Ok(AclEvaluator {
             acls: Some(acls),
             super_users,
             allow_everyone: allow_everyone.map(|value| value == "true"),
+            mqtt_routes: mqtt_routes.unwrap_or_default(),
         })
     }
 
@@ -109,10 +114,30 @@ impl AclEvaluator {
             resource.find(|acl| acl.denies == denies && request.matches(acl))
         };
         match find_matching(true).or_else(|| find_matching(false)) {
+            Some(acl) if !acl.denies && self.has_subtrees(request) => {
+                let is_own = |acl: &&&AclBinding| acl.principal != "User:*" && request.matches(acl);
+                let alter = self.decide(&AccessRequest {
+                    operation: Operation::Alter,
+                    ..*request
+                });
+                match resource.iter().find(is_own) {
+                    Some(own) => Verdict::Acl(own),
+                    None if self.allows(&alter) => alter,
+                    None => Verdict::OnlySubtree,
+                }
+            }
             Some(acl) => Verdict::Acl(acl),
             None if resource.is_empty() => Verdict::NoAcls,
             None => Verdict::NotGranted,
         }
+    }
+
+    /// Whether the request reads or writes the topic of an MQTT route with `{user}`.
+    fn has_subtrees(&self, request: &AccessRequest<'_>) -> bool {
+        request.kind == ResourceType::Topic
+            && matches!(request.operation, Operation::Read | Operation::Write)
+            && mqtt_routes::targets(&self.mqtt_routes)
+                .any(|target| target.has_subtrees && target.topic == request.name)
     }
 
     pub fn allows(&self, verdict: &Verdict<'_>) -> bool {
@@ -120,33 +145,7 @@ impl AclEvaluator {
             Verdict::AuthorizationDisabled | Verdict::SuperUser => true,
             Verdict::Acl(acl) => !acl.denies,
             Verdict::NoAcls => self.allow_everyone == Some(true),
-            Verdict::NotGranted => false,
-        }
-    }
-
-    /// Whether the principal may certainly describe every resource of this kind, from any host.
-    /// `None` stands for an unknown principal.
-    pub fn describes_all(&self, principal: Option<&str>, kind: ResourceType) -> bool {
-        let request = AccessRequest {
-            principal: principal.unwrap_or("User:*"),
-            host: None,
-            operation: Operation::Describe,
-            kind,
-            name: "*",
-        };
-        let mut acls = self.acls.iter().flatten().filter(|acl| acl.kind == kind);
-        let may_hide = |acl: &AclBinding| {
-            acl.denies
-                && acl.operation.covers(Operation::Describe, true)
-                && principal.is_none_or(|own| acl.principal == own || acl.principal == "User:*")
-        };
-        match self.decide(&request) {
-            Verdict::AuthorizationDisabled | Verdict::SuperUser => true,
-            Verdict::Acl(acl) => {
-                !acl.denies && matches!(acl.names, NamePattern::Literal(_)) && !acls.any(may_hide)
-            }
-            Verdict::NoAcls => self.allow_everyone == Some(true) && acls.next().is_none(),
-            Verdict::NotGranted => false,
+            Verdict::NotGranted | Verdict::OnlySubtree => false,
         }
     }
 
@@ -189,6 +188,10 @@ impl AclEvaluator {
                 ),
             },
             Verdict::NotGranted => format!("no ACL for {resource} allows it"),
+            Verdict::OnlySubtree => format!(
+                "{resource} has a route with {{user}} in mqtt.routes, so an ACL for all users grants \
+                 only the user's subtree in MQTT"
+            ),
         }
     }
 }
@@ -219,6 +222,7 @@ mod tests {
     #[test]
     fn decisions_match_those_of_a_broker() {
         let evaluator = AclEvaluator {
+            mqtt_routes: String::new(),
             acls: Some(vec![
                 acl("ann", Read, "orders-"),
                 acl("ann", Read, "orders-secret").denied(),
@@ -321,23 +325,5 @@ mod tests {
             name: "t",
         };
         assert!(unsecured.allows(&unsecured.decide(&request)));
-    }
-
-    #[test]
-    fn only_a_wildcard_without_exceptions_describes_all_topics() {
-        let evaluator = AclEvaluator {
-            acls: Some(vec![
-                acl("ann", Read, "orders"),
-                acl("bob", Read, "*"),
-                acl("cid", Read, "*"),
-                acl("cid", Describe, "payments").denied(),
-            ]),
-            super_users: Some("User:root".to_owned()),
-            allow_everyone: None,
-        };
-        let found = ["User:ann", "User:bob", "User:cid", "User:root"]
-            .map(|user| evaluator.describes_all(Some(user), ResourceType::Topic));
-        assert_eq!(found, [false, true, false, true]);
-        assert!(!evaluator.describes_all(None, ResourceType::Topic));
     }
 }

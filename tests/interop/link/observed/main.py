@@ -107,7 +107,7 @@ class Batch:
                 )
             self.compare(expected, west, is_restored=False)
         with Site("restored", 3, LATER_ROUTES) as restored:
-            outcome = attempt(restored.run, "cluster restore backup")
+            outcome = attempt(restored.run, "cluster restore backup --start-forwarders")
             if isinstance(outcome, Refused):
                 for problems in self.problems.values():
                     problems.append(f"backup: {outcome!r}")

@@ -1,14 +1,14 @@
 //! The users, ACLs and quotas of a backup: how they are read, stored and restored.
 
-use anyhow::{Context, Result, bail};
+use super::omissions::Omissions;
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{
-    AccessKey, AclBinding, AclBindingFilter, Admin, Error, ErrorCode, ExportedCredential,
-    NamePattern, Operation, Quota, QuotaEntity, QuotaName, ResourceType, ScramCredential,
-    ScramHash,
+    AccessKey, AclBinding, AclBindingFilter, Admin, ErrorCode, ExportedCredential, NamePattern,
+    Operation, Quota, QuotaEntity, QuotaName, ResourceType, ScramCredential, ScramHash,
 };
 use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 
@@ -24,11 +24,8 @@ pub struct Access {
     access_keys: Vec<AccessKeyEntry>,
     acls: Vec<AclEntry>,
     quotas: Vec<QuotaEntry>,
-    /// The parts that the backup could not read: `users`, `ACLs` or `quotas`.
-    missing: Vec<String>,
-    /// Whether the export of users has succeeded, which shows that no ACL restricts this client.
-    #[serde(skip)]
-    pub is_unrestricted: bool,
+    /// The parts that the backup could not read, such as `users`.
+    pub missing: Vec<String>,
 }
 
 /// Counts of the entries that were backed up or restored.
@@ -37,8 +34,6 @@ pub struct AccessCounts {
     pub users: usize,
     pub acls: usize,
     pub quotas: usize,
-    /// The parts that were left out, each with a warning.
-    pub missing: Vec<String>,
 }
 
 /// The salt and the keys are in Base64.
@@ -80,12 +75,9 @@ struct QuotaEntry {
 }
 
 impl Access {
-    /// Reads the parts that the client is authorized to read, and warns about the rest.
-    pub async fn read(admin: &Admin) -> Result<Access> {
-        let mut missing = Vec::new();
-        let exported = admin.export_credentials().await;
-        let is_unrestricted = exported.is_ok();
-        let credentials = match exported {
+    /// Reads the parts that the client is authorized to read.
+    pub async fn read(admin: &Admin, omissions: &mut Omissions) -> Result<Access> {
+        let credentials = match admin.export_credentials().await {
             // Nothing is missing from the backup of a cluster without users.
             Err(_) if admin.describe_users(None).await.is_ok_and(|u| u.is_empty()) => {
                 Ok(Vec::new())
@@ -97,7 +89,9 @@ impl Access {
             described => described,
         };
         let quotas = admin.describe_quotas(&QuotaEntity::default()).await;
-        let credentials = or_warn(credentials, "users", &mut missing)?.unwrap_or_default();
+        let credentials = omissions
+            .tolerate("users", credentials)?
+            .unwrap_or_default();
         let mut keys = Vec::new();
         if !credentials.is_empty() {
             match admin.list_access_keys().await {
@@ -105,15 +99,14 @@ impl Access {
                 listed => keys = listed?,
             }
         }
-        let acls = or_warn(acls, "ACLs", &mut missing)?.unwrap_or_default();
-        let quotas = or_warn(quotas, "quotas", &mut missing)?.unwrap_or_default();
+        let acls = omissions.tolerate("ACLs", acls)?.unwrap_or_default();
+        let quotas = omissions.tolerate("quotas", quotas)?.unwrap_or_default();
         Ok(Access {
             credentials: credentials.into_iter().map(Into::into).collect(),
             access_keys: keys.into_iter().map(Into::into).collect(),
             acls: acls.into_iter().map(Into::into).collect(),
             quotas: quotas.into_iter().map(Into::into).collect(),
-            missing,
-            is_unrestricted,
+            missing: Vec::new(),
         })
     }
 
@@ -123,21 +116,39 @@ impl Access {
             users: users.len(),
             acls: self.acls.len(),
             quotas: self.quotas.len(),
-            missing: self.missing.clone(),
         }
+    }
+
+    /// Leaves the ACLs out if the user asks for that.
+    ///
+    /// # Errors
+    /// Fails if the backup has ACLs that the cluster would not enforce.
+    pub async fn check_acls(&mut self, admin: &Admin, skips_acls: bool) -> Result<()> {
+        if skips_acls {
+            self.acls.clear();
+        } else if !self.acls.is_empty() {
+            let described = admin.describe_acls(&AclBindingFilter::default()).await;
+            ensure!(
+                described.err().and_then(|error| error.code())
+                    != Some(ErrorCode::SECURITY_DISABLED),
+                "nothing was restored, because the backup has ACLs and this cluster has no authorizer, \
+                 so every client could use every topic; set authorizer.class.name and super.users on \
+                 the brokers, or pass --skip-acls"
+            );
+        }
+        Ok(())
     }
 
     /// Selects the entries that the cluster lacks and supports. Existing users and quotas are never
     /// replaced, because the administrator running the restore may be one of those users.
-    pub async fn plan(&self, admin: &Admin) -> Result<AccessPlan> {
+    pub async fn plan(&self, admin: &Admin, omissions: &mut Omissions) -> Result<AccessPlan> {
         let mut plan = AccessPlan::default();
         for part in &self.missing {
-            eprintln!("tidelog: warning: the backup was taken without {part}");
-            plan.missing.push(part.clone());
+            omissions.add(part, "the backup lacks that part");
         }
         if !self.credentials.is_empty() {
             let supported = admin.import_credentials(&[]).await;
-            if or_warn(supported, "users", &mut plan.missing)?.is_some() {
+            if omissions.tolerate("users", supported)?.is_some() {
                 plan.credentials = self.new_credentials(admin).await?;
                 // An existing user may have revoked a key since the backup.
                 let new: BTreeSet<_> = plan.credentials.iter().map(|c| &c.user).collect();
@@ -150,13 +161,13 @@ impl Access {
         }
         if !self.quotas.is_empty() {
             let existing = admin.describe_quotas(&QuotaEntity::default()).await;
-            if let Some(existing) = or_warn(existing, "quotas", &mut plan.missing)? {
+            if let Some(existing) = omissions.tolerate("quotas", existing)? {
                 plan.quotas = self.new_quotas(existing)?;
             }
         }
         if !self.acls.is_empty() {
             let existing = admin.describe_acls(&AclBindingFilter::default()).await;
-            if or_warn(existing, "ACLs", &mut plan.missing)?.is_some() {
+            if omissions.tolerate("ACLs", existing)?.is_some() {
                 plan.acls = self.acls.iter().map(AclEntry::binding).collect();
                 // An ACL for the cluster may take away the permission to create more.
                 plan.acls
@@ -211,7 +222,6 @@ pub struct AccessPlan {
     access_keys: Vec<AccessKey>,
     quotas: Vec<(QuotaEntity, Limits)>,
     acls: Vec<AclBinding>,
-    missing: Vec<String>,
 }
 
 impl AccessPlan {
@@ -221,31 +231,33 @@ impl AccessPlan {
             users: users.len(),
             acls: self.acls.len(),
             quotas: self.quotas.len(),
-            missing: self.missing.clone(),
         }
     }
 
     /// Call this last, because quotas and ACLs also apply to the restore.
-    pub async fn apply(&mut self, admin: &Admin) -> Result<()> {
+    pub async fn apply(&mut self, admin: &Admin, omissions: &mut Omissions) -> Result<()> {
         if !self.credentials.is_empty() {
             let imported = admin.import_credentials(&self.credentials).await;
-            if or_warn(imported, "users", &mut self.missing)?.is_none() {
+            if omissions.tolerate("users", imported)?.is_none() {
                 self.credentials.clear();
                 self.access_keys.clear();
             }
         }
         let imported = admin.import_access_keys(&self.access_keys).await;
-        or_warn(imported, "access keys", &mut self.missing)?;
+        omissions.tolerate("access keys", imported)?;
         for (index, (entity, limits)) in self.quotas.iter().enumerate() {
             let altered = admin.alter_quotas(entity, limits, false).await;
-            if or_warn(altered, "quotas", &mut self.missing)?.is_none() {
+            if omissions.tolerate("quotas", altered)?.is_none() {
                 self.quotas.truncate(index);
                 break;
             }
         }
         let mut created = 0;
         for acls in self.acls.rchunks(ACLS_PER_REQUEST).rev() {
-            if or_warn(admin.create_acls(acls).await, "ACLs", &mut self.missing)?.is_none() {
+            if omissions
+                .tolerate("ACLs", admin.create_acls(acls).await)?
+                .is_none()
+            {
                 break;
             }
             created += acls.len();
@@ -257,42 +269,17 @@ impl AccessPlan {
 
 impl AccessCounts {
     /// The continuation of a summary line; empty if there is nothing to report.
-    pub fn suffix(&self) -> String {
+    pub fn suffix(&self, missing: &[String]) -> String {
         let (users, acls, quotas) = (self.users, self.acls, self.quotas);
         let mut suffix = String::new();
         if users + acls + quotas > 0 {
             suffix = format!(", {users} users, {acls} ACLs, {quotas} quotas");
         }
-        if !self.missing.is_empty() {
-            suffix += &format!("; without {}", self.missing.join(", "));
+        if !missing.is_empty() {
+            suffix += &format!("; without {}", missing.join(", "));
         }
         suffix
     }
-}
-
-/// Turns a lack of permission or support into a warning, and adds `part` to `missing`.
-pub fn or_warn<T>(
-    result: Result<T, Error>,
-    part: &str,
-    missing: &mut Vec<String>,
-) -> Result<Option<T>> {
-    const TOLERATED: [ErrorCode; 3] = [
-        ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-        ErrorCode::SECURITY_DISABLED,
-        ErrorCode::UNSUPPORTED_VERSION,
-    ];
-    let error = match result {
-        Ok(value) => return Ok(Some(value)),
-        Err(error) => error,
-    };
-    let is_tolerated = matches!(error, Error::Unsupported { .. })
-        || error.code().is_some_and(|code| TOLERATED.contains(&code));
-    if !is_tolerated {
-        return Err(error.into());
-    }
-    eprintln!("tidelog: warning: continuing without {part}: {error}");
-    missing.push(part.to_owned());
-    Ok(None)
 }
 
 impl From<ExportedCredential> for CredentialEntry {

@@ -10,16 +10,6 @@ use tidelog_client::{Admin, ConfigChange, ConfigResource, ErrorCode};
 /// take leadership, or all replicas, away from a healthy broker.
 const NEVER_RESTORED: [&str; 2] = ["broker.maintenance", "broker.decommission"];
 
-/// The broker settings that decide which records a topic keeps, and the topic settings that they are
-/// the defaults of.
-const RECORD_LIFETIME: [(&str, &str); 5] = [
-    ("log.retention.ms", "retention.ms"),
-    ("log.retention.bytes", "retention.bytes"),
-    ("log.cleanup.policy", "cleanup.policy"),
-    ("log.cleaner.min.compaction.lag.ms", "min.compaction.lag.ms"),
-    ("log.cleaner.delete.retention.ms", "delete.retention.ms"),
-];
-
 /// A dynamic setting of one broker, or a cluster-wide default.
 #[derive(Debug, Serialize)]
 pub struct BrokerSetting {
@@ -54,22 +44,6 @@ pub fn in_backup(manifest: &Manifest) -> Vec<BrokerSetting> {
         }
     }
     settings
-}
-
-/// Copies the backup's cluster-wide retention and cleanup defaults to its topics that have no such
-/// setting. Where the broker settings are not restored, other defaults would delete the records.
-pub fn copy_defaults_to_topics(manifest: &mut Manifest) {
-    for setting in in_backup(manifest) {
-        let of_topics = RECORD_LIFETIME
-            .iter()
-            .find(|(name, _)| *name == setting.name);
-        if let (None, Some((_, name))) = (setting.broker, of_topics) {
-            for topic in &mut manifest.topics {
-                let own = topic.configs.entry((*name).to_owned());
-                own.or_insert_with(|| setting.value.clone());
-            }
-        }
-    }
 }
 
 /// Applies the settings, or only validates them, and returns those that the cluster accepts.

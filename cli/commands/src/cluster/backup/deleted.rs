@@ -1,8 +1,8 @@
 //! The entries that Redis's `XDEL` has removed. Their records are still in the log, so a restore
 //! writes them, and marks them as deleted again.
 
-use super::access::or_warn;
 use super::manifest::{DeletedEntry, Manifest};
+use super::omissions::Omissions;
 use super::translate::NewOffsets;
 use anyhow::Result;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ pub async fn read(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<Delete
     })))
 }
 
-/// If the cluster cannot delete single entries, this warns and adds to `missing`.
+/// If the cluster cannot delete single entries, they are among the `omissions`.
 pub async fn restore(
     manifest: &Manifest,
     admin: &Admin,
     new_offsets: &NewOffsets,
-    missing: &mut Vec<String>,
+    omissions: &mut Omissions,
 ) -> Result<()> {
     for entry in &manifest.deleted_entries {
         let mut bounds = Vec::new();
@@ -43,7 +43,10 @@ pub async fn restore(
             last_timestamp_ms: entry.last_timestamp_ms,
         };
         let added = deleted_entries::add(admin, &entries).await;
-        if or_warn(added, "deletions of stream entries", missing)?.is_none() {
+        if omissions
+            .tolerate("deletions of stream entries", added)?
+            .is_none()
+        {
             break;
         }
     }

@@ -1,6 +1,7 @@
 //! The groups of a backup: which offsets and settings a restore writes, without overwriting any.
 
 use super::manifest::{GroupEntry, Manifest};
+use super::omissions::Omissions;
 use super::queues;
 use super::resume::Resumed;
 use super::translate::NewOffsets;
@@ -104,6 +105,7 @@ impl GroupPlan<'_> {
         admin: &Admin,
         new_offsets: &NewOffsets,
         queues: &HashSet<String>,
+        omissions: &mut Omissions,
     ) -> Result<()> {
         let group = self.entry;
         let mut offsets = BTreeMap::new();
@@ -118,7 +120,8 @@ impl GroupPlan<'_> {
             admin.alter_group_offsets(&group.group, &offsets).await?;
         }
         if !group.queue.is_empty() {
-            queues::restore(admin, (group, queues.contains(&group.group)), new_offsets).await?;
+            let is_declared = queues.contains(&group.group);
+            queues::restore(admin, (group, is_declared), new_offsets, omissions).await?;
         }
         if self.with_settings {
             let set =

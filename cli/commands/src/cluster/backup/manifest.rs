@@ -71,6 +71,9 @@ pub struct TopicEntry {
     pub replication_factor: i16,
     /// Topic-level overrides only, without broker defaults.
     pub configs: Configs,
+    /// The broker defaults that decided which records the topic keeps. Older builds did not save them.
+    #[serde(default)]
+    pub inherited: Configs,
     /// Ordered by partition index, from 0.
     pub partitions: Vec<PartitionEntry>,
 }
@@ -313,6 +316,7 @@ mod tests {
             name: "t".to_owned(),
             replication_factor: 3,
             configs: Configs::new(),
+            inherited: Configs::new(),
             partitions: vec![PartitionEntry {
                 start: 2,
                 end: 9,

@@ -4,19 +4,23 @@
 //! [`manifest`] describes the directory, with a checksum of every file, and [`records`] is the
 //! format of a partition's file. [`take`] writes a backup and [`restore`] loads it into a cluster,
 //! where [`translate`] finds the new offsets. [`access`], [`broker_settings`], [`catalog`],
-//! [`groups`], [`queues`], [`limits`] and [`tiering`] decide what else a restore writes. [`deleted`]
+//! [`groups`], [`queues`], [`limits`] and [`tiering`] decide what else a restore writes.
+//! [`lifetime`] keeps the restored records from expiring, [`overrides`] has the user's own settings, and
+//! [`omissions`] collects what either command leaves out. [`deleted`]
 //! and [`mqtt_layout`] carry the state of Redis and MQTT that names offsets. Both commands
 //! use the Kafka protocol, so they also work with Apache Kafka, except for users and the catalog.
 
 mod access;
 mod broker_settings;
 pub(crate) mod catalog;
-mod coverage;
 mod deleted;
 mod groups;
+mod lifetime;
 mod limits;
 mod manifest;
 mod mqtt_layout;
+mod omissions;
+mod overrides;
 mod private;
 mod queues;
 mod records;

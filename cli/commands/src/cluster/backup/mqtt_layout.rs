@@ -2,8 +2,8 @@
 //! The MQTT adapter defines its format. It names topics by id, and records by offset, so a restore
 //! translates it.
 
-use super::access::or_warn;
 use super::manifest::{Manifest, TopicEntry};
+use super::omissions::Omissions;
 use super::records::RecordsReader;
 use super::translate::{NewOffsets, Translation};
 use anyhow::{Context, Result};
@@ -113,7 +113,7 @@ impl History {
     pub async fn plan(
         manifest: &Manifest,
         admin: &Admin,
-        missing: &mut Vec<String>,
+        omissions: &mut Omissions,
     ) -> Result<Option<History>> {
         const CORRUPT: &str = "the backup's MQTT routes are corrupt";
         let Some(saved) = &manifest.mqtt_layout else {
@@ -121,7 +121,7 @@ impl History {
         };
         let mut history =
             History::decode(&*STANDARD.decode(saved).context(CORRUPT)?).context(CORRUPT)?;
-        let Some(mut exported) = or_warn(admin.export_catalog().await, PART, missing)? else {
+        let Some(mut exported) = omissions.tolerate(PART, admin.export_catalog().await)? else {
             return Ok(None);
         };
         let present = History::take(&mut exported.parts)?.and_then(|mut it| it.generations.pop());
@@ -151,7 +151,7 @@ impl History {
         mut self,
         (dir, topics): (&Path, &[&TopicEntry]),
         admin: &Admin,
-        missing: &mut Vec<String>,
+        omissions: &mut Omissions,
     ) -> Result<()> {
         for topic in topics {
             let id = admin.describe_topic(&topic.name).await?.id;
@@ -162,7 +162,9 @@ impl History {
             value: self.encode_to_vec().into(),
         });
         let parts = [Part { document }.encode_to_vec().into()];
-        or_warn(admin.import_catalog(&parts).await, PART, missing).map(drop)
+        omissions
+            .tolerate(PART, admin.import_catalog(&parts).await)
+            .map(drop)
     }
 
     fn translate(&mut self, dir: &Path, topic: &TopicEntry, id: [u8; 16]) -> Result<()> {

@@ -5,6 +5,7 @@
 //! may be redelivered but none is lost.
 
 use super::manifest::{GroupEntry, QueueEntry};
+use super::omissions::Omissions;
 use super::translate::NewOffsets;
 use anyhow::Result;
 use bytes::Bytes;
@@ -114,6 +115,7 @@ pub async fn restore(
     admin: &Admin,
     (group, is_declared): (&GroupEntry, bool),
     new_offsets: &NewOffsets,
+    omissions: &mut Omissions,
 ) -> Result<()> {
     let name = &group.group;
     let all = group
@@ -127,9 +129,8 @@ pub async fn restore(
         return Ok(());
     }
     if !group.offsets.is_empty() {
-        eprintln!(
-            "tidelog: warning: the progress of queue {name:?} is not restored, because a consumer group has its name"
-        );
+        let part = format!("the progress of queue {name:?}");
+        omissions.add(&part, "a consumer group has its name");
         return Ok(());
     }
     restore_share_group(admin, name, all, is_queue).await

@@ -6,12 +6,15 @@ use super::catalog::{self, CatalogPlan};
 use super::limits::Limits;
 use super::manifest::{Configs, Manifest, TopicEntry};
 use super::mqtt_layout::History;
+use super::omissions::Omissions;
+use super::overrides::{self, Override};
 use super::records::RecordsReader;
 use super::resume::{self, Resumed, Written};
 use super::tiering;
 use super::translate::{NewOffsets, Translation};
-use super::{deleted, groups};
+use super::{deleted, groups, lifetime};
 use crate::output::Target;
+use crate::partial::Partial;
 use crate::progress::ProgressLine;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -21,8 +24,13 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tidelog_client::{
-    Admin, ConfigChange, ConfigResource, NewTopic, Producer, ProducerConfig, StartPosition,
+    Admin, ConfigChange, ConfigResource, ErrorCode, NewTopic, Producer, ProducerConfig,
+    StartPosition,
 };
+use tidelog_ops::record_lifetime::RETENTION_MS;
+
+/// The name under which the cluster validates the settings of a topic. No such topic is created.
+const SETTINGS_PROBE: &str = "tidelog-restore-check";
 
 /// Restores a backup into a cluster that has no topics, or some of its topics beside others.
 #[derive(Debug, Args)]
@@ -37,8 +45,8 @@ pub struct Restore {
     #[arg(long, alias = "validate-only")]
     dry_run: bool,
     /// Allow a cluster that has topics, as long as none is in the backup. The topics come back with
-    /// their queues, but webhooks and other forwarders are paused. Users, ACLs, quotas, broker
-    /// settings and the settings of existing groups are not changed
+    /// their queues. Users, ACLs, quotas, broker settings and the settings of existing groups are
+    /// not changed
     #[arg(long)]
     beside: bool,
     /// Restore only this topic; implies --beside. Can be repeated
@@ -47,6 +55,10 @@ pub struct Restore {
     /// Replication factor to use instead of the original one
     #[arg(long, short, alias = "replicas", value_name = "N")]
     replication_factor: Option<i16>,
+    /// Topic setting that replaces the backup's, in one topic or in all. Can be repeated. Durations
+    /// and sizes may have units: 7d, 1h30m, 10MB, 1GiB
+    #[arg(long, short, value_name = "[TOPIC:]NAME=VALUE", value_parser = overrides::parse)]
+    config: Vec<Override>,
     /// Do not restore the offsets and settings of this group, nor with --beside or --topic its
     /// queue. Can be repeated
     #[arg(long, value_name = "GROUP")]
@@ -54,16 +66,26 @@ pub struct Restore {
     /// Do not declare queues, subscriptions, exchanges or bindings
     #[arg(long)]
     skip_queues: bool,
-    /// Do not pause the webhooks and other forwarders of a partial restore. They send again what
-    /// they had not finished at the time of the backup
+    /// Do not restore the ACLs. In a cluster without an authorizer, every client can then use every
+    /// topic
+    #[arg(long)]
+    skip_acls: bool,
+    /// Do not pause the webhooks and other forwarders. They send again what they had not finished at
+    /// the time of the backup
     #[arg(long, conflicts_with = "skip_queues")]
     start_forwarders: bool,
-    /// Pause the webhooks and other forwarders of a whole restore too, as a rehearsal needs
-    #[arg(long, conflicts_with = "start_forwarders")]
-    pause_forwarders: bool,
+    /// Pause the webhooks and other forwarders; this is the default
+    #[arg(
+        long = "pause-forwarders",
+        conflicts_with = "start_forwarders",
+        hide = true
+    )]
+    _pause_forwarders: bool,
     /// Continue an interrupted restore of this backup, in the topics that it has created
     #[arg(long)]
     resume: bool,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 /// The outcome of a restore or dry run.
@@ -77,32 +99,28 @@ struct Summary {
     untiered_topics: Vec<String>,
     queues: usize,
     paused_forwarders: Vec<String>,
+    missing: Vec<String>,
 }
 
 impl Restore {
     pub async fn run(&self, target: &Target, admin: &Admin) -> Result<()> {
-        let mut manifest = Manifest::read(&self.dir)?;
-        super::coverage::warn(&manifest);
-        if !self.topic.is_empty() {
-            manifest.select(&self.topic)?;
-        }
-        if self.is_partial() {
-            broker_settings::copy_defaults_to_topics(&mut manifest);
-        }
+        let mut omissions = Omissions::default();
+        let mut manifest = self.read_manifest(&mut omissions)?;
         self.check_target(&manifest, admin).await?;
+        manifest.access.check_acls(admin, self.skip_acls).await?;
         let untiered_topics = tiering::remove_if_unsupported(&mut manifest, admin).await?;
         let resumed = match self.resume {
             true => resume::find(&self.dir, &manifest, target.client()?, admin).await?,
             false => Resumed::new(),
         };
+        self.check_settings(&manifest, &resumed, admin).await?;
         let options = catalog::Options {
             is_partial: self.is_partial(),
             skips_queues: self.skip_queues,
             skipped_groups: &self.skip_group,
             starts_forwarders: self.start_forwarders,
-            pauses_forwarders: self.pause_forwarders,
         };
-        let mut catalog = CatalogPlan::new(&manifest, admin, &options).await?;
+        let mut catalog = CatalogPlan::new(&manifest, admin, &options, &mut omissions).await?;
         self.select_groups(&mut manifest, &catalog)?;
         catalog::rewind_priority_queues(&mut manifest)?;
         catalog
@@ -120,8 +138,12 @@ impl Restore {
         let mut access = if self.is_partial() {
             AccessPlan::default()
         } else {
-            manifest.access.plan(admin).await?
+            manifest.access.plan(admin, &mut omissions).await?
         };
+        omissions.check(
+            self.partial,
+            "nothing was restored, because the result would be incomplete",
+        )?;
         let broker_settings = self.broker_settings(&manifest, admin).await?;
         if !target.json() {
             // Print them now, because they stay in effect if a later step fails.
@@ -134,37 +156,82 @@ impl Restore {
         if self.dry_run {
             catalog.preview();
         } else {
-            let mut new_offsets = NewOffsets::default();
-            records = self
-                .topics(
-                    (&manifest, &mut catalog),
-                    &resumed,
-                    target,
-                    admin,
-                    &mut new_offsets,
-                )
-                .await?;
-            deleted::restore(&manifest, admin, &new_offsets, &mut catalog.missing).await?;
+            let (mut new_offsets, plan) = (NewOffsets::default(), (&manifest, &catalog, &resumed));
+            let written = self.topics(plan, target, admin, &mut new_offsets, &mut omissions);
+            records = written.await?;
+            deleted::restore(&manifest, admin, &new_offsets, &mut omissions).await?;
             for group in &groups {
-                let restored = group.restore(admin, &new_offsets, &catalog.queues).await;
-                restored.with_context(|| format!("group {:?}", group.entry.group))?;
+                let restored = group.restore(admin, &new_offsets, &catalog.queues, &mut omissions);
+                restored
+                    .await
+                    .with_context(|| format!("group {:?}", group.entry.group))?;
             }
-            catalog.restore(admin).await?;
-            access.apply(admin).await?;
+            catalog.restore(admin, &mut omissions).await?;
+            self.finish_queue_topics((&manifest, &catalog, &resumed), admin)
+                .await?;
+            access.apply(admin, &mut omissions).await?;
         }
-        let mut access = access.counts();
-        access.missing.extend(catalog.missing);
         let summary = Summary {
             topics: manifest.topics.len(),
             groups: groups.len(),
             records,
             broker_settings,
-            access,
+            access: access.counts(),
             untiered_topics,
             queues: catalog.queues.len(),
             paused_forwarders: catalog.paused,
+            missing: omissions.parts.clone(),
         };
-        self.report(&summary, target.json())
+        self.report(&summary, target.json())?;
+        omissions.check(self.partial, "the restore has ended, but is incomplete")
+    }
+
+    /// Reads the part of the backup that is restored, with the settings that its topics get.
+    fn read_manifest(&self, omissions: &mut Omissions) -> Result<Manifest> {
+        let mut manifest = Manifest::read(&self.dir)?;
+        if !self.topic.is_empty() {
+            manifest.select(&self.topic)?;
+        } else if manifest.may_be_partial {
+            let reason = "ACLs may have hidden topics, queues and groups from the backup's user";
+            omissions.reasons.push(reason.to_owned());
+        }
+        lifetime::inherit_dynamic_defaults(&mut manifest);
+        overrides::apply(&self.config, &mut manifest)?;
+        Ok(manifest)
+    }
+
+    /// Checks that the cluster accepts `--config`, and that no topic would expire at once unless that
+    /// option has decided its retention.
+    async fn check_settings(
+        &self,
+        manifest: &Manifest,
+        resumed: &Resumed,
+        admin: &Admin,
+    ) -> Result<()> {
+        let mut undecided = Vec::new();
+        for topic in &manifest.topics {
+            let own = self.config.iter().filter(|it| it.applies_to(&topic.name));
+            let own = Configs::from_iter(own.map(|it| it.assignment.pair()));
+            let written = resumed.get(&topic.name);
+            if !own.contains_key(RETENTION_MS) && !written.is_some_and(|it| it.is_finished) {
+                undecided.push(topic);
+            }
+            if !own.is_empty() && written.is_none() {
+                // A topic's own name may belong to a namespace, which is another check's concern.
+                let probe = NewTopic {
+                    name: SETTINGS_PROBE.to_owned(),
+                    ..self.new_topic(topic, topic.configs.clone())
+                };
+                match admin.create_topic(&probe, true).await {
+                    Err(error) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
+                        return Err(error).context(format!("--config for topic {:?}", topic.name));
+                    }
+                    // Only the settings are in question.
+                    _ => {}
+                }
+            }
+        }
+        lifetime::check_expiry(&self.dir, &undecided, admin).await
     }
 
     /// Whether the cluster may be in use, so that only the restored topics and their groups change.
@@ -242,10 +309,9 @@ impl Restore {
     /// Restores the history of MQTT's routes, and returns the topics that were created for it.
     async fn mqtt_layout<'a>(
         &self,
-        manifest: &'a Manifest,
-        catalog: &mut CatalogPlan,
-        resumed: &Resumed,
+        (manifest, catalog, resumed): (&'a Manifest, &CatalogPlan, &Resumed),
         admin: &Admin,
+        omissions: &mut Omissions,
     ) -> Result<Vec<&'a TopicEntry>> {
         // The layout is restored before the first record.
         let is_restored = resumed
@@ -254,7 +320,7 @@ impl Restore {
             .any(|count| *count > 0);
         let layout = match self.is_partial() || is_restored {
             true => None,
-            false => History::plan(manifest, admin, &mut catalog.missing).await?,
+            false => History::plan(manifest, admin, omissions).await?,
         };
         let Some(mut layout) = layout else {
             return Ok(Vec::new());
@@ -267,7 +333,7 @@ impl Restore {
             created.with_context(|| format!("topic {:?}", topic.name))?;
         }
         layout
-            .restore((&self.dir, &topics), admin, &mut catalog.missing)
+            .restore((&self.dir, &topics), admin, omissions)
             .await?;
         Ok(topics)
     }
@@ -275,16 +341,18 @@ impl Restore {
     /// Restores all topics and returns the number of records.
     async fn topics(
         &self,
-        (manifest, catalog): (&Manifest, &mut CatalogPlan),
-        resumed: &Resumed,
+        (manifest, catalog, resumed): (&Manifest, &CatalogPlan, &Resumed),
         target: &Target,
         admin: &Admin,
         new_offsets: &mut NewOffsets,
+        omissions: &mut Omissions,
     ) -> Result<u64> {
         let connect = async |config: ProducerConfig| -> Result<Producer> {
             Ok(Producer::new(target.client()?, config.with_create_topics(false)).await?)
         };
-        let existing = self.mqtt_layout(manifest, catalog, resumed, admin).await?;
+        let existing = self
+            .mqtt_layout((manifest, catalog, resumed), admin, omissions)
+            .await?;
         let default_producer = connect(ProducerConfig::default()).await?;
         let progress = ProgressLine::new();
         let count = manifest.topics.len();
@@ -310,8 +378,10 @@ impl Restore {
                 .topic(topic, written, &group_offsets, admin, producer, new_offsets)
                 .await;
             records += restored.with_context(|| format!("topic {name:?}"))?;
-            if !written.is_some_and(|it| it.is_finished) {
-                let reset = restore_limits(topic, &limits, admin).await;
+            if !written.is_some_and(|it| it.is_finished)
+                && !lifetime::waits_for_queue(topic, &catalog.saved)
+            {
+                let reset = restore_limits(topic, &limits, false, admin).await;
                 reset.with_context(|| format!("topic {name:?}"))?;
             }
             if let Some(producer) = own_producer {
@@ -320,6 +390,23 @@ impl Restore {
         }
         default_producer.close().await?;
         Ok(records)
+    }
+
+    /// Ends the lifted limits of the topics that have waited for their queues.
+    async fn finish_queue_topics(
+        &self,
+        (manifest, catalog, resumed): (&Manifest, &CatalogPlan, &Resumed),
+        admin: &Admin,
+    ) -> Result<()> {
+        for topic in &manifest.topics {
+            let is_finished = resumed.get(&topic.name).is_some_and(|it| it.is_finished);
+            if !is_finished && lifetime::waits_for_queue(topic, &catalog.saved) {
+                let limits = Limits::of(&self.dir, topic)?;
+                let reset = restore_limits(topic, &limits, true, admin).await;
+                reset.with_context(|| format!("topic {:?}", topic.name))?;
+            }
+        }
+        Ok(())
     }
 
     /// # Errors
@@ -398,7 +485,7 @@ impl Restore {
 
     fn report(&self, summary: &Summary, json: bool) -> Result<()> {
         let (topics, groups, records) = (summary.topics, summary.groups, summary.records);
-        let (access, mut suffix) = (&summary.access, summary.access.suffix());
+        let (access, mut suffix) = (&summary.access, summary.access.suffix(&summary.missing));
         if summary.queues > 0 {
             suffix = format!(", {} queues{suffix}", summary.queues);
         }
@@ -407,7 +494,7 @@ impl Restore {
             let line = json!({
                 "topics": topics, "groups": groups, "records": records, "dry_run": self.dry_run,
                 "broker_settings": summary.broker_settings, "users": access.users,
-                "acls": access.acls, "quotas": access.quotas, "missing": access.missing,
+                "acls": access.acls, "quotas": access.quotas, "missing": summary.missing,
                 "untiered_topics": summary.untiered_topics, "queues": summary.queues,
                 "paused_forwarders": summary.paused_forwarders,
             });
@@ -429,12 +516,22 @@ impl Restore {
 }
 
 /// Gives a topic its own settings in place of the lifted limits.
-async fn restore_limits(topic: &TopicEntry, limits: &Limits, admin: &Admin) -> Result<()> {
+async fn restore_limits(
+    topic: &TopicEntry,
+    limits: &Limits,
+    has_queue: bool,
+    admin: &Admin,
+) -> Result<()> {
     let reset = |&(setting, _): &(&str, &str)| match topic.configs.get(setting) {
         Some(value) => ConfigChange::Set(setting.to_owned(), value.clone()),
         None => ConfigChange::Delete(setting.to_owned()),
     };
-    let changes: Vec<_> = limits.settings().iter().map(reset).collect();
+    let mut changes: Vec<_> = limits.settings().iter().map(reset).collect();
+    // One request makes all changes, so that no default of this cluster applies in between.
+    for (name, value) in lifetime::pins(topic, has_queue, admin).await {
+        changes.retain(|change| *change != ConfigChange::Delete(name.clone()));
+        changes.push(ConfigChange::Set(name, value));
+    }
     let resource = ConfigResource::Topic(topic.name.clone());
     admin.alter_configs(&resource, &changes, false).await?;
     Ok(())

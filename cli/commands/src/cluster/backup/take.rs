@@ -3,9 +3,11 @@
 use super::access::Access;
 use super::manifest::{Configs, GroupEntry, Manifest, OffsetEntry, TopicEntry};
 use super::mqtt_layout::History;
+use super::omissions::Omissions;
 use super::records::RecordsWriter;
-use super::{catalog, coverage, deleted, private, queues};
+use super::{catalog, deleted, private, queues};
 use crate::output::Target;
+use crate::partial::Partial;
 use crate::progress::ProgressLine;
 use crate::topic::names::doubt;
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -18,9 +20,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tidelog_client::{
-    Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Error, Isolation,
-    OffsetReset, StartPosition, TopicInfo,
+    Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Error, ErrorCode,
+    Isolation, OffsetReset, StartPosition, TopicInfo,
 };
+use tidelog_ops::acl::visibility;
+use tidelog_ops::record_lifetime;
 use tidelog_values::cold::CollectMap as _;
 
 /// Backs up topics, settings, offsets, queue progress, users, ACLs and quotas to a directory.
@@ -33,9 +37,8 @@ pub struct Backup {
     /// users, ACLs and quotas are backed up
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
-    /// Fail if ACLs may hide topics or groups, or if the users, ACLs or quotas cannot be read
-    #[arg(long, conflicts_with = "topic")]
-    require_complete: bool,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 /// The range of a partition to copy: offsets in `[start, end)`.
@@ -74,13 +77,21 @@ impl Backup {
         manifest.mqtt_layout = layout.map(|layout| layout.saved(&topics));
         manifest.deleted_entries = deleted::read(admin, &topics).await?;
         // Read committed offsets before the end offsets, so that they do not exceed them.
-        manifest.groups = groups(admin, &topics, exported.groups).await?;
+        let mut omissions = Omissions::default();
+        manifest.groups = groups(admin, &topics, exported.groups, &mut omissions).await?;
         let brokers: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         manifest.broker_configs = broker_configs(admin, &brokers).await?;
+        // The named topics are known to be visible, but their groups may not be.
+        let mut selected = Vec::new();
         if self.topic.is_empty() {
-            manifest.access = Access::read(admin).await?;
-            coverage::check(admin, &mut manifest, self.require_complete).await?;
+            manifest.access = Access::read(admin, &mut omissions).await?;
+            selected.extend(visibility::all_topics());
         }
+        let hidden = visibility::hidden(admin, &selected).await?;
+        manifest.may_be_partial = hidden.is_some();
+        omissions.reasons.extend(hidden);
+        omissions.check(self.partial, "the backup would be incomplete")?;
+        manifest.access.missing = omissions.parts;
         let client = target.client()?;
         let ranges = ranges(&client, &topics).await?;
         let copier = Copier {
@@ -104,7 +115,6 @@ impl Backup {
         drop(progress);
         clamp(&mut manifest.groups, &ranges);
         manifest.write(&self.dir)?;
-        coverage::warn(&manifest);
         self.report(&manifest, target.json())
     }
 
@@ -128,7 +138,7 @@ impl Backup {
         let partitions = || manifest.topics.iter().flat_map(|t| &t.partitions);
         let records: u64 = partitions().map(|p| p.records).sum();
         let bytes: u64 = partitions().map(|p| p.bytes).sum();
-        let access = manifest.access.counts();
+        let (access, missing) = (manifest.access.counts(), &manifest.access.missing);
         let mut out = std::io::stdout().lock();
         if json {
             let line = json!({
@@ -136,7 +146,7 @@ impl Backup {
                 "folder": self.dir, "topics": manifest.topics.len(),
                 "partitions": partitions().count(), "records": records, "bytes": bytes,
                 "groups": manifest.groups.len(), "users": access.users, "acls": access.acls,
-                "quotas": access.quotas, "missing": access.missing,
+                "quotas": access.quotas, "missing": missing,
                 "may_be_partial": manifest.may_be_partial,
             });
             writeln!(out, "{line}")?;
@@ -147,7 +157,7 @@ impl Backup {
                 manifest.topics.len(),
                 partitions().count(),
                 manifest.groups.len(),
-                access.suffix()
+                access.suffix(missing)
             )?;
         }
         Ok(())
@@ -167,7 +177,15 @@ impl Copier<'_> {
     /// Copies the settings and records of one topic.
     pub async fn copy(&self, topic: &TopicInfo, index: usize) -> Result<TopicEntry> {
         let resource = ConfigResource::Topic(topic.name.clone());
-        let configs = configs_from(self.admin, &resource, ConfigSource::Topic).await?;
+        let (mut configs, mut inherited) = (Configs::new(), Configs::new());
+        for entry in self.admin.describe_configs(&resource).await? {
+            let Some(value) = entry.value else { continue };
+            if entry.source == ConfigSource::Topic {
+                configs.insert(entry.name, value);
+            } else if record_lifetime::find(&entry.name).is_some() {
+                inherited.insert(entry.name, value);
+            }
+        }
         // A topic name may exceed the maximum length of a file name.
         let topic_dir = format!("topic-{index:05}");
         private::create_dir(&self.dir.join(&topic_dir))?;
@@ -217,6 +235,7 @@ impl Copier<'_> {
             name: topic.name.clone(),
             replication_factor: first.map_or(1, |p| p.replicas.len() as i16),
             configs,
+            inherited,
             partitions: partitions.collect::<Result<_>>()?,
         })
     }
@@ -270,7 +289,7 @@ async fn configs_from(
     admin: &Admin,
     resource: &ConfigResource,
     source: ConfigSource,
-) -> Result<Configs> {
+) -> Result<Configs, Error> {
     let entries = admin.describe_configs(resource).await?.into_iter();
     let set = entries.filter(|entry| entry.source == source && !entry.sensitive);
     Ok(set
@@ -298,6 +317,7 @@ async fn groups(
     admin: &Admin,
     topics: &[Arc<TopicInfo>],
     declared: Vec<String>,
+    omissions: &mut Omissions,
 ) -> Result<Vec<GroupEntry>> {
     let listed = admin.list_groups().await?.into_iter();
     let listed = listed.map(|group| (group.group_id, group.kind.eq_ignore_ascii_case("share")));
@@ -316,7 +336,9 @@ async fn groups(
     // A group can have settings before it has members or offsets.
     let resources = match admin.list_config_resources().await {
         Err(Error::Unsupported { .. }) => Vec::new(),
-        listed => empty_if_rejected(listed.map_err(Into::into))?,
+        listed => omissions
+            .tolerate("the settings of groups", empty_if_rejected(listed))?
+            .unwrap_or_default(),
     };
     for resource in resources {
         if let ConfigResource::Group(group) = resource {
@@ -325,7 +347,10 @@ async fn groups(
     }
     let mut groups = Vec::new();
     for (group, is_share) in is_share {
-        let committed = admin.group_offsets(&group).await?;
+        let committed = admin.group_offsets(&group).await;
+        let Some(committed) = omissions.tolerate(&format!("group {group:?}"), committed)? else {
+            continue;
+        };
         let offsets: Vec<OffsetEntry> = committed
             .into_iter()
             .filter(|(topic_partition, _)| {
@@ -341,8 +366,9 @@ async fn groups(
             .collect();
         let resource = ConfigResource::Group(group.clone());
         let configs = configs_from(admin, &resource, ConfigSource::Group).await;
-        let mut configs =
-            empty_if_rejected(configs).with_context(|| format!("settings of group {group:?}"))?;
+        let part = format!("the settings of group {group:?}");
+        let configs = omissions.tolerate(&part, empty_if_rejected(configs));
+        let mut configs = configs.context(part)?.unwrap_or_default();
         configs.extend(ignored.remove(&group).unwrap_or_default());
         let mut queue = Vec::new();
         if is_share {
@@ -362,14 +388,14 @@ async fn groups(
 }
 
 /// Brokers without support for group settings reject the request, which means that there are none.
-/// After any other failure, such as a timeout, the backup would silently lack settings that exist.
-fn empty_if_rejected<T: Default>(configs: Result<T>) -> Result<T> {
-    configs.or_else(|error| {
-        let code = error.downcast_ref::<Error>().and_then(Error::code);
-        match code {
-            Some(code) if !code.is_retriable() => Ok(T::default()),
-            _ => Err(error),
+/// After any other failure, such as a timeout or a denial, the backup would lack settings that exist.
+fn empty_if_rejected<T: Default>(configs: Result<T, Error>) -> Result<T, Error> {
+    configs.or_else(|error| match error.code() {
+        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+            Err(error)
         }
+        Some(code) if !code.is_retriable() => Ok(T::default()),
+        _ => Err(error),
     })
 }
 
@@ -385,7 +411,6 @@ fn clamp(groups: &mut [GroupEntry], ranges: &HashMap<(String, i32), OffsetRange>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_client::ErrorCode;
 
     #[test]
     fn only_a_rejection_means_that_a_group_has_no_settings() {
@@ -399,10 +424,12 @@ mod tests {
             waited_ms: 30_000,
             last: "connection refused".to_owned(),
         };
-        let configs = |error: Error| empty_if_rejected(Err(error.into())).ok();
+        let configs = |error: Error| empty_if_rejected(Err(error)).ok();
         let rejected = broker_error(ErrorCode::INVALID_REQUEST);
         assert_eq!(configs(rejected), Some(Configs::new()));
         assert_eq!(configs(broker_error(ErrorCode::REQUEST_TIMED_OUT)), None);
         assert_eq!(configs(timeout), None);
+        let denied = broker_error(ErrorCode::GROUP_AUTHORIZATION_FAILED);
+        assert_eq!(configs(denied), None);
     }
 }

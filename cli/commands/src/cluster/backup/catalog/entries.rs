@@ -145,6 +145,8 @@ pub struct Settings {
     pub retention_ms: Option<u64>,
     #[prost(bool, tag = "16")]
     pub is_ordered: bool,
+    #[prost(bool, tag = "21")]
+    pub discards_dead_letters: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -198,13 +200,17 @@ impl Queue {
 
 impl Settings {
     /// Returns the settings of `tidelog queue` by their names, with `None` for those that are off.
-    pub fn named(&self) -> [(&'static str, Option<String>); 13] {
+    pub fn named(&self) -> [(&'static str, Option<String>); 14] {
         let text = |number: Option<u64>| number.map(|number| number.to_string());
         [
             ("dead.letter.exchange", self.dead_letter_exchange.clone()),
             (
                 "dead.letter.routing.key",
                 self.dead_letter_routing_key.clone(),
+            ),
+            (
+                "dead.letter.discard",
+                self.discards_dead_letters.then(|| "true".to_owned()),
             ),
             ("max.priority", text(self.max_priority.map(u64::from))),
             ("ordered", self.is_ordered.then(|| "true".to_owned())),

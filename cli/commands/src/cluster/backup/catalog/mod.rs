@@ -9,8 +9,8 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
-use super::access::or_warn;
 use super::manifest::Manifest;
+use super::omissions::Omissions;
 use crate::color::plain;
 use crate::paused_forwarders;
 use anyhow::{Context, Result};
@@ -93,7 +93,6 @@ pub struct Options<'a> {
     pub skips_queues: bool,
     pub skipped_groups: &'a [String],
     pub starts_forwarders: bool,
-    pub pauses_forwarders: bool,
 }
 
 /// What a restore adds to the catalog.
@@ -111,16 +110,15 @@ pub struct CatalogPlan {
     pub topics_in_namespaces: BTreeSet<String>,
     /// The forwarders that the restore pauses.
     pub paused: Vec<String>,
-    /// The omitted definitions, each with a warning.
-    pub missing: Vec<String>,
 }
 
 impl CatalogPlan {
-    /// Plans the entries for the topics of `manifest`, and warns about those that are left out.
+    /// Plans the entries for the topics of `manifest`.
     pub async fn new(
         manifest: &Manifest,
         admin: &Admin,
         options: &Options<'_>,
+        omissions: &mut Omissions,
     ) -> Result<CatalogPlan> {
         let mut plan = CatalogPlan {
             is_partial: options.is_partial || !manifest.topic_catalog.is_empty(),
@@ -135,7 +133,7 @@ impl CatalogPlan {
         let is_selected = plan.is_partial && !options.skips_queues;
         let exported = match (saved.is_empty(), is_selected) {
             (true, _) => None,
-            (false, true) => or_warn(admin.export_catalog().await, PART, &mut plan.missing)?,
+            (false, true) => omissions.tolerate(PART, admin.export_catalog().await)?,
             // Without the export, only a topic within an existing namespace fails, and says why.
             (false, false) => admin.export_catalog().await.ok(),
         };
@@ -167,39 +165,44 @@ impl CatalogPlan {
                 skipped_groups: options.skipped_groups,
                 starts_forwarders: options.starts_forwarders,
             };
-            plan.select(&backup, &existing, &request);
+            plan.select(&backup, &existing, &request, omissions);
         } else if !plan.is_partial && !options.skips_queues {
             plan.queues = &plan.saved - &plan.taken;
-            plan.parts = match options.pauses_forwarders {
-                true => plan.pause_forwarders(backup),
-                false => parts,
+            plan.parts = match options.starts_forwarders {
+                true => parts,
+                false => plan.pause_forwarders(backup).unwrap_or(parts),
             };
         }
         Ok(plan)
     }
 
-    /// Returns the parts of a whole catalog in which no forwarder runs.
-    fn pause_forwarders(&mut self, mut backup: Entries) -> Vec<Bytes> {
+    /// Returns the parts of a whole catalog in which no forwarder runs, or `None` if none ran.
+    fn pause_forwarders(&mut self, mut backup: Entries) -> Option<Vec<Bytes>> {
         for queue in &mut backup.queues {
             if queue.forwarding().is_some_and(|it| it.pause.is_none()) {
                 self.paused.push(queue.resource.clone());
                 *queue = queue.paused(selection::PAUSE);
             }
         }
-        backup.encode()
+        (!self.paused.is_empty()).then(|| backup.encode())
     }
 
-    fn select(&mut self, backup: &Entries, existing: &Existing, request: &Request<'_>) {
+    fn select(
+        &mut self,
+        backup: &Entries,
+        existing: &Existing,
+        request: &Request<'_>,
+        omissions: &mut Omissions,
+    ) {
         let selection = selection::for_restore(backup, existing, request);
-        for warning in &selection.warnings {
-            eprintln!("tidelog: warning: {warning}");
-        }
+        omissions.reasons.extend(selection.warnings);
         self.parts = selection.entries.encode();
         let queues = selection.entries.queues.iter();
         self.queues = queues.map(|queue| queue.resource.clone()).collect();
         self.paused = selection.paused;
         let omitted = selection.omitted.iter();
-        self.missing
+        omissions
+            .parts
             .extend(omitted.map(|name| format!("queue {name:?}")));
     }
 
@@ -212,7 +215,7 @@ impl CatalogPlan {
     }
 
     /// Follows the topics and the progress of the queues, so that no queue acts on incomplete state.
-    pub async fn restore(&mut self, admin: &Admin) -> Result<()> {
+    pub async fn restore(&mut self, admin: &Admin, omissions: &mut Omissions) -> Result<()> {
         if self.parts.is_empty() {
             return Ok(());
         }
@@ -221,7 +224,7 @@ impl CatalogPlan {
         let code = imported.as_ref().err().and_then(|error| error.code());
         // A partial restore also serves users who may change only their own topics.
         let imported = match self.is_partial || code == Some(ErrorCode::UNSUPPORTED_VERSION) {
-            true => or_warn(imported, PART, &mut self.missing),
+            true => omissions.tolerate(PART, imported),
             false => imported.map(Some).map_err(Into::into),
         };
         let failure = "the topics and groups are restored, but not all queues and exchanges";

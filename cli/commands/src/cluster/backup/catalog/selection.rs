@@ -4,7 +4,7 @@ use super::entries::{DEFAULT_NAMESPACE, Entries, Key, Queue};
 use super::routes::{self, shown};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-/// Why a forwarder of a partial restore does not send.
+/// Why a restored forwarder does not send.
 pub const PAUSE: &str = "it was restored from a backup, and may repeat what the original has sent";
 
 /// The entries for a backup of `topics`: their queues, and all that routes within the namespaces of
