@@ -35,6 +35,6 @@ export const links = (page, { address, tidelog, source }) =>
     // The mirror learns the source's end from its next fetch, which a change of the throttle starts at once.
     await tidelog(["link", "alter", "standby", "--throttle", "10KiB"]);
     await shows(/remote-a standby mirroring [1-9]/);
-    await tidelog(["link", "failover", "standby"]);
+    await tidelog(["link", "failover", "standby", "--force"]);
     await shows(/standby far ended .*remote-a standby failed-over/);
   });

@@ -15,8 +15,7 @@ use tidelog_proto_link::{Link, Mirror, Missing, Scope};
 use tidelog_values::clock::now_ms;
 
 /// Why the links of a [held](LinkView::is_held) cluster do nothing.
-pub const HELD: &str =
-    "the cluster was restored from copies, and contacts no source until `tidelog cluster release`";
+pub const HELD: &str = "the cluster was restored from copies or has moved, and contacts no source until `tidelog cluster release`";
 const CLIENT_ID: &str = "tidelog-link";
 /// Tasks repeat their rounds, so they wait only briefly for a hung broker.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -232,10 +232,11 @@ impl Promoter {
             let missing = offsets.copy(context, link, topics, true).await?;
             wait_for(context, link, promotion, &missing)?;
         }
+        // With an outdated retention, a promoted topic would delete records that its source keeps.
+        let records: Vec<Mirror> = mirrors.iter().copied().cloned().collect();
+        let stale = stale_settings(context, link, (&source, &topology), records).await?;
+        wait_for(context, link, promotion, &stale)?;
         if link.is_standby() {
-            let records: Vec<Mirror> = mirrors.iter().copied().cloned().collect();
-            let stale = stale_settings(context, link, (&source, &topology), records).await?;
-            wait_for(context, link, promotion, &stale)?;
             let missing = Box::pin(state.copy_last(context, link)).await?;
             wait_for(context, link, promotion, &missing)?;
             Box::pin(check_starts(context, link, (&source, &topology))).await?;

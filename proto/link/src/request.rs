@@ -111,7 +111,7 @@ pub struct LinkRequest {
     /// For Create.
     #[prost(bool, tag = "16")]
     pub copies_everything: bool,
-    /// A promotion leaves behind what is missing.
+    /// A promotion leaves behind what is missing. A failover proceeds although the source responds.
     #[prost(bool, tag = "17")]
     pub is_forced: bool,
     /// For Resync. A stopped topic that is not listed is recreated.
@@ -129,6 +129,9 @@ pub struct LinkRequest {
     /// For RecordCheck.
     #[prost(message, optional, tag = "23")]
     pub check: Option<CheckResult>,
+    /// The operator accepts that this cluster does not enforce the ACLs which the link copies.
+    #[prost(bool, tag = "24")]
+    pub skips_acls: bool,
 }
 
 /// The partitions of a topic whose records the caller has saved.

@@ -147,12 +147,12 @@ def transactions(old, new):
     ):
         old.kill(1)
         plan = json.loads(
-            new.run("link failover everything --topic txn --dry-run --json")
+            new.run("link failover everything --topic txn --force --dry-run --json")
         )
         (partition,) = plan["mirrors"][0]["partitions"]
         expect((partition["copied_end"], partition["lag"]), (43, 0))
         refused("POLICY_VIOLATION", lambda: write(new, "txn", [-1]))
-        refused("missing: topic taken", lambda: new.run("link failover everything"))
+        refused("topic taken: ", lambda: new.run("link failover everything --force"))
         expect(numbers(new, "txn"), list(range(20)))
         # Both clusters number their producers from 0, and `trimmed` has Kafka's first.
         for n in range(100, 2000, 100):
@@ -164,10 +164,9 @@ def run():
     with Kafka() as old, Tidelog() as new:
         prepare(old)
         new.run("topic create taken -p 1")
-        refused(
-            "missing: topic taken",
-            lambda: new.run("link create everything --source old --topics .*"),
-        )
+        create = "link create everything --source old --topics .*"
+        refused("topic taken: ", lambda: new.run(create))
+        new.run(f"{create} --allow-partial")
         copies(old, new)
         administration(old, new)
         transactions(old, new)

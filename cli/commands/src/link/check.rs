@@ -3,12 +3,14 @@
 //! about themselves, and their records.
 
 use super::differences::{self, Compared};
+use super::options::SkipAcls;
 use super::report::{missing_objects, table};
 use crate::color::plain;
+use crate::partial::Partial;
 use crate::progress::ProgressLine;
 use crate::schema::print_result;
 use crate::units;
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use futures_util::{StreamExt as _, stream};
@@ -44,6 +46,10 @@ pub struct Check {
     /// Do not compare the records, which reads all of them on both sides
     #[arg(long)]
     skip_records: bool,
+    #[command(flatten)]
+    acls: SkipAcls,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 /// By topic and partition, where the source ended when it was first asked.
@@ -176,9 +182,13 @@ impl Check {
     pub async fn run(&self, admin: &Admin, json: bool) -> Result<()> {
         let (began, line, mut ends) = (Instant::now(), ProgressLine::new(), Ends::new());
         let (mut first_topics, mut listings) = (BTreeSet::<String>::new(), 0);
+        let request = LinkRequest {
+            skips_acls: self.acls.skip_acls,
+            ..link::request(Action::Check, &self.link)
+        };
         let (response, mut partitions, mut missing) = loop {
             let age = began.elapsed();
-            let mut response = link::call(admin, &link::request(Action::Check, &self.link)).await?;
+            let mut response = link::call(admin, &request).await?;
             // One response can omit a topic whose mirror is just being created.
             if listings == 2 {
                 forget_later_topics(&mut response, &first_topics);
@@ -214,7 +224,7 @@ impl Check {
         missing.extend(self.compare_all(admin, selected.collect(), &line).await);
         drop(line);
         let result = self.result(&missing, &compared.differences);
-        let is_complete = result.problem_count == 0;
+        let problems = result.problems.clone();
         let request = LinkRequest {
             check: Some(result),
             ..link::request(Action::RecordCheck, &self.link)
@@ -229,12 +239,8 @@ impl Check {
                 .push(format!("the result is not stored: {error}"));
         }
         self.print((&response, &compared), (&partitions, &missing), json)?;
-        ensure!(
-            is_complete,
-            "a failover of link {} would be incomplete",
-            self.link
-        );
-        Ok(())
+        let outcome = format!("a failover of link {} would be incomplete", self.link);
+        self.partial.check(&outcome, &problems)
     }
 
     fn result(&self, missing: &[Missing], differences: &[Difference]) -> CheckResult {
@@ -386,6 +392,8 @@ mod tests {
                 link: String::new(),
                 timeout,
                 skip_records: false,
+                acls: SkipAcls::default(),
+                partial: Partial::default(),
             };
             let response = LinkResponse {
                 links: vec![link::Link {

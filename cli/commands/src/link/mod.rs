@@ -8,16 +8,17 @@ mod resync;
 mod switch;
 
 use crate::output::Target;
+use crate::partial::Partial;
 use anyhow::{Result, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use options::{Change, Settings, Switch};
+use options::{Change, Settings, SkipAcls, Switch};
 use tidelog_client::Admin;
-use tidelog_ops::link::{self, Action, LinkRequest};
+use tidelog_ops::link::{self, Action, LinkRequest, LinkResponse};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  tidelog link create move --source old --topics '.*' --groups '.*'\n  \
+    after_help = "Examples:\n  tidelog link create move --source old --topics '.*'\n  \
                   tidelog link describe move\n  tidelog link promote move"
 )]
 pub struct Link {
@@ -34,10 +35,10 @@ enum Command {
     List,
     /// Start mirroring topics and committed offsets, or everything, from another cluster
     ///
-    /// Exits with 1 if the link was created, but cannot mirror a topic that it selects.
+    /// Creates nothing if the link could not mirror a topic that it selects.
     #[command(
         mut_arg("topics", |topics| topics.required_unless_present("everything")),
-        after_help = "Examples:\n  tidelog link create move --source old --topics 'orders|users' --groups '.*'\n  \
+        after_help = "Examples:\n  tidelog link create move --source old --topics 'orders|users'\n  \
                       tidelog link create standby --source east --everything"
     )]
     Create {
@@ -51,6 +52,10 @@ enum Command {
         everything: bool,
         #[command(flatten)]
         settings: Settings,
+        #[command(flatten)]
+        skip: SkipAcls,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Show a link's settings and warnings, and the state and lag of its topics
     #[command(after_help = "Example:\n  tidelog link describe move --partitions")]
@@ -74,6 +79,10 @@ enum Command {
         change: Change,
         #[command(flatten)]
         settings: Settings,
+        #[command(flatten)]
+        skip: SkipAcls,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Stop copying; the mirrors stay read-only
     #[command(after_help = "Example:\n  tidelog link pause move")]
@@ -92,21 +101,30 @@ enum Command {
         /// Deny writes to a Kafka source with an ACL, which does not stop super users
         #[arg(long)]
         fence: bool,
-        /// Promote although the link has not copied all that it selects
-        #[arg(long)]
+        /// The same as --allow-partial
+        #[arg(long, hide = true)]
         force: bool,
+        #[command(flatten)]
+        skip: SkipAcls,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Make the mirrors writable without the source, and without the records not yet copied
     ///
-    /// Open transactions are aborted. Exits with 1 after the failover if it lists something that the
-    /// link has not been copying.
-    #[command(after_help = "Example:\n  tidelog link failover standby --dry-run")]
+    /// Refuses while the source is running; use `promote` then. Open transactions are aborted. Exits
+    /// with 1 after the failover if it lists something that the link has not been copying.
+    #[command(after_help = "Example:\n  tidelog link failover standby")]
     Failover {
         #[command(flatten)]
         switch: Switch,
         /// Make a sealed source writable again. Use this only if the promoted cluster is lost
         #[arg(long)]
         lift_seal: bool,
+        /// Fail over although the source is running, so that both clusters accept writes
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Make this cluster, a former source, mirror the cluster that took over
     ///
@@ -121,6 +139,8 @@ enum Command {
         source: String,
         #[command(flatten)]
         settings: Settings,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Save the records that only a stopped mirror has, then copy its diverged partitions again
     #[command(after_help = "Example:\n  tidelog link resync standby --topic orders --save tail")]
@@ -139,6 +159,7 @@ impl Link {
     }
 
     async fn execute(&self, admin: &Admin, json: bool) -> Result<()> {
+        let partial = self.command.partial();
         let request = match &self.command {
             Command::List => return report::list(&link::describe(admin, "").await?, json),
             Command::Describe { link, partitions } => {
@@ -151,16 +172,27 @@ impl Link {
                 source,
                 everything,
                 settings,
+                skip,
+                ..
             } => LinkRequest {
+                skips_acls: skip.skip_acls,
                 copies_everything: *everything,
                 ..settings.apply(change.request(Action::Create), Some(source))
             },
-            Command::Alter { change, settings } => {
+            Command::Alter {
+                change,
+                settings,
+                skip,
+                ..
+            } => {
                 ensure!(
                     *settings != Settings::default(),
                     "nothing to change; --help lists the settings"
                 );
-                settings.apply(change.request(Action::Alter), None)
+                LinkRequest {
+                    skips_acls: skip.skip_acls,
+                    ..settings.apply(change.request(Action::Alter), None)
+                }
             }
             Command::Pause(change) => change.request(Action::Pause),
             Command::Resume(change) => change.request(Action::Resume),
@@ -168,13 +200,21 @@ impl Link {
             Command::Promote {
                 switch,
                 fence,
-                force,
+                skip,
+                ..
             } => LinkRequest {
-                is_forced: *force,
+                is_forced: partial.is_allowed(),
+                skips_acls: skip.skip_acls,
                 fences_with_acl: *fence,
                 ..switch.request(Action::Promote)
             },
-            Command::Failover { switch, lift_seal } => LinkRequest {
+            Command::Failover {
+                switch,
+                lift_seal,
+                force,
+                ..
+            } => LinkRequest {
+                is_forced: *force,
                 lifts_seal: *lift_seal,
                 ..switch.request(Action::Failover)
             },
@@ -182,44 +222,63 @@ impl Link {
                 switch,
                 source,
                 settings,
+                ..
             } => settings.apply(switch.request(Action::Reverse), Some(source)),
         };
-        if request.copies_everything {
-            // An older broker would ignore the option, and create a link without topics.
-            let trial = LinkRequest {
-                is_dry_run: true,
-                ..request.clone()
-            };
-            let links = link::call(admin, &trial).await?.links;
-            let is_supported = links.iter().any(|link| link.copies_everything);
-            ensure!(
-                is_supported,
-                "the cluster does not support --everything; upgrade it first"
-            );
-        }
-        let mut response = link::call(admin, &request).await?;
-        let is_switch = matches!(
-            request.action(),
-            Action::Promote | Action::Failover | Action::Reverse
-        );
-        if is_switch && !request.is_dry_run {
-            switch::wait(admin, &request, &mut response).await?;
-        }
-        report::change(&request, &response, json)?;
-        let count = response.missing.len();
-        let (name, resources) = (
-            &request.link,
-            if count == 1 { "resource" } else { "resources" },
-        );
-        ensure!(
-            count == 0 || request.action() == Action::Promote,
-            "{} link {name} lacks {count} {resources} that it selects",
-            if request.is_dry_run {
-                "nothing was changed;"
-            } else {
-                "the change is made, but"
-            }
-        );
-        Ok(())
+        change(admin, &request, partial, json).await
     }
+}
+
+impl Command {
+    fn partial(&self) -> Partial {
+        match self {
+            Command::Promote { force: true, .. } => Partial::ALLOWED,
+            Command::Create { partial, .. }
+            | Command::Alter { partial, .. }
+            | Command::Promote { partial, .. }
+            | Command::Failover { partial, .. }
+            | Command::Reverse { partial, .. } => *partial,
+            _ => Partial::default(),
+        }
+    }
+}
+
+/// Sends a request that changes a link, and reports its result.
+async fn change(admin: &Admin, request: &LinkRequest, partial: Partial, json: bool) -> Result<()> {
+    let (action, name) = (request.action(), &request.link);
+    let gaps =
+        |response: &LinkResponse| Vec::from_iter(response.missing.iter().map(ToString::to_string));
+    let refusal = format!("nothing was changed, because link {name} would be incomplete");
+    // A failover and a reversal are too urgent to refuse, and the broker checks a promotion.
+    if matches!(action, Action::Create | Action::Alter) {
+        let trial = LinkRequest {
+            is_dry_run: true,
+            ..request.clone()
+        };
+        let planned = link::call(admin, &trial).await?;
+        // An older broker would ignore the option, and create a link without topics.
+        ensure!(
+            !request.copies_everything || planned.links.iter().any(|link| link.copies_everything),
+            "the cluster does not support --everything; upgrade it first"
+        );
+        if !partial.is_allowed() && !request.is_dry_run {
+            partial.check(&refusal, &gaps(&planned))?;
+        }
+    }
+    let mut response = link::call(admin, request).await?;
+    let is_switch = matches!(action, Action::Promote | Action::Failover | Action::Reverse);
+    if is_switch && !request.is_dry_run {
+        switch::wait(admin, request, &mut response).await?;
+    }
+    report::change(request, &response, json)?;
+    let outcome = match request.is_dry_run {
+        true => refusal,
+        false => format!("the change is made, but link {name} is incomplete"),
+    };
+    match action {
+        // The broker has accepted these, and a repeated request lists them again.
+        Action::Promote => Partial::ALLOWED,
+        _ => partial,
+    }
+    .check(&outcome, &gaps(&response))
 }

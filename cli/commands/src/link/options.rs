@@ -53,12 +53,19 @@ impl Switch {
     }
 }
 
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct SkipAcls {
+    /// Accept that this cluster has no authorizer, so that the source's ACLs restrict no client here
+    #[arg(long)]
+    pub skip_acls: bool,
+}
+
 #[derive(Debug, Default, PartialEq, Args)]
 pub struct Settings {
     /// Mirror the topics whose whole name matches, including future ones
     #[arg(long, value_name = "REGEX", value_parser = NonEmptyStringValueParser::new())]
     topics: Option<String>,
-    /// Copy the committed offsets of the groups whose whole name matches
+    /// Copy the committed offsets of the groups whose whole name matches. Defaults to all groups
     #[arg(long, value_name = "REGEX")]
     groups: Option<String>,
     /// Copy the source's ACLs

@@ -284,9 +284,6 @@ pub fn change(request: &LinkRequest, response: &LinkResponse, json: bool) -> Res
     for warning in warnings {
         writeln!(stderr(), "warning: {}", plain(warning))?;
     }
-    for item in &response.missing {
-        writeln!(stderr(), "missing: {}", plain(&item.to_string()))?;
-    }
     match request.action() {
         Action::Create if topics.is_empty() && !request.copies_everything => Ok(writeln!(
             stderr(),

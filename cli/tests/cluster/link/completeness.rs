@@ -85,7 +85,7 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
         run(&west, "link describe l")?
             .contains("offset of group \"billing\" in t-0: 2 in the source")
     );
-    let (is_complete, failover) = report(&west, "link failover l --dry-run")?;
+    let (is_complete, failover) = report(&west, "link failover l --force --dry-run")?;
     ensure!(
         !is_complete && missing_in(&failover) == ["link "],
         "{failover}"
@@ -98,7 +98,7 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
 
     run(&west, "link resume l")?;
     wait_until_complete(&west).await?;
-    let (_, failover) = report(&west, "link failover l --dry-run")?;
+    let (_, failover) = report(&west, "link failover l --force --dry-run")?;
     ensure!(!warns_of_check(&failover), "{failover}");
     run(&east, "topic alter t --config max.message.bytes=54321")?;
     run(&west, "link promote l")?;
@@ -149,7 +149,10 @@ async fn a_check_without_the_source_keeps_earlier_findings_for_the_failover() ->
     for cluster in [&east, &west] {
         run(cluster, "topic create taken -p 1")?;
     }
-    report(&west, "link create l --source c0 --topics taken")?;
+    run(
+        &west,
+        "link create l --source c0 --topics taken --allow-partial",
+    )?;
     ensure!(!report(&west, "link check l")?.0);
     east.brokers[0].kill()?;
     // The second round meets a link that has ended.

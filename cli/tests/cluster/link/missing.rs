@@ -35,11 +35,7 @@ async fn a_topic_that_is_not_copied_stops_a_promotion_and_is_listed_by_a_failove
         "topic delete _schemas",
     )?;
     topics::delete(&b, 1, "_schemas").await?;
-    let (_, created) = report(&b, "link create l --source c0 --topics .*")?;
-    assert_eq!(
-        created["warnings"][0],
-        "the link selects no groups, so it copies no offsets"
-    );
+    run(&b, "link create l --source c0 --topics .*")?;
     wait_until_complete(&b).await?;
 
     // A setting that conflicts with a local one does not keep new partitions away.
@@ -206,7 +202,7 @@ async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
     })
     .await?;
     run(&b, "link pause l")?;
-    run(&b, "link failover l --topic switched")?;
+    run(&b, "link failover l --topic switched --force")?;
     for topic in ["t", "switched"] {
         topics::delete(&b, 1, topic).await?;
     }

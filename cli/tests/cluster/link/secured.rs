@@ -82,6 +82,7 @@ async fn a_link_authenticates_with_a_client_certificate_or_an_oauth_token() -> R
         ("ssl.truststore.location", authority.clone()),
         ("ssl.client.auth", text("required")),
         ("sasl.enabled.mechanisms", text("OAUTHBEARER")),
+        ("sasl.oauthbearer.allow.unverified.issuer", text("true")),
         (
             "sasl.oauthbearer.jwks.endpoint.url",
             format!("file://{}", file("keys.json", &keys)?),
@@ -172,9 +173,13 @@ async fn a_link_authenticates_with_a_client_certificate_or_an_oauth_token() -> R
         "has Alter",
     )?;
     run(&source, "acl add --user CN=link,O=Tests --cluster --alter")?;
-    run(&standby, "link create l --source certified --everything")?;
-    assert_eq!(wait_until_complete(&standby).await?["equal_offsets"], 1);
-    run(&standby, "link promote l")?;
+    run(
+        &standby,
+        "link create l --source certified --everything --skip-acls",
+    )?;
+    let (is_complete, check) = report(&standby, "link check l --skip-acls")?;
+    ensure!(is_complete && check["equal_offsets"] == 1, "{check}");
+    run(&standby, "link promote l --skip-acls")?;
     assert_eq!(write(&standby, "t", record(7, 0)).await?, Ok(1));
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Creates, alters, pauses, resumes and deletes a link.
 
 use super::plan::{Call, Plan};
-use crate::check::omissions;
+use crate::check::{access, omitted_groups, omitted_schemas};
 use crate::context::mirrors_of;
 use crate::error::{Error, Result, ensure};
 use crate::pattern::pattern;
@@ -30,7 +30,10 @@ pub fn check_name(name: &str) -> Result<()> {
 pub fn requested_link(call: &Call<'_>) -> Result<Link> {
     let request = call.request.clone();
     check_name(&request.link)?;
-    let known = call.link().unwrap_or_default();
+    let known = call.link().unwrap_or_else(|_| Link {
+        groups: EVERYTHING.to_owned(),
+        ..Link::default()
+    });
     ensure!(
         known.version > 0 || call.view.links.len() < LINKS_MAX,
         "a cluster may have at most {LINKS_MAX} links"
@@ -115,7 +118,8 @@ pub async fn define(call: &Call<'_>) -> Result<Plan> {
     let mut plan = Plan::default();
     if call.request.action() == Action::Alter {
         let known = call.link()?;
-        if (&known.source, &known.topics) == (&link.source, &link.topics) {
+        let adds_acls = link.copies_acls && !known.copies_acls;
+        if (&known.source, &known.topics) == (&link.source, &link.topics) && !adds_acls {
             return Ok(Plan {
                 link: Some(link),
                 ..plan
@@ -137,14 +141,17 @@ pub async fn define(call: &Call<'_>) -> Result<Plan> {
     if link.copies_everything {
         check_source(&source).await?;
     }
+    call.check_authorizer(&link, &source).await?;
     let found = unmirrored(call.context, &link, &topology)?;
     ensure!(
         !found.taken.iter().any(|name| name == SCHEMAS),
         "this cluster has its own topic {SCHEMAS}, so records of the source would be decoded with the wrong schemas; delete it with `tidelog topic delete {SCHEMAS}` unless it has schemas that you need, or else leave it out of the link"
     );
     plan.warnings.extend(found.warnings());
-    plan.warnings.extend(omissions(&link, &topology)?);
+    plan.warnings.extend(omitted_schemas(&link, &topology)?);
     plan.missing.extend(found.conflicts());
+    plan.missing.extend(access::hidden(&link, &source).await?);
+    plan.missing.extend(omitted_groups(&link));
     for (mirror, shape) in topics::shapes(
         call.context,
         &link,

@@ -38,7 +38,9 @@ pub async fn respond(context: &Context, request: &LinkRequest) -> Result<LinkRes
     };
     let ready = |plan| Box::pin(std::future::ready(plan));
     let plan: BoxFuture<'_, Result<Plan>> = match action {
-        Action::Check => return Box::pin(check::check(context, &call.link()?)).await,
+        Action::Check => {
+            return Box::pin(check::check(context, &call.link()?, request.skips_acls)).await;
+        }
         Action::ListDifferences => {
             return Ok(Box::pin(check::differences::list(context, &call.link()?)).await);
         }

@@ -1,7 +1,9 @@
 //! The input and the result of an action.
 
+use crate::check::access;
 use crate::context::{Context, Warnings, find_link, find_mirror, mirrors_of};
 use crate::error::{Error, Result, ensure};
+use crate::peer::Peer;
 use crate::status;
 use tidelog_broker_api::link::LinkView;
 use tidelog_client::ErrorCode;
@@ -50,6 +52,15 @@ impl Call<'_> {
             code: ErrorCode::RESOURCE_NOT_FOUND,
             message: format!("link {:?} does not exist", self.request.link),
         })
+    }
+
+    /// Fails if the link copies ACLs that this cluster would not enforce, unless the request accepts that.
+    pub async fn check_authorizer(&self, link: &Link, source: &Peer) -> Result<()> {
+        if self.request.skips_acls {
+            return Ok(());
+        }
+        let unenforced = access::unenforced(self.context, link, source).await?;
+        unenforced.map_or(Ok(()), |missing| Err(Error::new(missing.to_string())))
     }
 
     /// The topics that the request names, or all of the link, with their partitions.

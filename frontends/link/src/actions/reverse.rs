@@ -2,6 +2,7 @@
 
 use super::definition::{bind_source, requested_link, select_everything};
 use super::plan::{Call, Plan};
+use crate::check::{access, omitted_groups};
 use crate::context::find_mirror;
 use crate::error::{Error, Result, ensure};
 use crate::pattern::pattern;
@@ -142,10 +143,7 @@ pub async fn reverse(call: &Call<'_>) -> Result<Plan> {
                 .unwrap_or(&forward.groups),
         );
     }
-    if link.groups.is_empty() {
-        plan.warnings
-            .insert("the link selects no groups, so it copies no offsets".to_owned());
-    }
+    plan.missing.extend(omitted_groups(&link));
     Box::pin(warn_of_gaps(
         call,
         &link,
@@ -166,6 +164,8 @@ pub async fn reverse(call: &Call<'_>) -> Result<Plan> {
     };
     found.taken.retain(|name| !is_reversed(name));
     plan.missing.extend(found.conflicts());
+    // Sealing a returned source is urgent, so this refuses nothing. A promotion does.
+    plan.missing.extend(access::hidden(&link, &source).await?);
     Ok(Plan {
         link: Some(link),
         ..plan

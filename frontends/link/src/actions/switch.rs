@@ -2,11 +2,11 @@
 
 use super::plan::{Call, Plan, Selected};
 use super::seal;
-use crate::check::omissions;
+use crate::check::{access, omitted_groups, omitted_schemas};
 use crate::context::find_mirror;
 use crate::coverage::paused;
 use crate::error::{Error, Result, ensure};
-use crate::peer::{Peer, Topology};
+use crate::peer::{LATEST, Peer, Topology, partitions};
 use crate::promotion::{record_fence, seal_request};
 use crate::standby::{protected_marks, saved};
 use crate::sync::deleted_records::deleted_records;
@@ -14,14 +14,18 @@ use crate::sync::selection::{Unmirrored, unmirrored};
 use crate::sync::{acls, offsets};
 use kafka_protocol::messages::DescribeClusterRequest;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tidelog_client::{AclBindingFilter, Destination, ErrorCode, NewTopic, Operation};
 use tidelog_proto_link::{
     Coverage, Failure, Fence, Link, LinkRequest, Mirror, MirrorState, Missing, Promotion, Scope,
 };
 use tidelog_values::clock::now_ms;
+use tokio::time::timeout;
 
 /// The most missing resources that an error message names.
 const NAMED_MAX: usize = 3;
+/// A failover counts a source as lost if it has not responded within this time.
+const SOURCE_WAIT: Duration = Duration::from_secs(8);
 /// The empty topic whose mirror stores the promotion of a standby that has no other mirror.
 const PLACEHOLDER_TOPIC: &str = "tidelog-promotion";
 
@@ -81,7 +85,7 @@ fn check_missing(call: &Call<'_>, found: &Unmirrored, plan: &mut Plan) -> Result
         let more = plan.missing.len() - items.len();
         items.extend((more > 0).then(|| format!("and {more} more")));
         return Err(Error::new(format!(
-            "the promotion would leave behind what the link has not copied; --force accepts that. Missing: {}",
+            "the promotion would leave behind what the link has not copied; --allow-partial accepts that. Missing: {}",
             items.join("; ")
         )));
     }
@@ -115,7 +119,7 @@ pub async fn promote(call: &Call<'_>) -> Result<Plan> {
     for mirror in mirrors().filter(|mirror| is_starting(mirror)) {
         let is_ready = mirror.state() == MirrorState::Mirroring && mirror.is_copying();
         let remedy = match ends_link && mirror.failure() != Failure::None {
-            true => "; resync it, or leave it behind with --force",
+            true => "; resync it, or leave it behind with --allow-partial",
             false => "",
         };
         ensure!(
@@ -131,12 +135,17 @@ pub async fn promote(call: &Call<'_>) -> Result<Plan> {
         ))
     };
     let (source, topology) = context.source(&link).await.map_err(unreachable)?;
-    plan.missing.retain(|item| item.kind != Missing::RECORDS);
+    call.check_authorizer(&link, &source).await?;
+    (plan.missing).retain(|item| item.kind != Missing::RECORDS && item.kind != access::HIDDEN);
+    if ends_link {
+        plan.missing.extend(access::hidden(&link, &source).await?);
+    }
+    plan.missing.extend(omitted_groups(&link));
     let deleted = Box::pin(deleted_records(context, &link, (&source, &topology))).await?;
     let is_selected = |item: &Missing| ends_link || request.topics.contains(&item.name);
     plan.missing.extend(deleted.into_iter().filter(is_selected));
     check_missing(call, &unmirrored(context, &link, &topology)?, &mut plan)?;
-    plan.warnings.extend(omissions(&link, &topology)?);
+    plan.warnings.extend(omitted_schemas(&link, &topology)?);
     plan.warnings.extend(selected.warnings);
     if link.is_standby() && !plan.topics.iter().any(|topic| is_starting(&topic.mirror)) {
         return Box::pin(create_placeholder(&source, request.is_dry_run, plan)).await;
@@ -269,6 +278,28 @@ async fn choose_fence(
     Ok(Fence::Acl)
 }
 
+/// Whether the source still serves any partition that a failover would make writable here.
+async fn is_source_serving(call: &Call<'_>, link: &Link, plan: &Plan) -> bool {
+    let Ok((source, topology)) = call.context.source(link).await else {
+        return false;
+    };
+    let mut shared = Vec::new();
+    for mirror in plan.topics.iter().map(|topic| &topic.mirror) {
+        if let Some(topic) = topology
+            .source_of(mirror)
+            .filter(|_| mirror.follows_source())
+        {
+            shared.extend(partitions(&mirror.topic, 0..topic.leaders.len()));
+        }
+    }
+    if shared.is_empty() {
+        return link.is_standby();
+    }
+    // A broker that has lost its majority still lists its topics, but it reports no offsets.
+    let ends = source.offsets_of(&topology, shared, LATEST).await;
+    ends.0.values().any(Result::is_ok)
+}
+
 pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
     if call.request.lifts_seal {
         let reason = match call.request.topics.is_empty() {
@@ -279,6 +310,16 @@ pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
     }
     let mut link = call.link()?;
     let (mut plan, mut selected) = begin(call, &link, false).await?;
+    let is_copy = link.is_standby() || plan.topics.iter().any(|it| it.mirror.follows_source());
+    if is_copy && !call.request.is_forced {
+        let is_serving =
+            timeout(SOURCE_WAIT, Box::pin(is_source_serving(call, &link, &plan))).await;
+        ensure!(
+            is_serving != Ok(true),
+            "the source is running, so after a failover both clusters would accept writes, and give the same offsets to different records; `tidelog link promote {}` switches without a loss, and --force fails over regardless",
+            link.name
+        );
+    }
     if link.is_paused && !link.has_ended && call.request.topics.is_empty() {
         plan.missing.push(paused());
         selected.coverage.missing.push(paused());

@@ -58,8 +58,6 @@ async fn compare(context: &Context, link: &Link) -> Result<LinkResponse> {
     }
     if local.is_unsecured && !source.is_unsecured {
         source.values.retain(|(kind, _), _| *kind != ACL);
-        let text = "the ACLs are not compared: unlike its source, this cluster has no authorizer";
-        source.unread.insert(text.to_owned());
     }
     let mut differences = offset_differences(link, &peer.0, [&source, &local]).await?;
     let difference = |(kind, name): (&str, String), source, local| Difference {

@@ -1,6 +1,7 @@
 //! Tells whether a failover would be complete. `records` compares the batches of a partition, and
-//! `differences` the `inventory` of each cluster.
+//! `differences` the `inventory` of each cluster. `access` finds what ACLs keep from the link.
 
+pub mod access;
 pub mod differences;
 mod inventory;
 pub mod records;
@@ -16,22 +17,25 @@ use crate::sync::selection::{SCHEMAS, count_offsets, unmirrored};
 use tidelog_client::TopicPartition;
 use tidelog_proto_link::{Failure, Link, LinkResponse, Missing, Scope, Warning};
 
-/// What the link does not select, although applications usually need it.
-pub fn omissions(link: &Link, topology: &Topology) -> Result<Vec<String>> {
-    let mut warnings = Vec::new();
-    if link.groups.is_empty() {
-        warnings.push("the link selects no groups, so it copies no offsets".to_owned());
-    }
-    if topology.topics.contains_key(SCHEMAS) && !pattern(&link.topics)?.is_match(SCHEMAS) {
-        warnings.push(format!(
+/// Warns if the link does not select the source's schemas, which applications usually need.
+pub fn omitted_schemas(link: &Link, topology: &Topology) -> Result<Option<String>> {
+    let is_omitted =
+        topology.topics.contains_key(SCHEMAS) && !pattern(&link.topics)?.is_match(SCHEMAS);
+    Ok(is_omitted.then(|| {
+        format!(
             "the link does not select {SCHEMAS}, so the ids of the source's schemas have another meaning here"
-        ));
-    }
-    Ok(warnings)
+        )
+    }))
+}
+
+/// Without their offsets, consumers would skip or repeat records after a switch.
+pub fn omitted_groups(link: &Link) -> Option<Missing> {
+    let reason = "the link selects none, so it copies no offsets; select them with --groups '.*'";
+    (link.groups.is_empty()).then(|| Missing::new(Scope::Groups, "groups", "", reason))
 }
 
 /// Describes the link, with the source's ends and all that is missing at this moment.
-pub async fn check(context: &Context, link: &Link) -> Result<LinkResponse> {
+pub async fn check(context: &Context, link: &Link, skips_acls: bool) -> Result<LinkResponse> {
     let mut response = status::gather(context, &link.name, Vec::new()).await;
     let mut missing = Vec::from_iter(response.links.iter().flat_map(Link::missing).cloned());
     let of_link = |reason: &str| Missing::new(Scope::Topics, "link", "", reason);
@@ -44,7 +48,7 @@ pub async fn check(context: &Context, link: &Link) -> Result<LinkResponse> {
         missing.push(of_link("it has ended"));
     } else if let Err(error) = Box::pin(compare_with_source(
         context,
-        link,
+        (link, skips_acls),
         &mut response,
         &mut missing,
     ))
@@ -58,12 +62,12 @@ pub async fn check(context: &Context, link: &Link) -> Result<LinkResponse> {
 
 async fn compare_with_source(
     context: &Context,
-    link: &Link,
+    (link, skips_acls): (&Link, bool),
     response: &mut LinkResponse,
     missing: &mut Vec<Missing>,
 ) -> Result<()> {
     let (source, topology) = context.source(link).await?;
-    let warnings = omissions(link, &topology)?.into_iter().map(|text| Warning {
+    let warnings = omitted_schemas(link, &topology)?.map(|text| Warning {
         link: link.name.clone(),
         text,
     });
@@ -73,7 +77,12 @@ async fn compare_with_source(
     latest.retain(|item| !missing.iter().any(|known| known.is_same_resource(item)));
     count_offsets(context, (&source, &topology), &mut latest).await;
     missing.append(&mut latest);
-    missing.retain(|item| item.kind != Missing::RECORDS);
+    missing.retain(|item| item.kind != Missing::RECORDS && item.kind != access::HIDDEN);
+    missing.extend(access::hidden(link, &source).await?);
+    missing.extend(omitted_groups(link));
+    if !skips_acls {
+        missing.extend(access::unenforced(context, link, &source).await?);
+    }
     missing.extend(deleted_records(context, link, (&source, &topology)).await?);
 
     let (mut followed, mut all) = (Vec::new(), Vec::new());

@@ -2,6 +2,7 @@
 
 use super::deleted_records::deleted_records;
 use super::selection::{Unmirrored, count_offsets, unmirrored};
+use crate::check::access;
 use crate::context::{Context, Warnings, mirrors_of};
 use crate::coverage::set_missing;
 use crate::error::{Error, Result};
@@ -15,19 +16,33 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::link::{Settings, TopicShape};
 use tidelog_client::{Destination, ErrorCode};
+use tidelog_ops::record_lifetime::without_limit;
 use tidelog_proto_link::{Failure, Link, Mirror, MirrorState, Missing, Scope, is_local_setting};
 use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
 
 const TIERING: &str = "remote.storage.enable";
 const TOPIC_RESOURCE: i8 = 2;
+/// The source of a setting that the topic itself has.
+const TOPIC_CONFIG: i8 = 1;
 const TOPICS_PER_REQUEST: usize = 200;
 /// A broker of the source may briefly lack a topic after it has started.
 const ABSENCE_MAX: Duration = Duration::from_secs(3);
+/// The source audits each denied request, so the search for hidden topics is not part of every round.
+const VISIBILITY_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct TopicSync {
     absent_since: BTreeMap<String, Instant>,
+    visibility: Option<Visibility>,
+}
+
+/// The result of the last search for hidden topics.
+struct Visibility {
+    at: Instant,
+    /// A change of the link, or a check, makes the result outdated.
+    link_version: u64,
+    hidden: Option<Missing>,
 }
 
 impl TopicSync {
@@ -76,11 +91,28 @@ impl TopicSync {
         let mut missing = with_reasons(&found, errors);
         count_offsets(context, (&source, &topology), &mut missing).await;
         missing.extend(deleted_records(context, link, (&source, &topology)).await?);
+        missing.extend(self.hidden(link, &source).await?);
         set_missing(context, link, Scope::Topics, missing);
         context.report(&link.name, |report| {
             report.findings.mirrored = found.mirrored
         });
         Ok(())
+    }
+
+    async fn hidden(&mut self, link: &Link, source: &Peer) -> Result<Option<Missing>> {
+        let is_current = |it: &&Visibility| {
+            it.link_version == link.version && it.at.elapsed() < VISIBILITY_INTERVAL
+        };
+        if let Some(known) = self.visibility.as_ref().filter(is_current) {
+            return Ok(known.hidden.clone());
+        }
+        let hidden = access::hidden(link, source).await?;
+        self.visibility = Some(Visibility {
+            at: Instant::now(),
+            link_version: link.version,
+            hidden: hidden.clone(),
+        });
+        Ok(hidden)
     }
 
     /// The mirrors whose source has gone or has returned.
@@ -299,7 +331,7 @@ async fn read_settings(
         {
             warnings.insert(format!("topic {topic} is tiered in the source, and needs local space for all its records unless you set {TIERING} here"));
         }
-        let mut settings = Settings::new();
+        let (mut settings, has_queue) = (Settings::new(), context.host.is_queue(&topic, &topic));
         for config in result
             .configs
             .into_iter()
@@ -308,6 +340,12 @@ async fn read_settings(
             let (name, Some(value)) = (config.name, config.value) else {
                 continue;
             };
+            if has_queue
+                && config.config_source != TOPIC_CONFIG
+                && without_limit(&name, &value).is_some()
+            {
+                continue;
+            }
             let check = || context.host.check_setting(&name, &value);
             match checked
                 .entry((name.clone(), value.clone()))

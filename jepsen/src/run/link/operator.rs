@@ -282,7 +282,8 @@ impl<'a> Operator<'a> {
             self.standby.set(other);
             return self.change(other, reverse, None).await;
         }
-        let failover = "failover standby --timeout 15s";
+        // A lost site may still respond, for example if it is only cut off from its clients.
+        let failover = "failover standby --force --timeout 15s";
         self.change(site, failover, Some("the change is made"))
             .await?;
         pause(random, 4_000).await;
