@@ -4,8 +4,10 @@
 use crate::color::plain;
 use crate::lost_majority;
 use crate::output::{self, Table, Target};
+use crate::partial::Partial;
+use crate::policy_loss;
 use crate::profile::registry::Urls;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use std::io::Write;
@@ -28,7 +30,7 @@ pub struct Definitions {
     #[command(flatten)]
     target: Target,
     /// Management listener as http[s]://[USER:PASSWORD@]HOST:PORT. By default the SASL credentials
-    /// are used. Defaults to http://127.0.0.1:15672, unless an option selects another cluster
+    /// are used. Defaults to the profile's, and for the local cluster to http://127.0.0.1:15672
     #[arg(long, global = true, value_name = "URL")]
     url: Option<Urls>,
     /// Export only this virtual host, or import everything into it
@@ -42,43 +44,67 @@ pub struct Definitions {
 enum Command {
     /// Print the virtual hosts, exchanges, queues, bindings and policies as a definitions file
     #[command(after_help = "Example:\n  tidelog definitions export --vhost shop > shop.json")]
-    Export,
+    Export(Partial),
     /// Import a definitions file; a dry run unless --execute is given
     ///
     /// Nothing is deleted. Without --with-access, no user is created, and permissions become ordinary
-    /// ACLs as far as those can express them. The report lists all that was skipped.
+    /// ACLs as far as those can express them. If the import would skip anything, it changes nothing.
     #[command(
         after_help = "Examples:\n  tidelog definitions import rabbitmq.json\n  \
                             tidelog definitions import rabbitmq.json --url http://kafka-1:15672 --with-access --execute"
     )]
-    Import {
-        /// File from `rabbitmqctl export_definitions`, or from `tidelog definitions export`
-        file: PathBuf,
-        /// Give users the access that they had: import their password hashes and tags, and grant
-        /// their permissions in full
-        #[arg(long)]
-        with_access: bool,
-        /// Apply the changes
-        #[arg(long)]
-        execute: bool,
-        /// Exit with an error if any entry is skipped, and not only if all are
-        #[arg(long)]
-        strict: bool,
-    },
+    Import(Import),
 }
 
-/// Moves the broker's warnings from an exported file to standard error.
-fn print_warnings(file: &mut Value) {
-    let warnings = file
-        .as_object_mut()
-        .and_then(|file| file.remove("warnings"));
-    if let Some(Value::Array(warnings)) = warnings
-        && !warnings.is_empty()
-    {
-        for warning in warnings.iter().filter_map(Value::as_str) {
-            eprintln!("tidelog: warning: {}", plain(warning));
+#[derive(Debug, Args)]
+struct Import {
+    /// File from `rabbitmqctl export_definitions`, or from `tidelog definitions export`
+    file: PathBuf,
+    /// Give users the access that they had: import their password hashes and tags, and grant
+    /// their permissions in full
+    #[arg(long)]
+    with_access: bool,
+    /// Leave the permissions out. In a cluster without an authorizer, every user can then use every
+    /// queue
+    #[arg(long)]
+    skip_acls: bool,
+    /// Apply the changes
+    #[arg(long)]
+    execute: bool,
+    /// Allow the policies that can discard messages of existing queues
+    #[arg(long)]
+    allow_data_loss: bool,
+    #[command(flatten)]
+    partial: Partial,
+}
+
+impl Import {
+    fn read(&self) -> Result<String> {
+        let context = || format!("read {}", self.file.display());
+        if std::fs::metadata(&self.file).with_context(context)?.len() > FILE_BYTES_MAX {
+            bail!("{}: the limit is {FILE_BYTES_MAX} bytes", context());
         }
-        eprintln!("tidelog: between Tidelog clusters, use `tidelog export` or a backup instead");
+        tidelog_values::text::read(&self.file).with_context(context)
+    }
+
+    fn query(&self, is_dry_run: bool) -> String {
+        format!(
+            "?dry_run={is_dry_run}&with_access={}&skip_acls={}",
+            self.with_access, self.skip_acls
+        )
+    }
+
+    /// Fails unless the options allow what the report of a dry run predicts.
+    fn check_plan(&self, report: &Value) -> Result<()> {
+        let losses = policy_loss::in_report(report);
+        ensure!(
+            self.allow_data_loss || losses.is_empty(),
+            "nothing was imported, because the policies can discard messages; --allow-data-loss \
+             accepts that:\n  {}",
+            losses.join("\n  ")
+        );
+        let outcome = "nothing was imported, because the result would be incomplete";
+        check_skipped(report, self.partial, outcome)
     }
 }
 
@@ -88,53 +114,54 @@ impl Definitions {
     pub fn run(self) -> Result<()> {
         output::run(async {
             match &self.command {
-                Command::Export => {
-                    let mut file = self
-                        .call(Method::Get, "?with_warnings=true", String::new())
-                        .await?;
-                    print_warnings(&mut file);
-                    Ok(writeln!(std::io::stdout().lock(), "{file:#}")?)
-                }
-                Command::Import {
-                    file,
-                    with_access,
-                    execute,
-                    strict,
-                } => {
-                    let context = || format!("read {}", file.display());
-                    if std::fs::metadata(file).with_context(context)?.len() > FILE_BYTES_MAX {
-                        bail!("{}: the limit is {FILE_BYTES_MAX} bytes", context());
-                    }
-                    let text = tidelog_values::text::read(file).with_context(context)?;
-                    let query = format!("?dry_run={}&with_access={with_access}", !execute);
-                    let report = self.call(Method::Post, &query, text).await?;
-                    if *with_access && report["changed"].is_object() && report["notes"].is_null() {
-                        eprintln!(
-                            "tidelog: warning: this broker is too old for --with-access, and has ignored it"
-                        );
-                    }
-                    let mut out = std::io::stdout().lock();
-                    match self.target.json() {
-                        true => writeln!(out, "{report}")?,
-                        false => print_report(&report, &mut out)?,
-                    }
-                    check_skipped(&report, *strict)
-                }
+                Command::Export(partial) => self.export(*partial).await,
+                Command::Import(import) => self.import(import).await,
             }
         })
     }
 
+    async fn export(&self, partial: Partial) -> Result<()> {
+        let query = "?with_warnings=true";
+        let mut file = self.call(Method::Get, query, String::new()).await?;
+        let warnings = file.as_object_mut().and_then(|it| it.remove("warnings"));
+        let gaps: Vec<String> =
+            serde_json::from_value(warnings.unwrap_or_default()).unwrap_or_default();
+        partial.check("the export would be incomplete, unlike a backup", &gaps)?;
+        Ok(writeln!(std::io::stdout().lock(), "{file:#}")?)
+    }
+
+    async fn import(&self, import: &Import) -> Result<()> {
+        let text = import.read()?;
+        let mut report = self
+            .call(Method::Post, &import.query(true), text.clone())
+            .await?;
+        let mut verdict = import.check_plan(&report);
+        if import.execute && verdict.is_ok() {
+            report = self.call(Method::Post, &import.query(false), text).await?;
+            verdict = check_skipped(
+                &report,
+                import.partial,
+                "the import has ended, but is incomplete",
+            );
+        }
+        let mut out = std::io::stdout().lock();
+        let printed = match self.target.json() {
+            true => writeln!(out, "{report}").map_err(Into::into),
+            false => print_report(&report, !import.execute, &mut out),
+        };
+        // A closed pipe must not hide the verdict.
+        verdict.and(printed)
+    }
+
     fn url(&self) -> Result<Urls> {
-        if let Some(url) = &self.url {
-            return Ok(url.clone());
+        if let Some(url) = self.url.clone().or(self.target.management_url()?) {
+            return Ok(url);
         }
-        if !self.target.is_local()? {
-            if self.target.is_explicit()? {
-                bail!("the management listener of that cluster is not known; name it with --url");
-            }
-            // A broker's container has a profile in its environment.
-            eprintln!("tidelog: using {LOCAL_URL}; --url names another management listener");
-        }
+        ensure!(
+            self.target.is_local()?,
+            "the management listener of the selected cluster is not known; --url names it, and so does \
+             management_url in a profile"
+        );
         Ok(LOCAL_URL.to_owned().into())
     }
 
@@ -175,7 +202,8 @@ impl Definitions {
     }
 }
 
-fn check_skipped(report: &Value, is_strict: bool) -> Result<()> {
+/// The report itself lists the skipped entries.
+fn check_skipped(report: &Value, partial: Partial, outcome: &str) -> Result<()> {
     let length = |name: &str| report[name].as_array().map_or(0, Vec::len);
     let has_entries = |name: &str| {
         let mut sections = report[name].as_object().into_iter().flatten();
@@ -187,12 +215,15 @@ fn check_skipped(report: &Value, is_strict: bool) -> Result<()> {
     match length("skipped") {
         0 => Ok(()),
         _ if !has_accepted => bail!("every entry of the file was skipped"),
-        skipped if is_strict => bail!("not all entries were accepted: {skipped} skipped"),
-        _ => Ok(()),
+        _ if partial.is_allowed() => Ok(()),
+        skipped => partial.check(
+            outcome,
+            &[format!("skipped entries or parts of them: {skipped}")],
+        ),
     }
 }
 
-fn print_report(report: &Value, out: &mut impl Write) -> Result<()> {
+fn print_report(report: &Value, is_dry_run: bool, out: &mut impl Write) -> Result<()> {
     let text = |value: &Value| plain(value.as_str().unwrap_or("-"));
     let list = |name: &str| report[name].as_array().cloned().unwrap_or_default();
     let mut table = Table::new(["SECTION", "CHANGED", "UNCHANGED"]);
@@ -219,12 +250,8 @@ fn print_report(report: &Value, out: &mut impl Write) -> Result<()> {
         let [section, name, vhost, reason] = fields.map(|field| text(&skipped[field]));
         writeln!(out, "skipped: {section} {name} in {vhost}: {reason}")?;
     }
-    for queue in list("shortened") {
-        let [name, vhost, limits] = ["name", "vhost", "limits"].map(|field| text(&queue[field]));
-        writeln!(
-            out,
-            "can lose messages: queue {name} in {vhost} gets {limits}"
-        )?;
+    for loss in policy_loss::in_report(report) {
+        writeln!(out, "can lose messages: {loss}")?;
     }
     for user in list("users_needing_password") {
         let user = text(&user);
@@ -236,7 +263,7 @@ fn print_report(report: &Value, out: &mut impl Write) -> Result<()> {
     for note in list("notes") {
         writeln!(out, "{}", text(&note))?;
     }
-    if report["dry_run"] == true {
+    if is_dry_run {
         writeln!(out, "This was a dry run; --execute applies the changes.")?;
     }
     Ok(())
@@ -248,7 +275,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_import_fails_if_it_skips_everything_or_is_strict() {
+    fn an_import_fails_if_it_skips_everything_or_more_than_is_allowed() {
         for (unchanged, skipped, expected) in [
             (0, 0, [true, true]),
             (1, 1, [true, false]),
@@ -259,7 +286,8 @@ mod tests {
                 "changed": {"queues": 0}, "unchanged": {"queues": unchanged}, "skipped": skipped,
             });
             assert_eq!(
-                [false, true].map(|strict| check_skipped(&report, strict).is_ok()),
+                [Partial::ALLOWED, Partial::default()]
+                    .map(|it| check_skipped(&report, it, "").is_ok()),
                 expected
             );
         }
@@ -280,7 +308,7 @@ mod tests {
                 target,
                 url,
                 vhost: None,
-                command: Command::Export,
+                command: Command::Export(Partial::default()),
             };
             assert_eq!(definitions.url().is_ok(), is_known, "{bootstrap}");
         }

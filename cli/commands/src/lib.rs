@@ -35,6 +35,7 @@ pub mod partial;
 mod partitions;
 mod paused_forwarders;
 mod platform;
+mod policy_loss;
 pub mod produce;
 pub mod profile;
 pub mod progress;

@@ -267,9 +267,14 @@ impl Target {
         self.profile.is_some()
     }
 
-    /// Whether any option of the command line selects the cluster.
-    pub(crate) fn is_explicit(&self) -> Result<bool> {
-        Ok(self.is_named_by_flag() || self.login.imported_profile()?.is_some())
+    /// The AMQP management listener that the profile names, unless --bootstrap selects other brokers.
+    pub(crate) fn management_url(&self) -> Result<Option<Urls>> {
+        let Connection {
+            profile, bootstrap, ..
+        } = self.connection()?;
+        let is_same = (profile.bootstrap.as_deref())
+            .is_none_or(|own| addresses(own).is_ok_and(|own| own == bootstrap));
+        Ok(profile.management_url.filter(|_| is_same))
     }
 
     /// Whether a bootstrap broker has the address of `tidelog dev`.

@@ -136,13 +136,14 @@ impl Apply {
         let caller = cluster.caller(&plan.changes).await?;
         plan.defer_lockouts(&caller, &current);
         let mut obstacles = Vec::new();
-        for change in &plan.changes {
+        let policy_losses = cluster.policy_losses(&plan.changes).await?;
+        for (change, policy_loss) in plan.changes.iter().zip(policy_losses) {
             let (mut object, mut text) = describe(change);
             let lockout = caller.lockout(change, &current, &plan.result);
             for (name, risk, is_allowed) in [
                 (
                     "data-loss",
-                    data_loss(change, &current),
+                    data_loss(change).or(policy_loss),
                     self.allow_data_loss,
                 ),
                 ("lockout", lockout, self.allow_lockout),

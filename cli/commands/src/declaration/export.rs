@@ -1,17 +1,21 @@
 //! `tidelog export`.
 
-use super::cluster::{Cluster, Endpoints};
+use super::cluster::{Cluster, Endpoints, table_of};
 use super::entry::{DEFAULT_VHOST, Entry, is_pattern};
 use super::file::Declaration;
 use super::file::render::render;
 use super::kind::Kind;
-use crate::color::plain;
 use crate::output::Target;
+use crate::partial::Partial;
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io::Write;
+use tidelog_client::NamePattern;
 use tidelog_ops::acl::evaluate::settings;
+use tidelog_ops::acl::visibility;
+use tidelog_ops::record_lifetime;
 
 /// The settings that the broker gives to the topic of a new queue.
 const QUEUE_TOPIC_DEFAULTS: [(&str, &str); 7] = [
@@ -38,6 +42,8 @@ pub struct Export {
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     skip: Vec<Kind>,
     #[command(flatten)]
+    partial: Partial,
+    #[command(flatten)]
     endpoints: Endpoints,
     #[command(flatten)]
     target: Target,
@@ -45,7 +51,8 @@ pub struct Export {
 
 impl Export {
     /// # Errors
-    /// Fails, and prints no entry, if any of the selected kinds cannot be read.
+    /// Fails, and prints no entry, if any of the selected kinds cannot be read, or the file
+    /// would be incomplete.
     pub fn run(self) -> Result<()> {
         for pattern in &self.patterns {
             ensure!(
@@ -73,15 +80,30 @@ impl Export {
                 wanted.scope.remove(&Kind::Schema);
             }
             let snapshot = cluster.read(&wanted).await?;
-            for omission in &snapshot.omissions {
-                eprintln!("tidelog: warning: the export omits {}", plain(omission));
+            let omitted = snapshot.omissions.iter();
+            let mut gaps = Vec::from_iter(omitted.map(|it| format!("the export omits {it}")));
+            // The other kinds are readable as a whole, or not at all.
+            if wanted
+                .scope
+                .keys()
+                .any(|kind| !matches!(kind, Kind::Quota | Kind::Acl | Kind::User))
+            {
+                let selected = Vec::from_iter(self.patterns.iter().map(|it| names(it)));
+                gaps.extend(visibility::hidden(admin, &selected).await?);
             }
+            self.partial
+                .check("the export would be incomplete", &gaps)?;
             let mut entries = snapshot.entries;
+            let queues = entries.values().filter(|entry| entry.kind == Kind::Queue);
+            let queue_topics = BTreeSet::from_iter(queues.map(Entry::kafka_name));
             entries.retain(|key, entry| {
                 let is_built_in =
                     key.kind == Kind::Vhost && key.name == DEFAULT_VHOST && entry.fields.len() == 1;
                 !is_built_in && !entry.is_managed && wanted.has_in_scope(entry)
             });
+            for entry in entries.values_mut() {
+                add_inherited(entry, queue_topics.contains(&entry.kafka_name()));
+            }
             entries.values_mut().for_each(remove_implied);
             let mut out = std::io::stdout().lock();
             if json {
@@ -97,6 +119,25 @@ impl Export {
             }
             Ok(())
         })
+    }
+}
+
+fn names(pattern: &str) -> NamePattern {
+    match pattern.strip_suffix('*') {
+        Some(start) => NamePattern::Prefixed(start.to_owned()),
+        None => NamePattern::Literal(pattern.to_owned()),
+    }
+}
+
+/// Declares the retention and cleanup settings that a topic inherits from configured brokers, because
+/// another cluster has other defaults.
+fn add_inherited(entry: &mut Entry, has_queue: bool) {
+    for (name, value) in std::mem::take(&mut entry.effective) {
+        let is_configured = record_lifetime::find(&name).is_some_and(|it| it.built_in != value);
+        if is_configured && !(has_queue && record_lifetime::without_limit(&name, &value).is_some())
+        {
+            entry.set(&format!("{}.{name}", table_of(entry.kind)), value);
+        }
     }
 }
 

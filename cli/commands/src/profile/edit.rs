@@ -116,6 +116,9 @@ fn to_toml(name: &str, profile: &Profile) -> String {
     if let Some(bootstrap) = &profile.bootstrap {
         text.push_str(&format!("bootstrap = {}\n", quoted(bootstrap)));
     }
+    if let Some(url) = &profile.management_url {
+        text.push_str(&format!("management_url = {}\n", quoted(url.as_written())));
+    }
     let mut inline = |name: &str, fields: Vec<(&str, Option<Value>)>| {
         let fields = fields.into_iter();
         let fields = fields.filter_map(|(key, value)| Some(format!("{key} = {}", value?)));
@@ -276,6 +279,7 @@ password = \"secret\"
             )
             .map(Some)
             .unwrap(),
+            management_url: Some("http://c:15672".to_owned().into()),
             ..profile("c:1")
         };
         let added = add("", "x", &whole).unwrap();

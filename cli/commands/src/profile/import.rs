@@ -137,6 +137,7 @@ fn profile(of: &impl Dialect) -> Result<Profile> {
         tls: encrypts.then(|| of.tls()).transpose()?,
         sasl,
         registry: registry(of)?,
+        management_url: None,
     })
 }
 

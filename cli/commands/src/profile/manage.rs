@@ -1,7 +1,7 @@
 //! `tidelog profile`: creates, shows and selects connection profiles.
 
 use super::auth::{Pem, SaslProfile, Secret, Tls};
-use super::registry::RegistryOptions;
+use super::registry::{RegistryOptions, Urls};
 use super::{AuthOptions, Profile, Profiles, edit, profiles_path};
 use crate::color::plain;
 use crate::dry_run::{DryRun, would};
@@ -71,6 +71,9 @@ struct Add {
     bootstrap: Option<String>,
     #[command(flatten)]
     registry: RegistryOptions,
+    /// AMQP management listener as http[s]://HOST:PORT, for `definitions`, `export` and `apply`
+    #[arg(long, value_name = "URL")]
+    management_url: Option<Urls>,
     #[command(flatten)]
     login: AuthOptions,
 }
@@ -287,8 +290,13 @@ impl Add {
         let bootstrap = self.bootstrap.or_else(|| profile.bootstrap.clone());
         let bootstrap =
             bootstrap.context("no bootstrap brokers; specify --bootstrap HOST:PORT,...")?;
+        if let Some(url) = &self.management_url {
+            let invalid = "--management-url must be http[s]://HOST:PORT";
+            url.config().ok().context(invalid)?;
+        }
         Ok(Profile {
             bootstrap: Some(bootstrap),
+            management_url: self.management_url,
             registry: self.registry.apply_to(profile.registry)?,
             ..profile
         })
@@ -332,6 +340,15 @@ fn fields(name: &str, profile: &Profile, is_default: bool) -> Vec<(&'static str,
         ("secret", secret(|sasl| &sasl.secret)),
         ("secret_file", file(|sasl| &sasl.secret_file)),
         ("scope", word(|sasl| &sasl.scope)),
+        (
+            "management_url",
+            json!(
+                profile
+                    .management_url
+                    .as_ref()
+                    .map(|url| url.shown().join(","))
+            ),
+        ),
     ];
     if let Some(registry) = &profile.registry {
         fields.extend(registry.fields());

@@ -65,6 +65,8 @@ pub struct Profile {
     tls: Option<Tls>,
     sasl: Option<SaslProfile>,
     registry: Option<RegistryProfile>,
+    /// The AMQP management listener.
+    pub(crate) management_url: Option<Urls>,
 }
 
 /// The path of the profiles file.

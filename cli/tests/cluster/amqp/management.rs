@@ -251,7 +251,9 @@ async fn definitions_are_imported_once_and_grant_no_more_than_they_say() -> Resu
         file.to_string_lossy(),
         format!("http://ann:secret@{address}"),
     );
-    let run = |args: &[&str]| cluster.command(&[&["definitions", "--url", &url], args].concat());
+    let run = |args: &[&str]| {
+        cluster.command(&[&["definitions", "--url", &url], args, &["--allow-partial"]].concat())
+    };
     let dry = run(&["import", &file])?;
     for part in [
         "dice",

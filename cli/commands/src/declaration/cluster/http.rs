@@ -22,8 +22,8 @@ pub struct Endpoints {
     /// A broker's HTTP port, for webhooks. Defaults to port 9292 of the bootstrap broker
     #[arg(long, value_name = "URL")]
     rest_url: Option<Urls>,
-    /// A broker's AMQP management listener, for exchanges. Defaults to port 15672 of the bootstrap
-    /// broker, or 15671 with TLS on another machine
+    /// A broker's AMQP management listener, for exchanges. Defaults to the profile's, then to port
+    /// 15672 of the bootstrap broker, or 15671 with TLS on another machine
     #[arg(long, value_name = "URL")]
     management_url: Option<Urls>,
 }
@@ -53,11 +53,10 @@ impl Cluster<'_> {
     }
 
     fn management_url(&self) -> Result<Option<Urls>> {
-        let (None, Some(http)) = (
-            &self.endpoints.management_url,
-            self.target.default_http_url()?,
-        ) else {
-            return Ok(self.endpoints.management_url.clone());
+        let named = self.endpoints.management_url.clone();
+        let named = named.or(self.target.management_url()?);
+        let (None, Some(http)) = (&named, self.target.default_http_url()?) else {
+            return Ok(named);
         };
         let (config, uses_tls) = (http.config()?, self.target.uses_tls()?);
         let first = config.urls().first();

@@ -19,6 +19,7 @@ use crate::output::{Target, with_remedy};
 use anyhow::{Context, Error, Result};
 pub use http::Endpoints;
 use tidelog_client::Admin;
+pub use topics::table_of;
 
 /// The most topics that one request creates.
 const TOPICS_PER_REQUEST: usize = 100;
@@ -106,7 +107,7 @@ impl Cluster<'_> {
             wanted.mentions(kind)
                 && !matches!(kind, Kind::Schema | Kind::Quota | Kind::Acl | Kind::User)
         }) {
-            self.read_topics(wanted, &mut snapshot.entries).await?;
+            self.read_topics(wanted, &mut snapshot).await?;
             self.read_queues(wanted, &mut snapshot).await?;
             self.read_routing(wanted, &mut snapshot).await?;
             self.read_settings(wanted, &mut snapshot.entries).await?;

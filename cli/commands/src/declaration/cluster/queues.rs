@@ -16,6 +16,9 @@ use tidelog_ops::queue_declaration::conflict;
 
 /// The attribute of a queue that AMQP has declared as not durable, in the encoding of AMQP 1.0.
 const TRANSIENT: &[u8] = b"amqp.durable\x42";
+/// The name of the attribute with a queue's arguments, and that attribute with an empty table.
+const ARGUMENTS: &[u8] = b"amqp.arguments";
+const NO_ARGUMENTS: &[u8] = b"amqp.arguments\xd1\0\0\0\x04\0\0\0\0";
 
 fn of_catalog(queue: &Queue) -> Entry {
     let kind = if queue.subscription.is_some() {
@@ -35,24 +38,27 @@ fn of_catalog(queue: &Queue) -> Entry {
     for (name, value) in queue.settings.iter().flat_map(|settings| settings.named()) {
         entry.set(&format!("settings.{name}"), value);
     }
-    // The encoded attributes have the names of AMQP's arguments as plain text.
-    let has_arguments = queue.attributes.windows(2).any(|pair| pair == b"x-");
+    let contains = |part: &[u8]| queue.attributes.windows(part.len()).any(|it| it == part);
+    let has_arguments = contains(ARGUMENTS) && !contains(NO_ARGUMENTS);
     let is_webhook_target =
         queue.stream.is_some() && !has_arguments && queue.name.ends_with(".dlq");
     entry.is_managed = is_webhook_target || queue.is_retired || queue.forwarded_exchange.is_some();
     let needs_amqp = has_arguments
         || queue.stream.is_some()
         || queue.auto_delete
-        || queue
-            .attributes
-            .windows(TRANSIENT.len())
-            .any(|it| it == TRANSIENT)
+        || contains(TRANSIENT)
         || queue.resource != entry.full_name();
     if kind == Kind::Queue && needs_amqp {
         // The management API supplies the values.
         entry.set("arguments", json!({}));
     }
     entry
+}
+
+/// Whether the broker has created the queue for the dead letters of another, as it will in any cluster.
+fn is_default_target(queue: &DeclaredQueue) -> bool {
+    let origin = queue.declared_name.strip_suffix(".dlq");
+    queue.role.is_none() && origin.is_some() && origin == queue.parent.as_deref()
 }
 
 impl Snapshot {
@@ -148,8 +154,12 @@ impl Cluster<'_> {
             .filter(|queue| queue.role.is_some())
             .map(|queue| &queue.name)
             .collect();
+        let default_targets = listed.iter().filter(|queue| is_default_target(queue));
+        let default_targets: HashSet<&String> = default_targets.map(|queue| &queue.name).collect();
         for queue in &catalog.queues {
             let mut entry = of_catalog(queue);
+            entry.is_managed |= default_targets.contains(&queue.resource)
+                && !wanted.entries.contains_key(&entry.key());
             if foreign.contains(&queue.resource)
                 || queue.role.as_ref().is_some_and(|role| role.number != 0)
             {
@@ -193,6 +203,8 @@ impl Cluster<'_> {
             });
             let mut entry = Entry::new(kind, &fields);
             entry.group = Some(queue.name.clone());
+            entry.is_managed =
+                is_default_target(queue) && !wanted.entries.contains_key(&entry.key());
             let mut owns_topic = kind == Kind::Queue
                 && !wanted
                     .entries
@@ -216,6 +228,12 @@ impl Cluster<'_> {
                     }
                 }
                 owns_topic = owns_topic && self.deletes_consumed(&queue.name).await?;
+            }
+            if queue.role.is_none() && wanted.concerns(&entry) {
+                let omission = format!(
+                    "any arguments of {entry}, which only a user with DescribeConfigs on the cluster can find"
+                );
+                snapshot.omissions.push(omission);
             }
             snapshot.add_queue(entry, owns_topic);
         }

@@ -7,6 +7,7 @@ use crate::declaration::entry::{Entries, Entry, Key, as_text};
 use crate::declaration::file::Declaration;
 use crate::declaration::kind::Kind;
 use crate::declaration::plan::{Action, Change};
+use crate::policy_loss;
 use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 use tidelog_client::schemas::Method;
@@ -160,6 +161,33 @@ impl Cluster<'_> {
             }
         }
         Ok(())
+    }
+
+    /// For each change, explains how it lets existing queues discard messages if it is that of a policy.
+    /// Only one policy applies to a queue, so each step of the plan can put another into effect.
+    pub async fn policy_losses(&self, changes: &[Change<'_>]) -> Result<Vec<Option<String>>> {
+        let mut file = json!({"policies": [], "operator_policies": []});
+        let (mut known, mut losses) = (Vec::new(), Vec::new());
+        for Change { entry, action, .. } in changes {
+            let mut found = Vec::new();
+            if entry.kind == Kind::Policy {
+                let mut policy = body(entry);
+                if *action == Action::Delete {
+                    // An import deletes nothing, but a policy that matches no name has the same effect.
+                    policy["pattern"] = "^$".into();
+                }
+                if let Some(policies) = file[section(entry).replace('-', "_")].as_array_mut() {
+                    policies.push(policy);
+                }
+                let path = "/api/definitions?dry_run=true";
+                let report = self.call(Method::Post, path, Some(file.clone())).await?;
+                found = policy_loss::in_report(&report);
+                found.retain(|loss| !known.contains(loss));
+                known.extend(found.iter().cloned());
+            }
+            losses.push((!found.is_empty()).then(|| found.join("; ")));
+        }
+        Ok(losses)
     }
 
     pub(super) async fn change_routing(&self, change: &Change<'_>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Topics, and the settings of topics and groups.
 
-use super::{Cluster, located};
+use super::{Cluster, Snapshot, located};
 use crate::declaration::entry::{Entries, Entry, Key};
 use crate::declaration::file::Declaration;
 use crate::declaration::kind::Kind;
@@ -8,8 +8,9 @@ use crate::declaration::plan::{Action, Change};
 use anyhow::{Context, Result};
 use serde_json::json;
 use tidelog_client::{ConfigChange, ConfigResource, ConfigSource, Error, NewTopic};
+use tidelog_ops::record_lifetime;
 
-fn table_of(kind: Kind) -> &'static str {
+pub fn table_of(kind: Kind) -> &'static str {
     if kind == Kind::Queue {
         "topic_settings"
     } else {
@@ -38,7 +39,7 @@ impl Cluster<'_> {
     pub(super) async fn read_topics(
         &self,
         wanted: &Declaration,
-        entries: &mut Entries,
+        snapshot: &mut Snapshot,
     ) -> Result<()> {
         for topic in self.admin.list_topics().await? {
             // A partition has additional replicas during its reassignment.
@@ -54,7 +55,11 @@ impl Cluster<'_> {
             let is_hidden =
                 topic.name.starts_with("__") && !wanted.entries.contains_key(&entry.key());
             entry.is_managed = topic.internal || is_hidden || topic.name == "_schemas";
-            entry.add_to(entries);
+            if is_hidden && !topic.internal && wanted.concerns(&entry) {
+                let omission = format!("{entry}, whose name looks like that of an internal topic");
+                snapshot.omissions.push(omission);
+            }
+            entry.add_to(&mut snapshot.entries);
         }
         Ok(())
     }
@@ -112,7 +117,7 @@ impl Cluster<'_> {
                     && (is_declared || !is_automatic)
                 {
                     entry.set(&path, value);
-                } else if is_declared {
+                } else if is_declared || record_lifetime::find(&config.name).is_some() {
                     entry.effective.insert(config.name, value);
                 }
             }

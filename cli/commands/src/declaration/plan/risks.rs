@@ -1,35 +1,15 @@
 //! Finds the changes that can discard messages, or lock out the user who applies them.
 
 use super::{Action, Change};
-use crate::declaration::entry::{Entries, Entry, Key};
+use crate::declaration::entry::{Entries, Entry};
 use crate::declaration::kind::Kind;
 use tidelog_client::{AclBinding, Operation, ResourceType};
+use tidelog_ops::data_loss::{limit, of_queue_setting};
 
 const TOPIC_LIMITS: [&str; 3] = ["retention.ms", "retention.bytes", "retention.consumed.ms"];
-const QUEUE_LIMITS: [&str; 5] = [
-    "message.ttl.ms",
-    "max.length",
-    "max.length.bytes",
-    "idle.expiry.ms",
-    "delivery.limit",
-];
-const POLICY_LIMITS: [&str; 6] = [
-    "message-ttl",
-    "max-length",
-    "max-length-bytes",
-    "expires",
-    "delivery-limit",
-    "max-age",
-];
 
-/// An absent or negative limit is unlimited. The brokers ignore the spaces around a number.
-fn limit(text: Option<&str>) -> u64 {
-    text.and_then(|text| text.trim().parse().ok())
-        .unwrap_or(u64::MAX)
-}
-
-/// Explains how a change can discard messages.
-pub fn data_loss(change: &Change<'_>, cluster: &Entries) -> Option<String> {
+/// Explains how a change can discard messages. For a policy, only the broker can tell.
+pub fn data_loss(change: &Change<'_>) -> Option<String> {
     let entry = change.entry;
     match (entry.kind, change.action) {
         (Kind::Topic | Kind::Queue | Kind::Subscription | Kind::Webhook, Action::Delete) => {
@@ -38,7 +18,6 @@ pub fn data_loss(change: &Change<'_>, cluster: &Entries) -> Option<String> {
         (Kind::Exchange, Action::Delete) if entry.word("type") == "x-delayed-message" => {
             Some("its delayed messages are deleted".to_owned())
         }
-        (Kind::Policy, _) => policy_loss(change, cluster),
         (_, Action::Create) => None,
         (Kind::Topic, _) => topic_loss(change, "settings"),
         (Kind::Queue | Kind::Subscription | Kind::Group, _) => {
@@ -78,44 +57,12 @@ fn queue_loss(change: &Change<'_>) -> Option<String> {
         .settings("settings")
         .into_iter()
         .find_map(|(name, new)| {
-            let (old, new) = (current.text(&format!("settings.{name}")), new.as_deref());
-            let is_stricter = match name.as_str() {
-                "dead.letter.exchange" => new.is_none(),
-                "errors.deadletterqueue.topic.name" => {
-                    old.is_some() && new.is_none_or(str::is_empty)
-                }
-                // The default that replaces a removed setting may be stricter.
-                "share.delivery.count.limit" => {
-                    old.is_some() && (new.is_none() || limit(new) < limit(old))
-                }
-                "retention.ms" => limit(new.or(Some("0"))) < limit(old.or(Some("0"))),
-                name => QUEUE_LIMITS.contains(&name) && limit(new) < limit(old),
-            };
-            is_stricter.then(|| format!("the change of {name} can discard messages"))
+            of_queue_setting(
+                &name,
+                current.text(&format!("settings.{name}")),
+                new.as_deref(),
+            )
         })
-}
-
-/// Only one policy applies to a queue, so a change of any can put another into or out of effect.
-fn policy_loss(change: &Change<'_>, cluster: &Entries) -> Option<String> {
-    let is_near = |key: &Key| key.vhost == change.entry.vhost();
-    let has_queues = cluster
-        .keys()
-        .any(|key| key.kind.is_queue() && is_near(key));
-    let others = cluster
-        .iter()
-        .filter(|(key, _)| key.kind == Kind::Policy && is_near(key));
-    let has_limits = others
-        .map(|(_, policy)| policy)
-        .chain([change.entry])
-        .any(|policy| {
-            let definition = policy.value("definition");
-            definition.get("dead-letter-exchange").is_some()
-                || POLICY_LIMITS
-                    .iter()
-                    .any(|name| definition.get(*name).is_some())
-        });
-    (has_queues && has_limits)
-        .then(|| "existing queues can get other limits or dead-letter targets".to_owned())
 }
 
 /// The user who runs the command.

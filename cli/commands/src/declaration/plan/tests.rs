@@ -96,7 +96,7 @@ fn only_stricter_limits_risk_data() {
         let (file, current) = (declared(&new), cluster(&old));
         let plan = Plan::new(&file, &current, false);
         assert_eq!(
-            data_loss(&plan.changes[0], &current).is_some(),
+            data_loss(&plan.changes[0]).is_some(),
             is_risky,
             "{old} {new}"
         );

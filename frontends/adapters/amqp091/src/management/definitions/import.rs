@@ -7,7 +7,7 @@
 
 use super::report::Report;
 use super::users::UserPlan;
-use super::{OPERATOR_POLICY, permissions};
+use super::{OPERATOR_POLICY, permissions, restrictions};
 use crate::arguments::QueueType;
 use crate::management::bindings::{self, BindingBody};
 use crate::management::exchanges::{self, ExchangeBody};
@@ -42,6 +42,8 @@ const SECTIONS: [&str; 6] = [
 /// The name of the section for operator policies, which a file lists among its `parameters`.
 const OPERATOR_POLICIES: &str = "operator_policies";
 const ACCESS_SECTIONS: [&str; 2] = ["users", "permissions"];
+/// The global parameters that only identify the exporting cluster. Every export has some of them.
+const IDENTITY_PARAMETERS: [&str; 3] = ["cluster_name", "cluster_tags", "internal_cluster_id"];
 const WITHOUT_ACCESS: &str = "With --with-access (over HTTP, ?with_access=true), the import also \
     creates the users with their password hashes and tags, and grants their permissions in full.";
 const NOT_ENFORCED: &str = "Authorization is disabled, so the permissions are stored but not \
@@ -86,6 +88,7 @@ pub async fn import(
         administrator(call).await?;
     }
     let mut plan = Plan::load(call, vhost).await?;
+    restrictions::select(call, &mut file, &mut plan.report)?;
     let has_entries = |section: &&str| file.get(*section).is_some_and(|it| !it.is_empty());
     if ACCESS_SECTIONS.iter().any(has_entries) {
         let is_enforced = call.core().is_authorization_enabled();
@@ -153,13 +156,22 @@ fn sections(
             }
             continue;
         };
-        if let Some(vhost) = vhost.filter(|_| !ACCESS_SECTIONS.contains(&&*name)) {
+        let is_of_access =
+            ACCESS_SECTIONS.contains(&&*name) || name == restrictions::TOPIC_PERMISSIONS;
+        if let Some(vhost) = vhost.filter(|_| !is_of_access) {
             let field = if name == "vhosts" { "name" } else { "vhost" };
             for entry in entries.iter_mut().filter_map(Value::as_object_mut) {
                 entry.insert(field.to_owned(), vhost.into());
             }
         }
         sections.insert(name, entries);
+    }
+    if let Some(parameters) = sections.get_mut("global_parameters") {
+        parameters.retain(|entry| {
+            !IDENTITY_PARAMETERS
+                .iter()
+                .any(|name| entry["name"] == *name)
+        });
     }
     if let Some(parameters) = sections.get_mut("parameters") {
         let policies = parameters.extract_if(.., |entry| entry["component"] == OPERATOR_POLICY);

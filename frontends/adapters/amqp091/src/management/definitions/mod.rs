@@ -3,14 +3,17 @@
 //! This module exports the file, with the users and permissions that `access` describes, and
 //! `import` applies it. On request, `users` imports users and their permissions in full. Otherwise
 //! `permissions` turns the permissions into ordinary ACLs, after `expression` has converted their
-//! regular expressions. `service_bus` imports the configuration file of Azure's emulator instead.
+//! regular expressions. `restrictions` leaves out those that would allow more than in RabbitMQ.
+//! `service_bus` imports the configuration file of Azure's emulator instead.
 
 mod access;
 mod expression;
+mod hidden;
 mod import;
 mod omissions;
 mod permissions;
 mod report;
+mod restrictions;
 mod service_bus;
 mod users;
 
@@ -38,7 +41,9 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
             let clients = call.enter_each(vhost).await?;
             let mut file = export(call, &clients);
             if call.flag("with_warnings")? {
-                file["warnings"] = omissions::warnings(call, &clients).into();
+                let mut warnings = omissions::warnings(call, &clients);
+                warnings.extend(hidden::warning(call, &clients, vhost));
+                file["warnings"] = warnings.into();
             }
             // The file of a single virtual host has no users or permissions, so that it can be
             // imported into any other virtual host, as in RabbitMQ.

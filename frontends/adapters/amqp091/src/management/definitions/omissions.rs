@@ -19,6 +19,7 @@ fn warning(queue: &QueueDefinition) -> Option<String> {
         ("partitions", queue.partitions > 1),
         ("ordered", settings.is_ordered),
         ("delay.ms", settings.delay_ms.is_some()),
+        ("dead.letter.discard", settings.discards_dead_letters),
         ("retention.ms", settings.retention_ms.is_some()),
         ("dedup.window.ms", settings.dedup_window_ms.is_some()),
         ("its subscription to a topic", subscription.is_some()),

@@ -39,13 +39,8 @@ pub fn read(file: &serde_json::Map<String, Json>, ignored: &mut Ignored) -> Resu
     let (Some(namespace), None) = (namespaces.next(), namespaces.next()) else {
         return Err("UserConfig must have exactly one entry in Namespaces".to_owned());
     };
-    if !config.take("Logging").is_null() {
-        ignored.add(
-            &config,
-            "Logging",
-            "it configures only the emulator's own log",
-        );
-    }
+    // This configures only the emulator's own log.
+    config.take("Logging");
     let (mut namespace, mut all) = (namespace?, Vec::new());
     // The namespace's name is ignored, because the virtual host of the import stands for the
     // namespace.
