@@ -21,7 +21,7 @@ use super::RECOVERY_TIMEOUT;
 pub(super) const GROUP: &str = "group.version";
 pub(super) const METADATA: &str = "metadata.version";
 /// The highest `metadata.version` of the build under test.
-pub(super) const NEWEST: u32 = 10;
+pub(super) const NEWEST: u32 = 11;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())

@@ -51,6 +51,7 @@ mod dead_letters;
 #[cfg(all(feature = "amqp", feature = "registry", feature = "rest"))]
 mod declarations;
 mod declared_queues;
+mod defaults;
 mod deploy;
 mod dev;
 mod disk;

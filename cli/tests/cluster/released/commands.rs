@@ -17,8 +17,6 @@ use crate::tour::{Step, cluster_and_dir, matches, run, steps};
 const ERROR_PREFIX: &str = "tidelog: ";
 /// Messages that begin like an error, although their command succeeds.
 const WARNINGS: [&str; 2] = ["it has 2 partitions, not 3", "there was no topic"];
-/// A notice on standard error, which the released pages lack. Their programs read only standard output.
-const ABORTED_NOTICE: &str = "tidelog: the output has aborted records, ";
 
 fn is_error(line: &str) -> bool {
     let message = line.strip_prefix(ERROR_PREFIX);
@@ -85,8 +83,7 @@ fn check_page_with(
         ensure!(succeeds == succeeded, "succeeds: {succeeds}; {}", report());
         ensure!(printed.is_empty() == expected.is_empty(), report());
         if command.contains("--format") {
-            let records = printed.iter().filter(|l| !l.starts_with(ABORTED_NOTICE));
-            ensure!(records.eq(&expected), report());
+            ensure!(printed == expected, report());
         }
         let objects: Vec<Value> = printed.iter().filter_map(|line| json(line)).collect();
         for line in expected.iter().filter(|line| line.starts_with('{')) {
@@ -223,7 +220,7 @@ async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn the_commands_of_version_9_still_work_and_keep_their_fields() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -245,6 +242,23 @@ async fn the_commands_of_version_9_still_work_and_keep_their_fields() -> Result<
     cluster.restart(1).await?;
     super::v9::finished_report(&cluster).await?;
     check_page_with("v9/held.md", 3, dir.path(), &bootstrap, &variables)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
+async fn the_commands_of_version_10_still_work_and_keep_their_fields() -> Result<()> {
+    let cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        settings: vec![("offsets.topic.num.partitions".into(), "1".into())],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let dir = TempDir::new()?;
+    fs::copy(
+        fixtures_dir().join("v10/shop.toml"),
+        dir.path().join("shop.toml"),
+    )?;
+    check_page("v10/cli.md", 15, dir.path(), &cluster.bootstrap())
 }
 
 #[test]

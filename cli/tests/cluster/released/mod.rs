@@ -9,6 +9,13 @@ mod peers;
 mod queues;
 mod steps;
 pub(crate) mod tiering;
+mod v10;
+#[allow(
+    warnings,
+    reason = "released code is never edited, and this module is only compiled"
+)]
+#[path = "../../../../tests/released/v10/api.rs"]
+mod v10_api;
 mod v7;
 #[allow(
     warnings,
@@ -119,6 +126,8 @@ impl Fixture {
         let settings = settings
             .iter()
             .map(|(name, value)| (name.clone(), value.to_string()));
+        // No original runs that a release could find.
+        let settings = settings.chain([("remote.storage.takeover.wait.ms".into(), "0".into())]);
         let store = self.store.iter();
         let tiered = store.flat_map(|store| tiering::broker_settings(store.path()));
         Ok(ClusterOptions {
@@ -505,6 +514,7 @@ async fn check_upgrade(version: u32) -> Result<()> {
         })
         .await?;
     }
+    steps::release_moved(&cluster)?;
     new_records += resume_producers(&cluster).await?;
     check_contents(&cluster, &fixture, new_records).await?;
     if fixture.store.is_some() {
@@ -536,7 +546,7 @@ async fn check_upgrade(version: u32) -> Result<()> {
 }
 
 /// The versions whose directories have the same contents as an earlier and a later one.
-const REPEATED: [u32; 3] = [2, 3, 8];
+const REPEATED: [u32; 4] = [2, 3, 8, 9];
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]

@@ -18,6 +18,12 @@ pub(super) fn fails(cluster: &Cluster, line: &str, reason: &str) -> Result<()> {
     Ok(())
 }
 
+/// A released directory of a single broker runs at another peer address than its release did, so its
+/// links, webhooks and store are held.
+pub(super) fn release_moved(cluster: &Cluster) -> Result<()> {
+    run(cluster, "cluster release").map(drop)
+}
+
 async fn version_of(cluster: &Cluster) -> Result<u32> {
     Ok(u32::try_from(level(cluster, 1, METADATA).await?.0)?)
 }
@@ -36,6 +42,9 @@ pub(super) async fn raise_and_kill(cluster: &mut Cluster, version: u32) -> Resul
             Ok(Some(()))
         })
         .await?;
+    }
+    if cluster.brokers.len() == 1 {
+        release_moved(cluster)?;
     }
     cluster.broker_mut(1).kill()?;
     cluster.restart(1).await

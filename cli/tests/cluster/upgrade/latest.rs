@@ -15,7 +15,7 @@ use crate::features::NEWEST;
 use crate::released::tiering;
 
 /// The `metadata.version` of the latest release, as in `.ci/run`.
-const LATEST: u32 = 9;
+const LATEST: u32 = 10;
 
 /// Moves the records that the topic has now to the store. Later ones follow in larger objects,
 /// because each object costs the final reads a download on every broker.

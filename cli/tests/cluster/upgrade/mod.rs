@@ -324,6 +324,12 @@ async fn the_release_of_version_8_upgrades_and_rolls_back_under_load() -> Result
     latest::upgrade_and_roll_back(8).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older release; run by .ci/full upgrades"]
+async fn the_release_of_version_9_upgrades_and_rolls_back_under_load() -> Result<()> {
+    latest::upgrade_and_roll_back(9).await
+}
+
 /// Raises `metadata.version` one level at a time, as soon as all brokers support it, and waits
 /// until every broker uses the newest level.
 async fn raise_metadata_version(cluster: &Cluster) -> Result<()> {

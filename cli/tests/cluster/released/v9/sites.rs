@@ -82,7 +82,7 @@ async fn check_dead_letters(cluster: &Cluster, stage: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn the_features_of_version_9_continue_from_a_journal_volume() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut cluster = Cluster::start_with(active_options(&fixture)?).await?;

@@ -11,7 +11,7 @@ use crate::released::steps::{raise_and_kill, run};
 use crate::released::{Fixture, descriptions};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
+#[ignore = "run by .ci/full slow"]
 async fn a_standby_of_version_9_continues_to_copy_and_fails_over() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let sites = [active_options(&fixture)?, options(&fixture, "standby")?];
