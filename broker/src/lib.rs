@@ -24,6 +24,7 @@ pub mod rpc_handlers;
 pub mod start;
 
 pub use start::RunningBroker;
+pub use tidelog_broker_cluster::formation;
 pub use tidelog_broker_cluster::start_error::StartError;
 pub use tidelog_broker_cluster::{connections, data_dir, remote};
 pub use tidelog_broker_kafka as kafka;

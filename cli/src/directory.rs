@@ -10,8 +10,8 @@ use tidelog_replication::Roster;
 
 #[derive(Debug, Subcommand)]
 pub enum Directory {
-    /// Let a running broker that waits for consent (broker.replacement.consent) be rebuilt. Its earlier
-    /// data directory can then never take part again
+    /// Let a running broker that waits for consent be rebuilt. Its earlier data directory can then
+    /// never take part again, and the partitions that only that directory has are lost
     #[command(after_help = "Example:\n  tidelog directory admit --config /etc/tidelog/broker.toml")]
     Admit {
         #[command(flatten)]

@@ -5,6 +5,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Subcommand;
 use tidelog_broker::config::BrokerConfig;
 use tidelog_broker::data_dir::{DataDirError, StoppedBroker};
+use tidelog_broker::formation::Formation;
 use tidelog_broker::metadata::version::FIRST_WITH_JOURNAL_DIR;
 use tidelog_replication::journal_volume::{JournalDirError, JournalId, Moved};
 
@@ -110,7 +111,8 @@ fn order_rebuild(config: &BrokerConfig, lost: JournalId) -> Result<()> {
     let broker = lock(config)?;
     let me = config.broker_id();
     // An empty data directory that may not form a cluster waits for the brokers of its old one.
-    let awaits_cluster = broker.format_version.is_none() && !config.fixed.cluster_formation_enable;
+    let awaits_cluster =
+        broker.format_version.is_none() && Formation::of(config) != Formation::Automatic;
     let expects_others = awaits_cluster || config.seeds().iter().any(|seed| seed.broker != me);
     let ordered = broker.layout.order_rebuild(lost, expects_others);
     if let Some(kept) = ordered.map_err(explain)?.set_aside {

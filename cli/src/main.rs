@@ -8,6 +8,7 @@ mod config;
 mod dev;
 mod directory;
 mod force_recover;
+mod form;
 mod frontends;
 mod health;
 mod journal;
@@ -190,7 +191,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Txn(txn) => txn.run(),
-        Command::Cluster(cluster) => cluster.run(force_recover::open),
+        Command::Cluster(cluster) => cluster.run(force_recover::open, form::request),
         Command::Mqtt(mqtt) => mqtt.run(),
         Command::User(user) => user.run(),
         Command::Token(token) => token.run(),

@@ -42,6 +42,8 @@ pub struct NodeConfig {
     /// How long after its start the lowest of several seed brokers waits before it forms a cluster.
     /// With `None`, this broker never helps to form one.
     pub formation_delay_ms: Option<u64>,
+    /// The lowest seed broker forms a cluster only while an operator requests that.
+    pub awaits_formation_request: bool,
     pub journal_file_bytes: u64,
     /// The memory for the entries that a start replays, which bounds the pause between two checkpoints.
     pub replay_memory_bytes: usize,
@@ -97,4 +99,14 @@ pub trait MetadataMachine: Send + 'static {
     fn recovery_command(&self, _number: u64, _recovery: &MetadataRecovery) -> Option<Bytes> {
         None
     }
+}
+
+/// The seed brokers as brokers compare them.
+pub(crate) fn seeds_text(seeds: &[PeerAddress]) -> String {
+    let mut parts: Vec<String> = seeds
+        .iter()
+        .map(|s| format!("{}@{}", s.broker, s.address))
+        .collect();
+    parts.sort();
+    parts.join(",")
 }

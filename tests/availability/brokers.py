@@ -68,6 +68,7 @@ class Cluster:
             "http.listener": f"127.0.0.1:{HTTP_PORT}",
             "data.dir": f"{self.data}/{broker}/data",
             "seed.brokers": self.peers,
+            "cluster.formation.enable": "true",
         }
         return [
             str(binary),

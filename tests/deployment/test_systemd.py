@@ -214,7 +214,7 @@ class Service(unittest.TestCase):
                 f" tidelog start --config /root/{n}.toml --set data.dir=/root/{n}"
                 f" --set broker.id={n} --set broker.rack={n}"
             )
-        self.guest.run(start.replace("--wait 60", "--wait 300") + finish)
+        self.guest.run(start + finish.replace("--wait 60", "--wait 300"))
         self.stop()
         self.start()
         self.guest.run(f"echo ADMIN_PASSWORD > admin.txt; {connect.strip()} --wait 300")
@@ -222,8 +222,8 @@ class Service(unittest.TestCase):
         self.assertEqual(self.guest.run("tidelog consume secured"), "hello")
         report = self.guest.run("tidelog cluster check --json 2> /dev/null || true")
         checks = {json.loads(line)["check"] for line in report.splitlines()}
-        # The other two brokers may still form a cluster, and an emulated machine is slow.
-        self.assertEqual(checks - {"syncs", "disk-speed", "disk", "clocks"}, {"seeds"})
+        # An emulated machine is slow.
+        self.assertEqual(checks - {"syncs", "disk-speed", "disk", "clocks"}, set())
         self.assertEqual(self.unit("NRestarts"), "0")
 
     def remove(self) -> None:

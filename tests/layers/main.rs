@@ -18,7 +18,7 @@ const BROKER: &[(&str, Option<&str>)] = &[
     ("broker/metadata", Some("platform background blocking escape log_levels re2 sorted api_error topic_name acl config
         metadata settings")),
     ("broker/cluster", Some("memory security data_dir start_error remote cluster rpc controller quotas budget listeners audit
-        connections partitions health")),
+        connections partitions formation health")),
     ("broker/coordinator", None),
     ("broker/queues", None),
     ("broker/services", Some("shares producer_states housekeeping tiering recovery stats metrics telemetry traces produce

@@ -55,6 +55,7 @@ class Hosts:
                 f"http.listener={address(broker)}:{HTTP_PORT}",
                 f"data.dir={self.data_dir(broker)}",
                 f"seed.brokers={seeds}",
+                "cluster.formation.enable=true",
                 f"default.replication.factor={len(brokers)}",
             ]
             flags = [f"--set={each}" for each in (*own, *settings, *self.options.set)]

@@ -12,6 +12,7 @@
 //! | [`listeners`], [`connections`] | accept clients, and track their connections |
 //! | [`quotas`], [`budget`] | limit the traffic and the memory of clients |
 //! | [`memory`] | derives the sizes of buffers from the machine's memory |
+//! | [`formation`] | decides when empty seed brokers form a cluster |
 //! | [`health`] | reports whether the broker is live and ready |
 //!
 //! Of the broker's parts, this crate may use only `broker/metadata`.
@@ -22,6 +23,7 @@ pub mod cluster;
 pub mod connections;
 pub mod controller;
 pub mod data_dir;
+pub mod formation;
 pub mod health;
 pub mod listeners;
 pub mod memory;

@@ -11,6 +11,7 @@ use tidelog_broker_cluster::connections::OpenConnections;
 use tidelog_broker_cluster::connections::pool::Pool;
 use tidelog_broker_cluster::controller::changes::ProducerIds;
 use tidelog_broker_cluster::data_dir::DataDir;
+use tidelog_broker_cluster::formation::Formation;
 use tidelog_broker_cluster::listeners::admission::Limits;
 use tidelog_broker_cluster::listeners::tls::{Tls, TlsError};
 use tidelog_broker_cluster::quotas::QuotaTracker;
@@ -281,6 +282,7 @@ fn internal_tls(config: &BrokerConfig) -> Result<(Vec<Arc<Tls>>, Option<PeerTls>
 
 fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) -> NodeConfig {
     let fixed = &config.fixed;
+    let formation = Formation::of(config);
     let mut seeds = config.seeds();
     if seeds.is_empty() {
         seeds.push(PeerAddress {
@@ -299,9 +301,9 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         peer_listener: fixed.peer_listener.clone(),
         peer_address: config.peer_address(),
         seeds,
-        formation_delay_ms: fixed
-            .cluster_formation_enable
+        formation_delay_ms: (formation != Formation::Forbidden)
             .then_some(fixed.cluster_formation_delay_ms),
+        awaits_formation_request: formation == Formation::OnRequest,
         journal_file_bytes: fixed.journal_file_bytes,
         replay_memory_bytes: memory::replay_bytes(),
         follower_memory_bytes: memory::follower_bytes(),

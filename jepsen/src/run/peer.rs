@@ -179,6 +179,7 @@ fn deployed(location: &BrokerLocation<'_>) -> String {
             "default.replication.factor",
             location.seeds.len().min(3).to_string(),
         ),
+        ("cluster.formation.enable", "true".to_owned()),
         // Shorter than in production, so that a run has time for many rebalances and lock expiries.
         ("group.initial.rebalance.delay.ms", "500".to_owned()),
         ("group.share.min.record.lock.duration.ms", "1000".to_owned()),

@@ -18,7 +18,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -96,6 +96,10 @@ pub mod message {
         Paths(super::Paths),
         #[prost(message, tag = "37")]
         Fragment(super::Fragment),
+        #[prost(message, tag = "38")]
+        Form(super::Form),
+        #[prost(message, tag = "39")]
+        FormReply(super::FormReply),
     }
 }
 /// The caller's identity and view of the cluster. The receiver responds with its own Hello.
@@ -177,6 +181,23 @@ pub struct Run {
     #[prost(bool, tag = "5")]
     pub is_first: bool,
 }
+/// An operator lets the lowest seed broker form a cluster. This is the first and only request of a bulk
+/// connection.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Form {
+    /// As in `Hello`.
+    #[prost(string, tag = "1")]
+    pub seeds: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormReply {
+    /// The cluster that the broker belongs to or has met; empty if there is none.
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// The seed brokers that are unreachable, or do not agree.
+    #[prost(int32, repeated, tag = "2")]
+    pub missing_seeds: ::prost::alloc::vec::Vec<i32>,
+}
 /// A broker with a new data directory asks a member of a cluster to admit it. This is the first and
 /// only request of a bulk connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -189,6 +210,9 @@ pub struct Admit {
     /// The member must not replace an earlier data directory. It responds with `CAN_REPLACE` instead.
     #[prost(bool, tag = "3")]
     pub keeps_predecessor: bool,
+    /// The same, but only if that directory has the only replica of a partition.
+    #[prost(bool, tag = "4")]
+    pub keeps_sole_replicas: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AdmitReply {
@@ -209,17 +233,7 @@ pub struct AdmitReply {
 }
 /// Nested message and enum types in `AdmitReply`.
 pub mod admit_reply {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Outcome {
         /// The broker cannot be admitted now.
@@ -230,6 +244,7 @@ pub mod admit_reply {
         /// The broker will not be admitted unless an operator acts.
         Rejected = 3,
         /// The broker would be admitted in place of an earlier data directory. Nothing was changed.
+        /// `reason` names the records that would be lost, if there are any.
         CanReplace = 4,
     }
     impl Outcome {
@@ -385,17 +400,7 @@ pub struct Path {
 }
 /// Nested message and enum types in `Path`.
 pub mod path {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum State {
         Good = 0,
@@ -523,17 +528,7 @@ pub struct AppendReply {
 }
 /// Nested message and enum types in `AppendReply`.
 pub mod append_reply {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Outcome {
         Success = 0,
@@ -776,17 +771,7 @@ pub struct Refused {
 }
 /// Nested message and enum types in `Refused`.
 pub mod refused {
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
     #[repr(i32)]
     pub enum Kind {
         Other = 0,
@@ -923,10 +908,10 @@ pub mod peer_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -957,22 +942,18 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1016,18 +997,11 @@ pub mod peer_client {
             tonic::Response<tonic::codec::Streaming<super::Envelope>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tidelog.peer.v1.Peer/Exchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/tidelog.peer.v1.Peer/Exchange");
             let mut req = request.into_streaming_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("tidelog.peer.v1.Peer", "Exchange"));
@@ -1042,7 +1016,7 @@ pub mod peer_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -1051,8 +1025,7 @@ pub mod peer_server {
         /// Server streaming response type for the Exchange method.
         type ExchangeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Envelope, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// The caller's first message is a Hello. Replies to the caller's requests come back on the
         /// response stream of the same call.
@@ -1082,10 +1055,7 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1140,22 +1110,17 @@ pub mod peer_server {
                 "/tidelog.peer.v1.Peer/Exchange" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::Envelope>
-                    for ExchangeSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::Envelope> for ExchangeSvc<T> {
                         type Response = super::Envelope;
                         type ResponseStream = T::ExchangeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::Envelope>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::exchange(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::exchange(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -1181,25 +1146,19 @@ pub mod peer_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(
+                        http::header::CONTENT_TYPE,
+                        tonic::metadata::GRPC_CONTENT_TYPE,
+                    );
+                    Ok(response)
+                }),
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::lineage::history::{self, MetadataRecovery};
 use crate::lineage::roster::{Incarnation, Relation, Roster};
 use crate::rebuild;
 use crate::registry::{NodeShared, rebuild_marker};
-use crate::transport::{AddressSource, Admission, incarnation_from_wire};
+use crate::transport::{AddressSource, Admission, Replaces, incarnation_from_wire};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +27,9 @@ pub(super) async fn reply(shared: &NodeShared, to: BrokerId, decision: Admission
     };
     let generation = match decision {
         Admission::Admitted { generation } => generation,
-        Admission::CanReplace => return refusal(Outcome::CanReplace, String::new()),
+        Admission::CanReplace { loss } => {
+            return refusal(Outcome::CanReplace, loss.unwrap_or_default());
+        }
         Admission::Wait(reason) => return refusal(Outcome::Wait, reason),
         Admission::IdInUse(reason) => return refusal(Outcome::IdInUse, reason),
         Admission::Rejected(reason) => return refusal(Outcome::Rejected, reason),
@@ -92,8 +94,7 @@ impl Node {
         self.shared.transport.formation.sponsors()
     }
 
-    /// Asks `sponsor` to admit this new data directory, and takes part in the cluster if it does. With
-    /// `keeps_predecessor`, only an id that has no earlier directory is admitted.
+    /// Asks `sponsor` to admit this new data directory, and takes part in the cluster if it does.
     ///
     /// # Errors
     /// Fails if the sponsor does not respond, or if the admission cannot be stored. The request can
@@ -103,9 +104,9 @@ impl Node {
         &self,
         sponsor: BrokerId,
         registration: Bytes,
-        keeps_predecessor: bool,
+        replaces: Replaces,
     ) -> Result<Admission, ReplicationError> {
-        let reply = self.ask(sponsor, registration, keeps_predecessor).await?;
+        let reply = self.ask(sponsor, registration, replaces).await?;
         if reply.outcome() == Outcome::Admitted {
             self.enter_cluster(&reply).await.map_err(not_stored)?;
         }
@@ -123,27 +124,27 @@ impl Node {
         sponsor: BrokerId,
         registration: Bytes,
     ) -> Result<Admission, ReplicationError> {
-        self.ask(sponsor, registration, true).await.map(decision_of)
+        let reply = self.ask(sponsor, registration, Replaces::Nothing).await;
+        reply.map(decision_of)
     }
 
     async fn ask(
         &self,
         sponsor: BrokerId,
         registration: Bytes,
-        keeps_predecessor: bool,
+        replaces: Replaces,
     ) -> Result<AdmitReply, ReplicationError> {
         let transport = &self.shared.transport;
         let addresses = transport.peer(sponsor).map(|peer| peer.addresses());
         let mut reasons = Vec::new();
         for address in addresses.unwrap_or_default() {
-            if keeps_predecessor && !transport.can_keep_predecessor(&address).await {
+            if replaces == Replaces::Nothing && !transport.can_keep_predecessor(&address).await {
                 reasons.push(format!(
                     "{address} does not respond, or runs an older build"
                 ));
                 continue;
             }
-            let reply =
-                transport.request_admission(&address, registration.clone(), keeps_predecessor);
+            let reply = transport.request_admission(&address, registration.clone(), replaces);
             match reply.await {
                 Ok(reply) => return Ok(reply),
                 Err(reason) => reasons.push(reason),
@@ -261,6 +262,18 @@ impl Node {
         transport.started().elapsed() >= transport.timing.suspicion * 2
     }
 
+    /// The address at which this broker's peers reach it.
+    pub fn peer_address(&self) -> &str {
+        &self.shared.transport.identity.address
+    }
+
+    /// The peer address that a live broker has announced in this run.
+    pub fn announced_address(&self, peer: BrokerId) -> Option<String> {
+        let transport = &self.shared.transport;
+        let peer = transport.peer(peer).filter(|_| transport.is_alive(peer))?;
+        Some(peer.address_from(AddressSource::Announced)).filter(|address| !address.is_empty())
+    }
+
     /// The incarnation of this broker's data directory.
     pub fn incarnation(&self) -> Incarnation {
         self.shared.transport.fence.read(|roster| roster.own)
@@ -303,7 +316,9 @@ fn decision_of(reply: AdmitReply) -> Admission {
         Outcome::Wait => Admission::Wait(reply.reason),
         Outcome::IdInUse => Admission::IdInUse(reply.reason),
         Outcome::Rejected => Admission::Rejected(reply.reason),
-        Outcome::CanReplace => Admission::CanReplace,
+        Outcome::CanReplace => Admission::CanReplace {
+            loss: Some(reply.reason).filter(|loss| !loss.is_empty()),
+        },
         Outcome::Admitted => Admission::Admitted {
             generation: reply.generation,
         },

@@ -29,12 +29,19 @@ pub async fn form_cluster(shared: Arc<NodeShared>, metadata: Arc<RaftGroup>, con
     if metadata.bootstrap_broker() != Some(config.broker) {
         return;
     }
+    if config.awaits_formation_request && transport.status.facts().may_form {
+        tracing::info!(
+            "the data directory is empty: waiting for a broker of an existing cluster, or for \
+             `tidelog cluster form`"
+        );
+    }
     // If all seed brokers have lost their disks, the other brokers of their cluster must reach them
     // first.
     let delay = Duration::from_millis(if config.seeds.len() > 1 { delay_ms } else { 0 });
     while transport.status.facts().is_new && !transport.formation.has_met_cluster() {
         let mut seeds = config.seeds.iter();
         if Instant::now() >= transport.started() + delay
+            && (!config.awaits_formation_request || transport.formation.is_requested())
             && seeds.all(|seed| transport.is_connected(seed.broker))
             && try_found(&shared, &metadata)
         {

@@ -15,7 +15,7 @@ use super::relocation;
 use super::write_faults::Monitor;
 use crate::boxed;
 use crate::catch_up::Scheduler;
-use crate::config::{MetadataMachine, NodeConfig, PeerAddress};
+use crate::config::{MetadataMachine, NodeConfig, seeds_text};
 use crate::error::ReplicationError;
 use crate::forced::start::Survivor;
 use crate::group::GroupContext;
@@ -274,13 +274,4 @@ fn restore_standing(transport: &Transport, config: &NodeConfig, roster: Roster, 
         transport.formation.begin(may_form.then_some(seeds));
     }
     transport.fence.restore(config.data_dir.clone(), roster);
-}
-
-fn seeds_text(seeds: &[PeerAddress]) -> String {
-    let mut parts: Vec<String> = seeds
-        .iter()
-        .map(|s| format!("{}@{}", s.broker, s.address))
-        .collect();
-    parts.sort();
-    parts.join(",")
 }

@@ -9,6 +9,12 @@ use crate::status::StatusCell;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// An operator's command repeats its request, so one that has failed or was interrupted leaves no
+/// consent behind.
+const REQUEST_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The standing of this broker's data directory.
 pub struct Formation {
@@ -25,6 +31,8 @@ struct State {
     willing: BTreeSet<BrokerId>,
     /// The members of a cluster that can admit this directory.
     sponsors: BTreeSet<BrokerId>,
+    /// When an operator last requested a formation.
+    requested: Option<Instant>,
 }
 
 /// What a peer has said about itself in a handshake.
@@ -94,6 +102,20 @@ impl Formation {
                 state.sponsors.extend(handles_admission.then_some(peer));
             }
         }
+    }
+
+    /// Records an operator's request for a formation.
+    pub fn request(&self) {
+        self.state.lock().requested = Some(Instant::now());
+    }
+
+    pub fn is_requested(&self) -> bool {
+        let requested = self.state.lock().requested;
+        requested.is_some_and(|at| at.elapsed() < REQUEST_LIFETIME)
+    }
+
+    pub fn other_seeds(&self) -> BTreeSet<BrokerId> {
+        self.state.lock().other_seeds.clone().unwrap_or_default()
     }
 
     pub fn sponsors(&self) -> Vec<BrokerId> {

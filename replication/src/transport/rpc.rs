@@ -3,6 +3,7 @@
 use crate::ids::BrokerId;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tidelog_proto_peer::peer::Admit;
 
 /// Handles RPCs from other brokers and from this one. Implemented by the broker crate.
 pub trait RpcHandler: Send + Sync + 'static {
@@ -16,8 +17,27 @@ pub trait RpcHandler: Send + Sync + 'static {
 pub struct Application {
     pub from: BrokerId,
     pub registration: Bytes,
-    /// An earlier data directory of the broker must not be replaced.
-    pub keeps_predecessor: bool,
+    pub replaces: Replaces,
+}
+
+/// Which earlier data directory of its broker a new one may replace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Replaces {
+    Nothing,
+    /// One whose partitions all have other replicas.
+    Redundant,
+    /// Any, because an operator has consented.
+    Anything,
+}
+
+impl Replaces {
+    pub(super) fn of(request: &Admit) -> Replaces {
+        match (request.keeps_predecessor, request.keeps_sole_replicas) {
+            (true, _) => Replaces::Nothing,
+            (false, true) => Replaces::Redundant,
+            (false, false) => Replaces::Anything,
+        }
+    }
 }
 
 /// A member's decision about a broker with a new data directory. Each refusal has its reason.
@@ -27,7 +47,10 @@ pub enum Admission {
         generation: u64,
     },
     /// The broker would be admitted in place of an earlier directory, but has asked to keep that.
-    CanReplace,
+    CanReplace {
+        /// Describes the partitions that have no other replica.
+        loss: Option<String>,
+    },
     /// The broker cannot be admitted now.
     Wait(String),
     /// A broker with this id is running on its registered data directory.

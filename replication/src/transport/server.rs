@@ -8,8 +8,8 @@ use super::outbox::Outbox;
 use super::probes::{Receipts, notice};
 use super::relay::Preloads;
 use super::{
-    AddressSource, Application, Handler, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk,
-    tunnel,
+    AddressSource, Application, Handler, MESSAGE_BYTES_MAX, Replaces, ReplyTo, Transport,
+    WINDOW_BYTES, bulk, tunnel,
 };
 use crate::error::ReplicationError;
 use crate::host::Host;
@@ -29,7 +29,7 @@ use tidelog_net::{
 };
 use tidelog_proto_peer::peer::peer_server::{Peer as PeerService, PeerServer};
 use tidelog_proto_peer::peer::refused::Kind;
-use tidelog_proto_peer::peer::{Admit, Envelope, Hello, Message, Refused, message::Body};
+use tidelog_proto_peer::peer::{Envelope, Hello, Message, Refused, message::Body};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -371,22 +371,26 @@ impl Session {
     async fn receive_first(&mut self, body: Body) -> bool {
         let (result, hello) = match body {
             Body::Hello(hello) => (self.receive_hello(&hello).await, hello),
-            Body::Admit(Admit {
-                hello: Some(hello),
-                registration,
-                keeps_predecessor,
-            }) if !self.has_sent_single_request => {
+            Body::Admit(mut request)
+                if request.hello.is_some() && !self.has_sent_single_request =>
+            {
                 self.has_sent_single_request = true;
+                let hello = request.hello.take().unwrap_or_default();
                 let admit = |from| {
                     let application = Application {
                         from,
-                        registration,
-                        keeps_predecessor,
+                        replaces: Replaces::of(&request),
+                        registration: request.registration,
                     };
                     let to = ReplyTo::new(&self.outbox, 0, SINGLE_REQUEST);
                     self.handler.admit(application, to);
                 };
                 (self.transport.check_applicant(&hello).map(admit), hello)
+            }
+            Body::Form(request) if !self.has_sent_single_request => {
+                self.has_sent_single_request = true;
+                self.reply(self.transport.respond_to_form(&request));
+                return true;
             }
             Body::RecoveryQuery(query) if !self.has_sent_single_request => {
                 self.has_sent_single_request = true;

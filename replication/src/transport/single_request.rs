@@ -2,10 +2,11 @@
 //! data directory asks for its admission, and a forced recovery asks who has survived.
 
 use super::peer::HELLO_RESPONSE_TIMEOUT;
-use super::{Transport, bulk};
+use super::{Replaces, Transport, bulk};
 use bytes::Bytes;
 use std::io;
 use std::time::Duration;
+use tidelog_net::Stream;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::io::AsyncWriteExt;
 
@@ -23,12 +24,13 @@ impl Transport {
         &self,
         address: &str,
         registration: Bytes,
-        keeps_predecessor: bool,
+        replaces: Replaces,
     ) -> Result<wire::AdmitReply, String> {
         let request = Body::Admit(wire::Admit {
             hello: Some(self.hello()),
             registration,
-            keeps_predecessor,
+            keeps_predecessor: replaces == Replaces::Nothing,
+            keeps_sole_replicas: replaces != Replaces::Anything,
         });
         match self.request_once(address, request, REPLY_TIMEOUT).await? {
             Body::AdmitReply(reply) => Ok(reply),
@@ -68,7 +70,8 @@ impl Transport {
         body: Body,
         limit: Duration,
     ) -> Result<Body, String> {
-        let reply = tidelog_resolver::timeout(limit, self.exchange(address, body)).await;
+        let exchanged = async { exchange(self.connect(address).await?, body).await };
+        let reply = tidelog_resolver::timeout(limit, exchanged).await;
         match reply.map_err(|_| format!("{address} did not respond in time"))? {
             Ok(Some(Body::Refused(refused))) => Err(refused.reason),
             Ok(Some(reply)) => Ok(reply),
@@ -78,12 +81,12 @@ impl Transport {
             Err(error) => Err(format!("{address}: {error}")),
         }
     }
+}
 
-    async fn exchange(&self, address: &str, request: Body) -> io::Result<Option<Body>> {
-        let (from, mut to) = self.connect(address).await?.into_split();
-        to.write_all(bulk::MAGIC).await?;
-        bulk::write_frame(&mut to, bulk::single_message(request)).await?;
-        let reply = bulk::read_frame(&mut bulk::buffered(from)).await?;
-        Ok(reply.and_then(|(envelope, _)| envelope.messages.into_iter().next()?.body))
-    }
+pub(super) async fn exchange(stream: Stream, request: Body) -> io::Result<Option<Body>> {
+    let (from, mut to) = stream.into_split();
+    to.write_all(bulk::MAGIC).await?;
+    bulk::write_frame(&mut to, bulk::single_message(request)).await?;
+    let reply = bulk::read_frame(&mut bulk::buffered(from)).await?;
+    Ok(reply.and_then(|(envelope, _)| envelope.messages.into_iter().next()?.body))
 }

@@ -12,6 +12,7 @@
 
 use super::Transport;
 use super::peer::HELLO_RESPONSE_TIMEOUT;
+use crate::host::Host;
 use crate::ids::BrokerId;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashSet;
@@ -25,6 +26,7 @@ use tidelog_net::Stream;
 use tidelog_net::tls::{
     Acceptor, Client, Connector, HANDSHAKE, HandshakeError, Hosts, NOT_TLS, reason,
 };
+use tidelog_resolver::Resolver;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -175,7 +177,7 @@ impl Transport {
         let own_line = self.removal_line(self.identity.broker, generation);
         let handshake = timeout(
             HELLO_RESPONSE_TIMEOUT,
-            call(&keys.connector, host_of(address), stream, &own_line),
+            call(&keys.connector, host_of(address), stream, Some(&own_line)),
         )
         .await;
         let handshake = handshake.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
@@ -338,7 +340,7 @@ async fn call(
     connector: &Connector,
     host: &str,
     stream: Stream,
-    own_line: &str,
+    own_line: Option<&str>,
 ) -> Result<Stream, String> {
     let mut stream = connector.connect(host, stream).await?;
     let verdict = stream.read_u8().await.map_err(|error| reason(&error))?;
@@ -351,7 +353,7 @@ async fn call(
     let (mut rest, mut lines) = (AsyncReadExt::take(stream, REMOVAL_BYTES_MAX), Vec::new());
     // The reason is still valid if the list is cut short.
     let _ = rest.read_to_end(&mut lines).await;
-    if String::from_utf8_lossy(&lines).contains(own_line) {
+    if let Some(own_line) = own_line.filter(|own| String::from_utf8_lossy(&lines).contains(own)) {
         return Err(own_line.trim_end().to_owned());
     }
     let text = String::from_utf8_lossy(&text);
@@ -359,6 +361,23 @@ async fn call(
         "the peer rejected this broker: {}",
         truncated(&text)
     ))
+}
+
+/// Connects a command, which has a broker's settings, to the peer port at `address`.
+pub(super) async fn connect_as_operator(
+    address: &str,
+    tls: Option<&PeerTls>,
+) -> io::Result<Stream> {
+    let (network, resolver) = (Host::System.network(), Resolver::new(Duration::MAX));
+    let stream = network
+        .connect(address, &resolver, HELLO_RESPONSE_TIMEOUT)
+        .await?;
+    let Some(tls) = tls.filter(|tls| tls.connects_with_tls) else {
+        return Ok(stream);
+    };
+    let keys = tls.keys.borrow().clone();
+    let handshake = call(&keys.connector, host_of(address), stream, None).await;
+    handshake.map_err(|reason| io::Error::other(format!("TLS: {reason}")))
 }
 
 /// Sends the rejection reason, truncated to fit, and closes the connection.

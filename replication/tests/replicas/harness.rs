@@ -221,6 +221,7 @@ impl Member {
             follower_memory_bytes: 32 << 20,
             journal_direct_io: false,
             formation_delay_ms: Some(0),
+            awaits_formation_request: false,
             journal_reference_bytes: Some(1),
             heartbeat_interval_ms: 50,
             suspicion_timeout_ms: SUSPICION_TIMEOUT_MS,

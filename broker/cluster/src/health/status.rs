@@ -3,13 +3,14 @@
 use super::conflicts::GUIDE;
 use super::{Detail, format_brokers};
 use crate::cluster::Cluster;
+use crate::formation::Formation;
 use tidelog_replication::{BrokerStatus, Halt};
 use tidelog_values::escape::printable;
 
 /// One line for each reason. Empty if the state of the metadata group explains the status.
 pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<String> {
     use BrokerStatus::*;
-    let node = &cluster.node;
+    let (node, formation) = (&cluster.node, Formation::of(&cluster.config));
     let refusal = cluster.admission_refusal.lock().clone();
     let refusal = refusal.filter(|_| detail == Detail::Names);
     let refusal = refusal.as_deref().unwrap_or("see the broker log");
@@ -41,7 +42,7 @@ pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<S
             "the data directory is empty, and cluster {} has not admitted it yet: {refusal}",
             printable(&node.met_cluster())
         )],
-        Joining if !cluster.config.fixed.cluster_formation_enable => vec![
+        Joining if formation == Formation::Forbidden => vec![
             "the data directory is empty, and cluster.formation.enable is false: waiting for a \
              broker of the existing cluster"
                 .to_owned(),
@@ -49,13 +50,20 @@ pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<S
         Forming => {
             let mut seeds = node.missing_seeds().into_iter();
             let unwilling = seeds.find(|seed| node.peer_error(*seed).is_none());
-            Vec::from_iter(unwilling.map(|seed| {
-                format!(
+            match unwilling {
+                Some(seed) => vec![format!(
                     "no cluster is formed, because {} has met an existing cluster or has \
                      cluster.formation.enable=false",
                     format_brokers(&[seed])
-                )
-            }))
+                )],
+                None if formation == Formation::OnRequest => vec![
+                    "the data directory is empty. If the cluster exists, mount this broker's volume, \
+                     or start the other brokers. To create a new cluster, run `tidelog cluster form \
+                     --config FILE` once"
+                        .to_owned(),
+                ],
+                None => Vec::new(),
+            }
         }
         MetadataFrozen => vec![
             "the metadata of this broker is outdated, because its disk cannot store the election \

@@ -5,11 +5,12 @@ use super::{Collector, Metric};
 use crate::producer_states::ProducerStates;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
+use tidelog_broker_cluster::formation::{Formation, spans_machines};
 use tidelog_broker_cluster::health::{Detail, signing_keys, trust_store};
 use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_cluster::rpc::{BrokerCheck, BrokerFinding};
-use tidelog_broker_cluster::security::oauth::ISSUER_REMEDY;
 use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::config::ports::PeerTls;
 use tidelog_broker_metadata::config::{Address, BrokerConfig, Service};
 use tidelog_replication::METADATA_GROUP;
 use tidelog_replication::journal_volume::VolumeSpace;
@@ -42,7 +43,6 @@ pub fn run(collector: &Collector) -> BrokerCheck {
     // Slow with thousands of partitions.
     let journal = blocking(|| cluster.node.metrics()).journal;
     let mut findings = exposed_ports(&cluster.config);
-    findings.extend(unverified_issuers(&cluster.config));
     findings.extend(few_default_replicas(
         &cluster.config,
         cluster.metadata.load().brokers.len(),
@@ -130,7 +130,7 @@ fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
             "Set http.tls = true, or bind http.listener to 127.0.0.1; see docs/guides/tls.md.",
         ));
     }
-    if is_exposed(&fixed.peer_listener) && fixed.peer_tls != "require" {
+    if is_exposed(&fixed.peer_listener) && config.peer_tls() != PeerTls::Require {
         findings.push(finding(
             "peer-port",
             "The peer port accepts connections without a certificate, so any machine that reaches \
@@ -140,18 +140,6 @@ fn exposed_ports(config: &BrokerConfig) -> Vec<BrokerFinding> {
         ));
     }
     findings
-}
-
-/// A provider such as Entra ID signs the tokens of all its tenants with the same keys.
-fn unverified_issuers(config: &BrokerConfig) -> Vec<BrokerFinding> {
-    let names = config.oauth_listeners().into_keys();
-    names
-        .filter(|name| config.lacks_expected_issuer(name))
-        .map(|name| {
-            let problem = format!("The listener {name} does not check the issuer of tokens.");
-            finding("authentication", problem, ISSUER_REMEDY)
-        })
-        .collect()
 }
 
 fn missing_signing_keys(cluster: &Cluster) -> Vec<BrokerFinding> {
@@ -205,8 +193,7 @@ fn outdated_seeds(cluster: &Cluster) -> Option<BrokerFinding> {
          directory would not find the cluster."
             .to_owned(),
         &format!(
-            "Set seed.brokers = \"{}\" and cluster.formation.enable = false, and restart the brokers \
-             one at a time.",
+            "Set seed.brokers = \"{}\", and restart the brokers one at a time.",
             list.join(",")
         ),
     ))
@@ -215,23 +202,18 @@ fn outdated_seeds(cluster: &Cluster) -> Option<BrokerFinding> {
 /// Seed brokers with empty data directories cannot tell that a cluster has existed. A cluster that
 /// only this machine can reach is not checked.
 fn enabled_formation(config: &BrokerConfig) -> Option<BrokerFinding> {
-    let fixed = &config.fixed;
     let is_seed = config
         .seeds()
         .iter()
         .any(|seed| seed.broker == config.broker_id());
-    let is_exposed = fixed
-        .peer_listener
-        .parse()
-        .is_ok_and(|address: Address| !address.is_loopback());
-    (fixed.cluster_formation_enable && is_seed && is_exposed).then(|| {
+    let is_automatic = Formation::of(config) == Formation::Automatic;
+    (is_automatic && is_seed && spans_machines(config)).then(|| {
         finding(
             "seeds",
             "cluster.formation.enable is true, so the seed brokers can form a second, empty cluster \
              if they all lose their disks."
                 .to_owned(),
-            "Set cluster.formation.enable = false, as `helm upgrade` does. That protects the cluster at \
-             once, but each broker reports this finding until its next restart.",
+            "Remove the setting, and restart the brokers one at a time.",
         )
     })
 }
@@ -372,30 +354,7 @@ mod tests {
         };
         assert!(is_reported("cluster.formation.enable=true"));
         assert!(!is_reported("cluster.formation.enable=false"));
-        assert!(!is_reported("broker.id=4"));
-        assert!(!is_reported("peer.listener=127.0.0.1:9192"));
-    }
-
-    #[test]
-    fn an_unverified_issuer_is_reported_unless_it_is_allowed() {
-        let count = |setting| {
-            let set = [
-                "listeners=SASL_PLAINTEXT://127.0.0.1:9092",
-                "sasl.enabled.mechanisms=OAUTHBEARER",
-                "sasl.oauthbearer.jwks.endpoint.url=file:///keys.json",
-                setting,
-            ];
-            unverified_issuers(&config_of(&set)).len()
-        };
-        assert_eq!(count("sasl.oauthbearer.expected.audience=kafka"), 1);
-        assert_eq!(count("sasl.oauthbearer.expected.issuer=acme"), 0);
-        assert_eq!(count("sasl.oauthbearer.allow.unverified.issuer=true"), 0);
-        assert_eq!(count("sasl.enabled.mechanisms=PLAIN"), 0);
-    }
-
-    fn checks_of(set: &[&str]) -> Vec<String> {
-        let findings = exposed_ports(&config_of(set)).into_iter();
-        findings.map(|finding| finding.check).collect()
+        assert!(!is_reported("broker.id=1"), "the default");
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod copies;
 pub mod diagnosis;
 mod feature;
 pub mod force_recover;
+pub mod form;
 mod quorum;
 mod release;
 pub(crate) mod status;
@@ -54,6 +55,13 @@ enum Command {
     /// Show and set feature levels
     #[command(subcommand)]
     Feature(feature::Feature),
+    /// Create a new cluster from seed brokers with empty data directories
+    ///
+    /// Run it once, after the first start of the brokers. It calls the peer port of the lowest seed
+    /// broker, with the addresses and the certificate of a broker's configuration. It changes nothing if
+    /// the cluster exists. Never put it into a script that starts a broker.
+    #[command(after_help = "Example:\n  tidelog cluster form --config /etc/tidelog/broker.toml")]
+    Form(form::Form),
     /// Continue from the surviving brokers after the loss of a majority
     ///
     /// Records that only the lost brokers had are gone for good, even if they were acknowledged. The
@@ -65,7 +73,7 @@ enum Command {
                       --dry-run\n  tidelog cluster force-recover --profile prod --lost 4,5"
     )]
     ForceRecover(force_recover::ForceRecover),
-    /// End the hold of a cluster that was restored from copies
+    /// End the hold of a cluster that was restored from copies, or whose brokers have all moved
     ///
     /// The cluster takes the object store over from its original, and starts its links, webhooks and
     /// subscriptions. Stop the original first, and never release a rehearsal. This cannot be undone.
@@ -81,7 +89,11 @@ enum Command {
 }
 
 impl Cluster {
-    pub fn run(self, open_data_dir: force_recover::OpenDataDir) -> Result<()> {
+    pub fn run(
+        self,
+        open_data_dir: force_recover::OpenDataDir,
+        request_formation: form::RequestFormation,
+    ) -> Result<()> {
         let target = &self.target;
         match &self.command {
             // `status` may have to wait until a broker is reachable.
@@ -95,6 +107,7 @@ impl Cluster {
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)
             }
+            Command::Form(form) => form.run(request_formation, target.json()),
             Command::ForceRecover(recover) => recover.run(target, open_data_dir),
             Command::Release(release) => {
                 target.administer(async |admin, json| release.run(admin, json).await)

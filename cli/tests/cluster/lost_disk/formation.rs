@@ -1,12 +1,12 @@
 //! Seed brokers that have all lost their disks form no second cluster beside a survivor.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::Write;
 
 use anyhow::{Result, ensure};
-use tidelog_tests::{BrokerId, Cluster, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, dev, topics, wait};
 
-use super::{await_reason, checksums, start, start_failing, take_disk};
+use super::{await_reason, checksums, return_disk, start, start_failing, take_disk};
 use crate::reassignment::metadata_voters;
 
 const SEEDS: [BrokerId; 3] = [1, 2, 3];
@@ -25,6 +25,60 @@ async fn with_wiped_seeds(setting: &str) -> Result<Cluster> {
 
 fn start_seeds(cluster: &mut Cluster) -> Result<()> {
     SEEDS.into_iter().try_for_each(|id| cluster.start_one(id))
+}
+
+/// Runs `tidelog cluster form` with the configuration of broker 2. Returns its success and output.
+fn form(cluster: &Cluster, more: &[&str]) -> Result<(bool, String)> {
+    let config = cluster.broker(2).config_path.to_string_lossy();
+    let output = dev::run(&[&["cluster", "form", "--config", &config], more].concat())?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok((output.status.success(), text))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/run slow"]
+async fn seed_brokers_on_other_hosts_form_a_cluster_only_on_request() -> Result<()> {
+    let mut cluster = start(3).await?.configure_twin()?;
+    for broker in &cluster.brokers {
+        // The resolver takes this name for 127.0.0.1, and the broker for another host.
+        let config = fs::read_to_string(&broker.config_path)?.replace("@127.0.0.1", "@127.1");
+        fs::write(&broker.config_path, config)?;
+    }
+    cluster.start_one(1)?;
+    cluster.start_one(2)?;
+    await_reason(&cluster, 1, "tidelog cluster form").await?;
+    let (is_ok, text) = form(&cluster, &["--wait", "0"])?;
+    ensure!(!is_ok && text.contains("broker 3"), "{text}");
+    let other_seeds = format!("seed.brokers=1@{},2@127.1:1", cluster.broker(1).peer);
+    let (is_ok, text) = form(&cluster, &["--set", &other_seeds, "--set", "broker.id=4"])?;
+    ensure!(!is_ok && text.contains("other seed brokers"), "{text}");
+    cluster.start_one(3)?;
+    let (is_ok, text) = form(&cluster, &[])?;
+    ensure!(is_ok && text.starts_with("formed cluster"), "{text}");
+    cluster.start_all().await?;
+    cluster.command(&["produce", "orders", "kept"])?;
+
+    // All volumes are mounted late.
+    let disks = SEEDS.map(|id| take_disk(&mut cluster, id));
+    start_seeds(&mut cluster)?;
+    for id in SEEDS {
+        await_reason(&cluster, id, "mount this broker's volume").await?;
+    }
+    for id in SEEDS {
+        cluster.broker_mut(id).kill()?;
+    }
+    for (id, disk) in SEEDS.into_iter().zip(disks) {
+        return_disk(&mut cluster, id, &disk?)?;
+    }
+    cluster.start_all().await?;
+    let (is_ok, again) = form(&cluster, &[])?;
+    let id = text.trim().rsplit(' ').next().unwrap_or_default();
+    ensure!(
+        is_ok && again == format!("cluster {id} exists already\n"),
+        "{again}"
+    );
+    ensure!(cluster.command(&["consume", "orders"])? == "kept\n");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,6 +110,8 @@ async fn the_setting_keeps_seed_brokers_from_forming_a_cluster() -> Result<()> {
     for id in SEEDS {
         await_reason(&cluster, id, "cluster.formation.enable is false").await?;
     }
+    let (is_ok, text) = form(&cluster, &[])?;
+    ensure!(!is_ok && text.contains("remove that setting"), "{text}");
     cluster.start_one(4)?;
     await_reason(&cluster, 1, "broker 4 reports").await?;
     Ok(())

@@ -56,8 +56,17 @@ pub async fn start_failing(cluster: &mut Cluster, id: BrokerId) -> Result<String
     cluster.broker_mut(id).wait_for_failed_exit().await
 }
 
+/// Consents to the loss of a broker's sole replicas, once the broker waits for that.
+pub async fn admit(cluster: &Cluster, id: BrokerId) -> Result<()> {
+    await_reason(cluster, id, "tidelog directory admit").await?;
+    let config = cluster.broker(id).config_path.to_string_lossy();
+    let output = tidelog_tests::dev::run(&["directory", "admit", "--config", &config])?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
 /// Waits until a broker is not ready for a reason that contains `expected`, and returns all reasons.
-async fn await_reason(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<String> {
+pub async fn await_reason(cluster: &Cluster, id: BrokerId, expected: &str) -> Result<String> {
     let what = format!("broker {id} reports \"{expected}\"");
     wait::until(&what, RECOVERY_TIMEOUT, async || {
         let (status, reasons) = http_get(cluster.broker(id).http, "/readyz").await?;

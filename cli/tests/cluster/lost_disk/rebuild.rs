@@ -8,7 +8,7 @@ use tidelog_tests::load::Load;
 use tidelog_tests::{Cluster, topics, wait};
 
 use super::{STEP, await_reason, checksums, generation, return_disk, start, start_failing};
-use super::{status, status_with_controller, take_disk, verify_replicas};
+use super::{admit, status, status_with_controller, take_disk, verify_replicas};
 use crate::RECOVERY_TIMEOUT;
 use crate::reassignment::{metadata_voters, reassign_topic};
 
@@ -145,7 +145,9 @@ async fn a_sole_replica_is_reported_as_lost_and_never_restarts_empty() -> Result
     topics::create(&cluster, "single", 3, 1).await?;
     let lost = topics::leader_of(&cluster, "single", 0).await?;
     take_disk(&mut cluster, lost)?;
-    cluster.restart(lost).await?;
+    cluster.start_one(lost)?;
+    admit(&cluster, lost).await?;
+    cluster.start_all().await?;
     cluster.broker_mut(lost).kill()?;
     cluster.restart(lost).await?;
     wait::until("the lost partition", RECOVERY_TIMEOUT, async || {
@@ -266,7 +268,10 @@ async fn the_target_of_a_move_to_one_replica_is_rebuilt_if_the_others_have_a_lea
         Ok(codes.iter().all(|code| *code == 0).then_some(()))
     })
     .await?;
-    cluster.restart(3).await?;
+    // The metadata cannot tell whether the move had left broker 3 as the only voter.
+    cluster.start_one(3)?;
+    admit(&cluster, 3).await?;
+    cluster.start_all().await?;
     wait::until("the end of the move", RECOVERY_TIMEOUT, async || {
         let status = status_with_controller(&cluster).await?;
         let is_done = status["partitions_moving"] == json!([]) && status["recovery"] == json!([]);

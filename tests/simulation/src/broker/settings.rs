@@ -23,6 +23,7 @@ impl Cluster {
             ("listeners", "0.0.0.0:9092".to_owned()),
             ("advertised.listeners", kafka_address(broker)),
             ("peer.listener", "0.0.0.0:9094".to_owned()),
+            ("cluster.formation.enable", "true".to_owned()),
             ("seed.brokers", seeds.collect::<Vec<_>>().join(",")),
             // Small sizes and short intervals, so that files roll and are deleted within a run.
             ("journal.file.bytes", (1 << 20).to_string()),

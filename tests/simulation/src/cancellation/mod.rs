@@ -105,6 +105,7 @@ async fn run_broker(machine: Arc<Machine>, dir: PathBuf) -> turmoil::Result {
         ("listeners", "0.0.0.0:9092"),
         ("advertised.listeners", &format!("{}:9092", name(BROKER))),
         ("peer.listener", "0.0.0.0:9094"),
+        ("cluster.formation.enable", "true"),
         (
             "seed.brokers",
             &format!("{BROKER}@{}", peer_address(BROKER)),

@@ -96,6 +96,7 @@ impl Sites {
             ("listeners", "0.0.0.0:9092"),
             ("advertised.listeners", &format!("{}:9092", name(broker))),
             ("peer.listener", "0.0.0.0:9094"),
+            ("cluster.formation.enable", "true"),
             ("seed.brokers", &seeds.join(",")),
             ("journal.file.bytes", "1048576"),
             ("journal.direct.io", "false"),

@@ -96,6 +96,7 @@ impl Cluster {
             follower_memory_bytes: 256 << 10,
             journal_direct_io: false,
             formation_delay_ms: Some(0),
+            awaits_formation_request: false,
             journal_reference_bytes: Some(0),
             heartbeat_interval_ms: 100,
             suspicion_timeout_ms: 500,

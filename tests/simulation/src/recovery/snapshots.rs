@@ -202,7 +202,7 @@ async fn release(site: &Site, store: &MemoryStore) -> Result<()> {
     let plan = site
         .release(ReleaseRequest {
             is_dry_run: true,
-            reclaims_store: false,
+            ..ReleaseRequest::default()
         })
         .await?;
     ensure!(plan.was_held && plan.tiered_topics == [TIERED], "{plan:?}");

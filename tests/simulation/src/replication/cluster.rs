@@ -129,6 +129,7 @@ impl Cluster {
             follower_memory_bytes: 256 << 10,
             journal_direct_io: false,
             formation_delay_ms: Some(0),
+            awaits_formation_request: false,
             // All brokers but one write each batch only to its segment.
             journal_reference_bytes: Some(usize::from(broker != 2)),
             heartbeat_interval_ms: 100,

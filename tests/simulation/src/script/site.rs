@@ -125,6 +125,7 @@ impl Site {
         let common = [
             ("listeners", "0.0.0.0:9092"),
             ("peer.listener", "0.0.0.0:9094"),
+            ("cluster.formation.enable", "true"),
             ("journal.file.bytes", "1048576"),
             ("journal.direct.io", "false"),
             ("disk.reserve.bytes", "0"),

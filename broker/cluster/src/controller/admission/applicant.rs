@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::{
     Command, Envelope, RegisterBroker, Rejection, Reply,
 };
-use tidelog_replication::{Admission, BrokerId};
+use tidelog_replication::{Admission, BrokerId, Replaces};
 use tidelog_values::escape::printable;
 use tokio::time::Instant;
 
@@ -92,9 +92,9 @@ impl<'a> Refusals<'a> {
                 }
                 reason
             }
-            Admission::CanReplace => {
+            Admission::CanReplace { loss } => {
                 self.in_use_since = None;
-                awaited_consent(self.cluster).unwrap_or_default()
+                awaited_consent(self.cluster, loss.as_deref()).unwrap_or_default()
             }
             Admission::Wait(reason) => {
                 self.in_use_since = None;
@@ -114,12 +114,13 @@ impl<'a> Refusals<'a> {
 }
 
 /// What the operator must do, if this broker may not replace its earlier directory without consent.
-pub(super) fn awaited_consent(cluster: &Cluster) -> Option<String> {
+/// `loss` describes the partitions that only that directory has.
+pub(super) fn awaited_consent(cluster: &Cluster, loss: Option<&str>) -> Option<String> {
     let cause = match cluster.config.fixed.broker_replacement_consent {
         _ if cluster.data_dir.has_consent() => return None,
         true => "broker.replacement.consent is set",
         false if cluster.node.is_duplicate() => "another process has been running with this id",
-        false => return None,
+        false => loss?,
     };
     Some(format!(
         "{cause}, and nothing was changed. Start broker {} on its current data directory, or, if that \
@@ -131,10 +132,14 @@ pub(super) fn awaited_consent(cluster: &Cluster) -> Option<String> {
 
 async fn ask(cluster: &Cluster, sponsor: BrokerId, registration: &RegisterBroker) -> Admission {
     let registration = Bytes::from(registration.encode_to_vec());
-    let keeps_predecessor = awaited_consent(cluster).is_some();
+    let replaces = match awaited_consent(cluster, None) {
+        Some(_) => Replaces::Nothing,
+        None if cluster.data_dir.has_consent() => Replaces::Anything,
+        None => Replaces::Redundant,
+    };
     let admission = cluster
         .node
-        .request_admission(sponsor, registration, keeps_predecessor);
+        .request_admission(sponsor, registration, replaces);
     admission
         .await
         .unwrap_or_else(|error| Admission::Wait(error.to_string()))

@@ -2,6 +2,7 @@
 
 use crate::rpc::ProbeReply;
 use std::collections::BTreeMap;
+use tidelog_broker_metadata::metadata::replacements::apply::sole_replicas;
 use tidelog_broker_metadata::metadata::replacements::majority::Endangered;
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_REPLACEMENTS;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
@@ -87,6 +88,28 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
         Some(endangered) => Decision::Respond(Admission::Wait(no_majority(facts, &endangered))),
         None => Decision::Replace(latest + 1),
     }
+}
+
+/// Describes the partitions that a replacement of the applicant's directory would lose, if there are any.
+pub fn describe_loss(image: &MetadataImage, applicant: BrokerId) -> Option<String> {
+    const TOPICS_SHOWN: usize = 5;
+    let is_left = |group| !image.replacements.is_lost(applicant, group);
+    let lost = sole_replicas(image, applicant).filter(|(_, group)| is_left(*group));
+    let mut topics = Vec::from_iter(lost.map(|(topic, _)| topic.name.as_str()));
+    let count = topics.len();
+    topics.dedup();
+    if topics.len() > TOPICS_SHOWN {
+        topics.truncate(TOPICS_SHOWN);
+        topics.push("and others");
+    }
+    let plural = if count == 1 { "" } else { "s" };
+    (count > 0).then(|| {
+        format!(
+            "the current data directory of broker {applicant} has the only replica of {count} \
+             partition{plural} ({})",
+            topics.join(", ")
+        )
+    })
 }
 
 /// Whether all intact replicas of the partition that have responded report that `broker` is no voter.

@@ -41,12 +41,14 @@ async fn set_aside(cluster: &Cluster, registration: RegisterBroker) -> Result<St
         let witness = witnesses[attempt % witnesses.len()];
         let admission = cluster.node.ask_for_replacement(witness, successor.clone());
         let refusal = match admission.await {
-            Ok(Admission::CanReplace | Admission::Admitted { .. }) => {
-                match awaited_consent(cluster) {
-                    Some(reason) => Admission::Wait(reason),
-                    None => break,
-                }
-            }
+            Ok(Admission::CanReplace { loss }) => match awaited_consent(cluster, loss.as_deref()) {
+                Some(reason) => Admission::Wait(reason),
+                None => break,
+            },
+            Ok(Admission::Admitted { .. }) => match awaited_consent(cluster, None) {
+                Some(reason) => Admission::Wait(reason),
+                None => break,
+            },
             Ok(Admission::IdInUse(_)) => {
                 cluster.node.mark_duplicate().await;
                 Admission::IdInUse(format!(

@@ -1,8 +1,8 @@
 //! Handles the request of a broker that has a new data directory.
 
-use super::decision::{Decision, Facts, decide, is_only_other_voter};
+use super::decision::{Decision, Facts, decide, describe_loss, is_only_other_voter};
 use super::probe;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Hold};
 use crate::controller::changes::propose;
 use crate::controller::members::accept_registered_peers;
 use crate::rpc::ProbeReply;
@@ -14,7 +14,7 @@ use tidelog_broker_metadata::metadata::command::{
     Command, RegisterBroker, ReplaceBroker, Replicas, ids_of,
 };
 use tidelog_replication::{
-    Admission, Application, BrokerId, Incarnation, METADATA_GROUP, PeerAddress,
+    Admission, Application, BrokerId, Incarnation, METADATA_GROUP, PeerAddress, Replaces,
 };
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
     let applicant = application.from;
     let registration = RegisterBroker::decode(application.registration).ok();
-    let Some(registration) = registration.filter(|r| r.id == applicant.0) else {
+    let Some(mut registration) = registration.filter(|r| r.id == applicant.0) else {
         return Admission::Rejected(format!(
             "the registration of broker {applicant} is malformed"
         ));
@@ -46,6 +46,14 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         voters: &voters,
         probes: &probes,
     });
+    let loss = describe_loss(&image, applicant);
+    let needs_consent = match application.replaces {
+        Replaces::Nothing => true,
+        Replaces::Redundant => loss.is_some(),
+        Replaces::Anything => false,
+    };
+    // A broker at its registered address would end the hold of the others.
+    let is_held = cluster.former_address().is_some();
     let (command, generation) = match decision {
         Decision::Respond(Admission::Wait(reason)) => return Admission::Wait(reason),
         _ if !is_current => {
@@ -53,11 +61,16 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         }
         // Such an applicant remembers an id that is in use, so the other process must have responded.
         Decision::Respond(Admission::IdInUse(_))
-            if application.keeps_predecessor && !probes.contains_key(&applicant) =>
+            if application.replaces == Replaces::Nothing && !probes.contains_key(&applicant) =>
         {
             return Admission::Wait(format!("broker {applicant} has only just stopped"));
         }
         Decision::Respond(admission) => return admission,
+        Decision::Register | Decision::Replace(_)
+            if is_held && !image.brokers.contains_key(&applicant) =>
+        {
+            return Admission::Wait(Hold::REASON.to_owned());
+        }
         Decision::Register => (Command::RegisterBroker(registration), 0),
         Decision::Replace(_) if cluster.is_recovering(&image) => {
             return Admission::Wait("a forced recovery is in progress".to_owned());
@@ -65,7 +78,7 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         Decision::Replace(_) if !has_tried_all_peers => {
             return Admission::Wait(format!("broker {me} has only just started"));
         }
-        Decision::Replace(_) if application.keeps_predecessor => return Admission::CanReplace,
+        Decision::Replace(_) if needs_consent => return Admission::CanReplace { loss },
         Decision::Replace(generation) if fences_alone => {
             let incarnation = Incarnation {
                 id: directory,
@@ -75,6 +88,9 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         }
         Decision::Replace(generation) => {
             let registered = image.brokers.get(&applicant);
+            if let Some(registered) = registered.filter(|_| is_held) {
+                registration.peer_address = registered.peer_address.clone();
+            }
             let set = |voters: &Vec<BrokerId>| Replicas {
                 brokers: ids_of(voters),
                 ..Replicas::default()

@@ -61,7 +61,8 @@ settings! {
     broker_rack: String = "", Kind::Text, "broker.rack";
 
     /// makes an empty data directory, or an older copy, [wait for `tidelog directory
-    /// admit`](../reference/recovery.md#require-consent) before it replaces the broker's earlier one
+    /// admit`](../reference/recovery.md#require-consent) before it replaces the broker's earlier one,
+    /// even if every partition has another replica
     broker_replacement_consent: bool = false, Kind::Bool, "broker.replacement.consent";
 
     /// limit on the [memory of all queues, exchanges and bindings](limits.md#shared-resources),
@@ -84,9 +85,10 @@ settings! {
     /// brokers of an existing cluster can reach it first
     cluster_formation_delay_ms: u64 = 1000, Kind::Int(0, 600_000), "cluster.formation.delay.ms";
 
-    /// lets seed brokers with empty data directories form a new cluster. Turn it off after the
-    /// first start, so that lost disks cannot lead to a second cluster
-    cluster_formation_enable: bool = true, Kind::Bool, "cluster.formation.enable";
+    /// `true` lets seed brokers with empty data directories [form a new
+    /// cluster](recovery.md#prevent-a-second-cluster) by themselves, and `false` forbids a formation.
+    /// If it is not set, they wait for `tidelog cluster form`, unless all peer ports are on loopback
+    cluster_formation_enable: bool = false, Kind::Bool, "cluster.formation.enable";
 
     /// delay before the response to a failed authentication, which slows down password guessing
     connection_failed_authentication_delay_ms: u64 = 100, Kind::Int(0, 600_000),
@@ -116,7 +118,7 @@ settings! {
     data_dir: String = "./tidelog-data/1", Kind::Text, "data.dir";
 
     /// replication factor of a new topic or queue that names none. The built-in default is capped
-    /// at the number of seed brokers, and of brokers that remain in the cluster
+    /// at the number of brokers in the cluster
     default_replication_factor: i16 = 3, Kind::Int(1, i16::MAX as i64),
         "default.replication.factor";
 
@@ -354,6 +356,10 @@ settings! {
     group_streams_task_offset_interval_ms: i32 = 60000, COUNT,
         "group.streams.task.offset.interval.ms";
 
+    /// opens the HTTP port to every caller without credentials, as the user ANONYMOUS; see
+    /// [the HTTP port](../guides/tls.md#the-http-port)
+    http_allow_anonymous: bool = false, Kind::Bool, "http.allow.anonymous";
+
     /// closes an HTTP connection that has sent no complete request header or body for this long.
     /// Responses in progress, such as live streams, are not limited
     http_connections_max_idle_ms: u64 = 30000, Kind::Int(100, 86_400_000),
@@ -536,7 +542,8 @@ settings! {
 
     /// [TLS between brokers](../guides/tls.md#tls-between-brokers). `off`: plaintext only;
     /// `accept`: also accepts TLS; `connect`: also uses TLS for outgoing connections; `require`:
-    /// TLS only. `peer.ssl.…` overrides the broker's `ssl.…`
+    /// TLS only. `peer.ssl.…` overrides the broker's `ssl.…`. It must be set if a listener
+    /// authenticates and `peer.listener` is not a loopback address
     peer_tls: String = "off", Kind::Word(&["off", "accept", "connect", "require"]), "peer.tls";
 
     /// a limit on [producer states](limits.md#producer-states) never evicts a producer that has
@@ -734,8 +741,13 @@ settings! {
     /// the service in the broker's Kerberos principal, `SERVICE/HOST@REALM`
     sasl_kerberos_service_name: String = "kafka", Kind::Text, "sasl.kerberos.service.name";
 
-    /// allows an empty `sasl.oauthbearer.expected.issuer`; the broker warns of one unless this is set
-    sasl_oauthbearer_allow_unverified_issuer: bool = true, Kind::Bool,
+    /// allows a `sasl.oauthbearer.jwks.endpoint.url` with `http:` on another machine
+    sasl_oauthbearer_allow_unencrypted_keys: bool = false, Kind::Bool,
+        "sasl.oauthbearer.allow.unencrypted.keys";
+
+    /// allows an empty `sasl.oauthbearer.expected.issuer`, so that the tokens of every issuer with the
+    /// same keys are valid
+    sasl_oauthbearer_allow_unverified_issuer: bool = false, Kind::Bool,
         "sasl.oauthbearer.allow.unverified.issuer";
 
     /// allowed clock skew between the token issuer and this broker
@@ -746,7 +758,7 @@ settings! {
     sasl_oauthbearer_expected_audience: String = "", Kind::List,
         "sasl.oauthbearer.expected.audience";
 
-    /// the required issuer of tokens; empty: any issuer that signs with one of the keys
+    /// the required issuer of tokens
     sasl_oauthbearer_expected_issuer: String = "", Kind::Text, "sasl.oauthbearer.expected.issuer";
 
     /// how often the signing keys are reloaded; a token with an unknown key triggers an immediate
@@ -918,4 +930,8 @@ settings! {
     /// the [receivers](rest.md#allowed-receivers) that webhooks, SNS and Pub/Sub may call, such as
     /// `*.example.com,10.1.0.0/16:8080`; empty: none
     webhook_targets: String = "", Kind::List, "webhook.targets";
+
+    /// further [web pages](security.md#web-pages) that may open a WebSocket on a listener without
+    /// SASL, such as `https://app.example.com`; `*`: all
+    websocket_origins: String = "", Kind::List, "websocket.origins";
 }

@@ -41,15 +41,26 @@ pub fn replace(image: &mut MetadataImage, command: &ReplaceBroker) -> Reply {
     if reply.refusal() != Rejection::None {
         return reply;
     }
-    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
-    let lost = partitions.filter(|partition| partition.voter_sets().contains(&&[broker][..]));
-    let lost: Vec<_> = lost.map(|partition| partition.group).collect();
+    let lost = Vec::from_iter(sole_replicas(image, broker).map(|(_, group)| group));
     image.retired.remove(&broker);
     let latest = image.replacements.change(broker);
     latest.generation = command.generation;
     latest.is_rebuilding = true;
     latest.lost.extend(lost);
     reply
+}
+
+/// The partitions in which `broker` may be the only voter. They are lost with its data directory.
+pub fn sole_replicas(
+    image: &MetadataImage,
+    broker: BrokerId,
+) -> impl Iterator<Item = (&Topic, GroupId)> {
+    image.topics.values().flat_map(move |topic| {
+        let partitions = topic.partitions.iter();
+        let sole =
+            partitions.filter(move |partition| partition.voter_sets().contains(&&[broker][..]));
+        sole.map(move |partition| (&**topic, partition.group))
+    })
 }
 
 /// Two proposers may each have found their replacement safe without knowing of the other's. A broker
