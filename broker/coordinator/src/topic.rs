@@ -51,6 +51,11 @@ fn layout(fixed: &FixedValues, name: &str) -> (i32, usize, u64) {
     }
 }
 
+/// The replication factor of a coordinator's topic in a cluster with enough brokers.
+pub fn replication_factor(fixed: &FixedValues, name: &str) -> usize {
+    layout(fixed, name).1
+}
+
 /// Returns the internal topic, and creates it if it does not exist. Several brokers may do so
 /// concurrently.
 ///

@@ -3,8 +3,8 @@
 use tidelog_broker_metadata::config::{BrokerConfig, DEFAULT_REPLICATION_FACTOR};
 use tidelog_broker_metadata::metadata::MetadataImage;
 
-/// Returns `default.replication.factor`. Unless that is set, a cluster that has shrunk below it
-/// still creates topics, with a replica on each remaining broker.
+/// Returns `default.replication.factor`. Unless that is set, a cluster with fewer brokers
+/// creates topics with a replica on each broker.
 pub fn default_replication_factor(config: &BrokerConfig, image: &MetadataImage) -> usize {
     let factor = usize::from(config.fixed.default_replication_factor.unsigned_abs());
     if config.configured(DEFAULT_REPLICATION_FACTOR).is_some() {
@@ -22,6 +22,7 @@ pub fn default_replication_factor(config: &BrokerConfig, image: &MetadataImage) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidelog_broker_metadata::metadata::command::RegisterBroker;
     use tidelog_replication::BrokerId;
 
     fn config(seeds: u16, more: &[&str]) -> BrokerConfig {
@@ -38,9 +39,22 @@ mod tests {
             let config = config(seeds, &[]);
             let factor = default_replication_factor(&config, &MetadataImage::default());
             assert_eq!(factor, expected, "{seeds} seeds");
-            let mut shown = config.all();
-            let shown = shown.find(|(name, ..)| *name == DEFAULT_REPLICATION_FACTOR);
-            assert_eq!(shown.expect("the setting").1, expected.to_string());
+        }
+    }
+
+    #[test]
+    fn the_default_follows_a_cluster_that_has_grown() {
+        let mut image = MetadataImage::default();
+        for (id, expected) in [(1, 1), (2, 2), (3, 3), (4, 3)] {
+            let broker = RegisterBroker {
+                id,
+                ..RegisterBroker::default()
+            };
+            image.brokers.insert(BrokerId(id), broker.meta());
+            assert_eq!(
+                default_replication_factor(&config(1, &[]), &image),
+                expected
+            );
         }
     }
 

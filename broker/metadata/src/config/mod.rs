@@ -67,7 +67,7 @@ pub const BALANCE_PAUSE: &str = broker_name("balance.pause");
 /// The topic setting that pins leaders to racks.
 pub const LEADER_RACKS: &str = "leader.racks";
 
-/// The replication factor of new topics, whose default depends on the seed brokers.
+/// The replication factor of new topics, whose default is capped at the number of brokers.
 pub const DEFAULT_REPLICATION_FACTOR: &str = broker_name("default.replication.factor");
 
 /// The current and the former name of renamed settings. Setting one sets both.
@@ -150,6 +150,8 @@ pub struct BrokerConfig {
     listener_overrides: BTreeMap<String, (Secret, Source)>,
     /// The `link.source.*` settings.
     link_settings: BTreeMap<String, (Secret, Source)>,
+    /// The value of `listeners` as it was written. Its stored form omits the name `PLAINTEXT`.
+    written_listeners: String,
     /// The file that the settings were read from.
     file: Option<PathBuf>,
     /// The line number of each setting in the file.
@@ -160,7 +162,7 @@ pub struct BrokerConfig {
 
 impl Default for BrokerConfig {
     fn default() -> Self {
-        let mut config = BrokerConfig {
+        BrokerConfig {
             fixed: FixedValues::default(),
             values: BROKER
                 .iter()
@@ -168,12 +170,11 @@ impl Default for BrokerConfig {
                 .collect(),
             listener_overrides: BTreeMap::new(),
             link_settings: BTreeMap::new(),
+            written_listeners: String::new(),
             file: None,
             lines: BTreeMap::new(),
             kafka_lines: Vec::new(),
-        };
-        config.derive_replication_factor();
-        config
+        }
     }
 }
 
@@ -287,21 +288,10 @@ impl BrokerConfig {
         }
         self.values
             .insert(setting.name, (normalized.into(), source));
-        if setting.name == addresses::SEEDS {
-            self.derive_replication_factor();
+        if setting.name == addresses::LISTENERS {
+            value.clone_into(&mut self.written_listeners);
         }
         Ok(())
-    }
-
-    /// Limits the default of `default.replication.factor` to the number of seed brokers.
-    fn derive_replication_factor(&mut self) {
-        if self.configured(DEFAULT_REPLICATION_FACTOR).is_none() {
-            let seeds = i16::try_from(self.seeds().len()).unwrap_or(i16::MAX);
-            let factor = seeds.clamp(1, FixedValues::default().default_replication_factor);
-            self.fixed.default_replication_factor = factor;
-            let value = (factor.to_string().into(), Source::Default);
-            self.values.insert(DEFAULT_REPLICATION_FACTOR, value);
-        }
     }
 
     fn validate(&self) -> Result<(), ConfigError> {

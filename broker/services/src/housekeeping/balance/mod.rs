@@ -1,5 +1,5 @@
 //! The balancer. It moves replicas off brokers that are decommissioned or dead, relieves full disks,
-//! returns what it has displaced, spreads replicas after a broker joins, and chooses preferred leaders.
+//! returns what it has displaced, grows the internal topics, spreads replicas after a broker joins, and chooses preferred leaders.
 //!
 //! Every broker keeps the `history` that the waiting periods need, and the `rates` at which its
 //! replicas are written. The metadata leader takes a `survey` of all brokers, computes a `plan`, and
@@ -18,6 +18,7 @@ mod report;
 mod shortage;
 mod situation;
 mod survey;
+mod wanted_replicas;
 
 pub use shortage::Shortage;
 
@@ -212,6 +213,10 @@ impl Balancer {
                 spread,
                 recovered,
                 relieve: may_balance,
+                replicas: match may_balance || spread {
+                    true => situation.wanted_replicas.clone(),
+                    false => BTreeMap::new(),
+                },
                 racks: is_continuous && situation.is_steady,
                 pin: may_balance,
                 overloaded: history.observe_leaders(levels, periods, now),
@@ -246,7 +251,7 @@ async fn request_moves(cluster: &Cluster, mut moves: Vec<Move>) {
         *reasons.entry(planned.reason.name()).or_default() += 1;
     }
     let count = moves.len();
-    // Only a redirected reassignment of an operator changes the replication factor.
+    // Only a growth, or a redirected reassignment of an operator, changes the replication factor.
     let changes_factor = moves.iter().any(|m| m.original.len() != m.target.len());
     let has_homes = cluster.metadata.load().metadata_version() >= FIRST_WITH_HOMES;
     let changes = moves.into_iter().map(|planned| ReassignmentChange {

@@ -77,6 +77,7 @@ impl Balancer {
         load.goals = Goals {
             spread: load.image.spread.is_some(),
             relieve: true,
+            replicas: situation.wanted_replicas.clone(),
             recovered: situation.alive.iter().map(|id| (*id, 0)).collect(),
             racks: situation.is_continuous,
             pin: true,
@@ -279,6 +280,7 @@ fn reason_of(load: &ClusterLoad<'_>, meta: &PartitionMeta) -> Reason {
     let returns = home.is_some_and(|home| meta.adding().iter().any(|b| home.contains(*b)));
     let relieves = home.is_some_and(|home| removed.clone().any(|b| home.relieved.contains(&b.0)));
     match () {
+        () if original.len() < target.len() && meta.is_moving_automatically() => Reason::Grow,
         () if original.len() != target.len() => Reason::Manual,
         () if leaves(&load.leaving) => Reason::Drain,
         () if returns => Reason::Return,

@@ -1,9 +1,9 @@
 //! What a broker knows about the other brokers without asking them, and whether that allows balancing.
 
-use super::Balancer;
 use super::history::{Level, Observation};
 use super::plan::{ClusterLoad, Goals};
 use super::survey::Survey;
+use super::{Balancer, wanted_replicas};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_metadata::metadata::placement::LeaderRacks;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
@@ -28,6 +28,8 @@ pub struct Situation {
     pub pause: Option<String>,
     /// The request to spread replicas, if it can be served.
     pub spread: Option<u64>,
+    /// The internal topics that lack replicas, with the number that each should have.
+    pub wanted_replicas: BTreeMap<String, usize>,
     /// `balance.continuous`
     pub is_continuous: bool,
     /// Whether all brokers have been up for long enough to repair racks.
@@ -55,6 +57,7 @@ impl Situation {
         let is_unsettled = |p: &PartitionMeta| p.reassignment.is_some() || p.home.is_some();
         self.is_continuous
             || !self.full.is_empty()
+            || !self.wanted_replicas.is_empty()
             || pins.any(|pin| pin.names().next().is_some())
             || partitions.any(is_unsettled)
             || self
@@ -160,6 +163,7 @@ impl Balancer {
             is_halted: settings.broker.balance_pause,
             pause,
             spread: image.spread.filter(|_| is_enabled && are_all_alive),
+            wanted_replicas: wanted_replicas::of(&self.cluster.config, &image, &leaving),
             is_continuous: settings.broker.balance_continuous,
             is_steady: history.is_steady(periods, now),
             alive,

@@ -2,7 +2,7 @@
 //!
 //! The planner first drains the brokers that are leaving (`drain`). If none of that can start, it
 //! pursues its [`Goals`]: it relieves full disks (`relief`), `returns` the replicas that these two rules
-//! have displaced, separates replicas that share a rack and evens out replicas and bytes (`spread`),
+//! have displaced, adds those that internal topics lack (`growth`), separates replicas that share a rack and evens out replicas and bytes (`spread`),
 //! and chooses preferred `leaders`, which moves no data.
 //!
 //! A new replica takes the old one's position in the preference order. Every copy leaves space for
@@ -12,6 +12,7 @@
 
 mod disks;
 mod drain;
+mod growth;
 mod leaders;
 mod relief;
 mod returns;
@@ -72,6 +73,8 @@ pub struct Goals {
     /// The brokers that get their displaced replicas back, each with the highest recent use of its
     /// disk in bytes.
     pub recovered: BTreeMap<BrokerId, u64>,
+    /// The replication factors to which topics grow, by name.
+    pub replicas: BTreeMap<String, usize>,
     /// Whether to repair racks.
     pub racks: bool,
     /// Whether to follow `leader.racks`.
@@ -91,6 +94,7 @@ pub enum Reason {
     Cancel,
     Disk,
     Return,
+    Grow,
     Racks,
     Spread,
     Pin,
@@ -104,9 +108,12 @@ impl Reason {
             Reason::Drain => MoveKind::Drain,
             Reason::Disk => MoveKind::Relief,
             Reason::Cancel | Reason::Return => MoveKind::Undo,
-            Reason::Racks | Reason::Spread | Reason::Pin | Reason::Load | Reason::Manual => {
-                MoveKind::Balance
-            }
+            Reason::Grow
+            | Reason::Racks
+            | Reason::Spread
+            | Reason::Pin
+            | Reason::Load
+            | Reason::Manual => MoveKind::Balance,
         }
     }
 
@@ -116,6 +123,7 @@ impl Reason {
             Reason::Cancel => "cancel",
             Reason::Disk => "disk",
             Reason::Return => "return",
+            Reason::Grow => "grow",
             Reason::Racks => "racks",
             Reason::Spread => "spread",
             Reason::Pin => "pin",
@@ -307,6 +315,7 @@ impl<'a> Planner<'a> {
         if !self.plan.has_more {
             self.return_replicas(Returns::Due, capacity);
         }
+        self.grow(goals);
         if goals.spread && self.plan.has_more {
             // The spread would give away the share that a returning replica needs.
             return;

@@ -158,6 +158,18 @@ fn a_replica_moves_to_the_least_loaded_broker() {
 }
 
 #[test]
+fn a_topic_grows_into_other_racks_unless_an_operator_has_just_changed_it() {
+    let racks = [Some("a"), Some("a"), Some("b"), Some("c")];
+    let of = image(&racks, &[ids(&[1]), ids(&[2]), ids(&[1, 3, 4])]);
+    let mut load = cluster_load(&of, &[], false);
+    load.goals.replicas.insert("t".to_owned(), 3);
+    load.goals.resting.insert(GroupId(1));
+    assert_eq!(targets(&plan(&load, 10)), [(0, vec![1, 3, 4])]);
+    load.unwritable = set(&[3, 4]);
+    assert_eq!(targets(&plan(&load, 10)), [], "two replicas are no goal");
+}
+
+#[test]
 fn an_unplaceable_replica_is_reported() {
     let of = image(&[None; 3], &[ids(&[1, 2, 3]), ids(&[1, 2])]);
     let planned = plan(&cluster_load(&of, &[1], true), 10);
