@@ -16,7 +16,9 @@ pub enum PushError {
     #[error("{0} has an address that is not public: add its network to webhook.targets")]
     ForbiddenAddress(String),
     /// The cluster is a copy, whose original may be calling the same receivers.
-    #[error("the cluster was restored from copies, and is held until `tidelog cluster release`")]
+    #[error(
+        "the cluster was restored from copies or has moved, and is held until `tidelog cluster release`"
+    )]
     Held,
     /// The name has no address, or the connection failed.
     #[error("{0}")]

@@ -1,4 +1,4 @@
-//! The release of a cluster that was restored from copies.
+//! The release of a cluster that was restored from copies, or has moved.
 //!
 //! A [`ReleaseRequest`] travels in the tagged field [`TAG`] of an IncrementalAlterConfigs request
 //! without resources. The response has a [`ReleaseResponse`] in the same field.
@@ -16,6 +16,9 @@ pub struct ReleaseRequest {
     /// an older build, which ignores this field, releases nothing.
     #[prost(bool, tag = "2")]
     pub reclaims_store: bool,
+    /// Releases the cluster even if its original responds through the object store.
+    #[prost(bool, tag = "3")]
+    pub is_forced: bool,
 }
 
 /// What the release starts. The lists are empty unless the cluster was held.

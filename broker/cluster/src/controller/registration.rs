@@ -3,8 +3,8 @@
 
 use super::admission::applicant::await_admission;
 use super::bootstrap_user;
-use super::changes::propose_unchecked;
-use crate::cluster::Cluster;
+use super::changes::{CATCH_UP_TIMEOUT, propose, propose_unchecked};
+use crate::cluster::{Cluster, Hold};
 use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,7 @@ use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
 const RETRY: Duration = Duration::from_millis(50);
+const HELD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Builds the registration. `endpoints` has the advertised address of each client listener.
 pub fn build(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> RegisterBroker {
@@ -49,11 +50,37 @@ pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Resul
     await_admission(cluster, registration).await?;
     let mut changed = cluster.metadata_changes.clone();
     let mut registered = false;
+    let has_history =
+        !cluster.data_dir.cluster_id().is_empty() || cluster.node.incarnation().generation > 0;
     loop {
         changed.borrow_and_update();
+        // Only current metadata shows whether this broker has moved.
+        if !registered
+            && has_history
+            && cluster
+                .node
+                .catch_up_with_metadata(CATCH_UP_TIMEOUT)
+                .await
+                .is_err()
+        {
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
+        let former_address = cluster
+            .former_address()
+            .filter(|_| !cluster.has_unmoved_peer());
+        let is_held = former_address.is_some();
+        let registration = &RegisterBroker {
+            peer_address: former_address.unwrap_or_else(|| registration.peer_address.clone()),
+            ..registration.clone()
+        };
         if registered && is_up_to_date(&cluster.metadata.load(), registration) {
-            if changed.changed().await.is_err() {
-                return Ok(());
+            tokio::select! {
+                result = changed.changed() => if result.is_err() {
+                    return Ok(());
+                },
+                // A peer may appear without a change of the metadata.
+                () = tokio::time::sleep(HELD_INTERVAL), if is_held => {}
             }
             continue;
         }
@@ -81,6 +108,9 @@ pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Resul
                 joined(cluster, &reply)?;
                 if !std::mem::replace(&mut registered, true) {
                     warn_if_only_first_listener(&cluster.metadata.load(), registration);
+                    if is_held {
+                        tracing::warn!("{}", Hold::REASON);
+                    }
                 }
             }
             Err(ApiError {
@@ -98,6 +128,21 @@ pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Resul
             }
         }
     }
+}
+
+/// Ends the hold after a move, by registering this broker's present peer address. The other brokers
+/// then register theirs.
+///
+/// # Errors
+/// Those of the proposal.
+pub async fn confirm_move(cluster: &Cluster) -> Result<(), ApiError> {
+    let image = cluster.metadata.load_full();
+    let endpoints = image.brokers.get(&cluster.id).map(|own| &own.endpoints[..]);
+    let address = cluster.config.peer_address();
+    let registration = build(cluster, endpoints.unwrap_or_default(), address);
+    propose(cluster, Command::RegisterBroker(registration))
+        .await
+        .map(drop)
 }
 
 /// Stops a broker that has been unregistered, or whose data directory has been replaced.
@@ -146,7 +191,8 @@ fn is_up_to_date(image: &MetadataImage, registration: &RegisterBroker) -> bool {
         let features = features::supported_levels(&registration.features);
         image.broker_features.get(&id) == Some(&features)
     };
-    (version < FIRST_WITH_FEATURES || has_features())
+    known.peer_address == registration.peer_address
+        && (version < FIRST_WITH_FEATURES || has_features())
         && (version < FIRST_WITH_ENDPOINTS || known.endpoints == registration.meta().endpoints)
 }
 

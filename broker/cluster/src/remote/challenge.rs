@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-const KEY: &str = "takeover.json";
+pub(super) const KEY: &str = "takeover.json";
 /// How often each broker looks for a challenge.
 pub const RESPONSE_INTERVAL: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

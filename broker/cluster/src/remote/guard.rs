@@ -1,6 +1,7 @@
 //! Makes the store read-only while the cluster is [held](super::hold::Hold). Every request of a
 //! broker passes through here, whichever task sends it.
 
+use super::challenge;
 use super::hold::Hold;
 use bytes::Bytes;
 use std::ops::Range;
@@ -27,7 +28,11 @@ impl<F: Fn() -> bool + Send + Sync + 'static> ObjectStore for GuardedStore<F> {
     }
 
     fn create<'a>(&'a self, key: &'a str, content: Bytes) -> Request<'a, ()> {
-        self.change(|| self.store.create(key, content))
+        match key == challenge::KEY {
+            // The release asks whether the original is running.
+            true => self.store.create(key, content),
+            false => self.change(|| self.store.create(key, content)),
+        }
     }
 
     /// The parts need no guard, because a hold begins before a broker has any replica open.

@@ -1,9 +1,10 @@
-//! An operator's request to end the hold of a restored cluster.
+//! An operator's request to end the hold of a cluster that was restored or has moved.
 
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes::{CATCH_UP_TIMEOUT, propose};
+use tidelog_broker_cluster::controller::registration::confirm_move;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::releases::ReleaseCluster;
@@ -33,9 +34,9 @@ pub async fn handle(
             ..ReleaseResponse::default()
         });
     }
-    let Some(number) = cluster.unreleased_restore() else {
+    if !cluster.is_held() {
         return Ok(ReleaseResponse::default());
-    };
+    }
     let image = cluster.metadata.load_full();
     let tiered = image.topics.values().filter(|topic| topic.owns_objects());
     let links = image
@@ -61,13 +62,32 @@ pub async fn handle(
         ));
     }
     let stored_fence = stored_fence(cluster, &image.cluster_id).await?;
-    let command = Command::ReleaseCluster(ReleaseCluster {
-        number,
-        stored_fence,
-        reclaims_store: false,
-    });
-    propose(cluster, command).await?;
-    tracing::warn!("the restored cluster is released, and takes the place of its original");
+    if !request.is_forced && is_owner_running(cluster, &image.cluster_id, stored_fence).await? {
+        return Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "The original cluster is running: one of its brokers has just responded through the \
+             object store. Stop it first, and never release a rehearsal. With --force, this cluster \
+             shuts the original out of the store regardless, and can then delete its records.",
+        ));
+    }
+    match cluster.unreleased_restore() {
+        Some(number) => {
+            let command = Command::ReleaseCluster(ReleaseCluster {
+                number,
+                stored_fence,
+                reclaims_store: false,
+            });
+            propose(cluster, command).await?;
+        }
+        None => {
+            if cluster.remote.is_some() || image.has_claimed_store {
+                // A copy begins with the fence of its original, so it must go beyond its own too.
+                take_store(cluster, stored_fence.max(image.store_fence() + 1)).await?;
+            }
+            Box::pin(confirm_move(cluster)).await?;
+        }
+    }
+    tracing::warn!("the cluster is released, and takes the place of its original");
     Ok(response)
 }
 
@@ -83,27 +103,44 @@ async fn reclaim_store(cluster: &Cluster) -> Result<bool, ApiError> {
         ));
     }
     let stored_fence = stored_fence(cluster, &image.cluster_id).await?;
-    let bucket = match &cluster.remote {
-        Some(remote) if stored_fence > image.store_fence() => &remote.bucket,
-        _ => return Ok(false),
-    };
-    let wait = Duration::from_millis(cluster.config.fixed.remote_storage_takeover_wait_ms);
-    if bucket
-        .is_history_alive(&image.cluster_id, stored_fence, wait)
-        .await?
-    {
+    if stored_fence <= image.store_fence() {
+        return Ok(false);
+    }
+    if is_owner_running(cluster, &image.cluster_id, stored_fence).await? {
         return Err(invalid(
             "The brokers that have taken the store over are running. Stop them first.",
         ));
     }
+    take_store(cluster, stored_fence).await?;
+    tracing::warn!("the cluster takes remote storage back from a copy");
+    Ok(true)
+}
+
+/// Raises the fence above `stored_fence`, and makes the leaders match the objects with their logs.
+async fn take_store(cluster: &Cluster, stored_fence: u64) -> Result<(), ApiError> {
     let command = Command::ReleaseCluster(ReleaseCluster {
         number: 0,
         stored_fence,
         reclaims_store: true,
     });
-    propose(cluster, command).await?;
-    tracing::warn!("the cluster takes remote storage back from a copy");
-    Ok(true)
+    propose(cluster, command).await.map(drop)
+}
+
+/// Whether other brokers with this cluster's id and the store's fence respond through the store.
+async fn is_owner_running(
+    cluster: &Cluster,
+    cluster_id: &str,
+    stored_fence: u64,
+) -> Result<bool, ApiError> {
+    let wait = Duration::from_millis(cluster.config.fixed.remote_storage_takeover_wait_ms);
+    let Some(remote) = cluster.remote.as_ref().filter(|_| !wait.is_zero()) else {
+        return Ok(false);
+    };
+    let bucket = &remote.bucket;
+    Ok(bucket.owner().await?.as_deref() == Some(cluster_id)
+        && bucket
+            .is_history_alive(cluster_id, stored_fence, wait)
+            .await?)
 }
 
 async fn stored_fence(cluster: &Cluster, cluster_id: &str) -> Result<u64, ApiError> {

@@ -1,4 +1,4 @@
-//! `tidelog cluster release`: ends the hold of a cluster that was restored from copies.
+//! `tidelog cluster release`: ends the hold of a cluster that was restored from copies, or has moved.
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -22,6 +22,9 @@ pub struct Release {
     /// has made its owner. The copy can then no longer read what it has uploaded
     #[arg(long, conflicts_with = "dry_run")]
     reclaim_store: bool,
+    /// Release the cluster even if its original is running, which then loses the object store
+    #[arg(long, conflicts_with = "reclaim_store")]
+    force: bool,
 }
 
 impl Release {
@@ -30,6 +33,7 @@ impl Release {
         let request = ReleaseRequest {
             is_dry_run,
             reclaims_store: self.reclaim_store,
+            is_forced: self.force,
         };
         let field = request.encode_to_vec().into();
         let response = admin.call_tagged(OPERATION, false, (TAG, field), |field| {

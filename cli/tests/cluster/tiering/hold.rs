@@ -34,6 +34,7 @@ async fn start_original(receiver: &Receiver, audit: &str) -> Result<(Tiered, Clu
         ("webhook.targets", "'127.0.0.1:*'"),
         ("offsets.topic.num.partitions", "1"),
         ("audit.log.file", audit),
+        super::SHORT_TAKEOVER_WAIT,
     ];
     let single = ClusterOptions {
         brokers: 1,

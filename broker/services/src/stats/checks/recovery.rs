@@ -43,8 +43,8 @@ fn held() -> Finding {
     Finding {
         check: "held".to_owned(),
         problem:
-            "The cluster was restored from copies, and is held: it changes nothing in the object \
-                  store, and its links, webhooks and subscriptions send nothing."
+            "The cluster was restored from copies or has moved, and is held: it changes nothing in \
+             the object store, and its links, webhooks and subscriptions send nothing."
                 .to_owned(),
         remedy:
             "Once the original cluster is stopped for good, run `tidelog cluster release`. Never \
