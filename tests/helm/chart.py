@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -172,6 +173,11 @@ class Release:
 
     def spec(self, kind, name="tidelog"):
         return self.objects[kind, name]["spec"]
+
+    def form_job(self) -> dict[str, Any] | None:
+        """The pod template of the Job that forms the cluster, if the release has one."""
+        names = [name for _, name in self.objects if name.startswith("tidelog-form-")]
+        return self.spec("Job", names[0])["template"] if names else None
 
     def labels(self, ordinal):
         return self.template["metadata"]["labels"] | {

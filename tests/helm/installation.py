@@ -90,6 +90,7 @@ class Installation(unittest.TestCase):
 
     def install(self, values=None, chart=CHART):
         values = SMALL | (values or {})
+        self.has_form_job = chart == CHART
         return self.api.helm("install", "tidelog", chart, values=values)
 
     def upgrade(self, *assignments):
@@ -100,6 +101,7 @@ class Installation(unittest.TestCase):
         ]
         # This control plane runs no Jobs.
         options.append("--no-hooks")
+        self.has_form_job = False
         return self.api.helm("upgrade", "tidelog", CHART, "--reuse-values", *options)
 
     def pod(self, n):
@@ -127,6 +129,12 @@ class Installation(unittest.TestCase):
         )
 
     def wait_ready(self, replicas=3):
+        if self.has_form_job:
+            # This control plane runs no Jobs, so pod 0 runs the command of the chart's.
+            self.until("the pods exist", lambda: len(self.kubelet.workers) >= replicas)
+            self.until("pod 0 waits", lambda: "cluster form" in self.pod(0).readiness())
+            self.until("the cluster forms", lambda: self.tidelog("cluster form", 0))
+            self.has_form_job = False
         """Waits until the StatefulSet has this many Pods, which are all current and ready."""
 
         def is_complete():

@@ -4,7 +4,7 @@ import os
 import subprocess
 import time
 
-from chart import BINARY, CommandError, expand, run
+from chart import BINARY, CommandError, container_environment, expand, run
 from sandbox import Sandbox, create_volume, write_files
 
 HOSTNAME = "external-dns.alpha.kubernetes.io/hostname"
@@ -122,14 +122,29 @@ class Pods(Sandbox):
         until("all pods are ready", lambda: all(self.probe(n) for n in self.processes))
         self.load(self.release)
 
+    def run_form_job(self) -> None:
+        """Runs the command of the Job with the Job's variables, and with the files and the address of pod 0."""
+        if job := self.release.form_job():
+            (container,) = job["spec"]["containers"]
+            labels = job["metadata"]["labels"] | {"topology.kubernetes.io/zone": ""}
+            metadata = {"name": "tidelog-form-abcde", "labels": labels}
+            environment = container_environment(
+                container, metadata, self.secrets, self.release.config_maps
+            )
+            environment["PATH"] = os.environ["PATH"]
+            run(*self.entries[0][0], *container["args"], env=environment)
+
     def apply(self, release, while_down=lambda: None):
         """Scales, then replaces outdated pods from the highest ordinal down. Returns those that it replaced."""
         wanted = set(range(release.set["replicas"]))
         for n in self.processes.keys() - wanted:
             self.stop(n)
         self.load(release)
+        is_first = not self.templates
         for n in wanted - self.processes.keys():
             self.start(n)
+        if is_first:
+            self.run_form_job()
         self.wait_ready()
         outdated = [
             n

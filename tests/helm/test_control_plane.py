@@ -10,8 +10,7 @@ from control_plane import NAMESPACE
 from installation import SECURE, SECURE_CLIENT, Installation
 
 # The latest release, and its metadata.version.
-PREVIOUS_COMMIT, PREVIOUS_VERSION = "958aa28c", 9
-FORMATION = "cluster.formation.enable"
+PREVIOUS_COMMIT, PREVIOUS_VERSION = "50c96b09", 10
 SELECTOR = "--selector=app.kubernetes.io/instance=tidelog"
 
 
@@ -223,17 +222,13 @@ class Membership(Installation):
         self.wait_ready()
         self.start_load(SECURE_CLIENT)
         cluster_id = self.status()["cluster_id"]
-        # Pod 0 is the seed that forms a cluster. It must not do so again, whether or not the chart permits it.
-        for may_form in ("true", "false"):
-            volume = self.kubelet.volumes.path("data-tidelog-0")
-            self.replace_volume(0)
-            self.wait_ready()
-            self.until("the old volume is deleted", lambda v=volume: not v.exists())
-            shown = self.tidelog("config show", 0)
-            self.assertRegex(shown, rf"(?m)^{FORMATION} += {may_form} ")
-            self.wait_replicated()
-            self.wait_for_writes()
-            self.upgrade()
+        # Pod 0 is the seed that forms a cluster, and must not do so again.
+        volume = self.kubelet.volumes.path("data-tidelog-0")
+        self.replace_volume(0)
+        self.wait_ready()
+        self.until("the old volume is deleted", lambda: not volume.exists())
+        self.wait_replicated()
+        self.wait_for_writes()
         status = json.loads(self.tidelog("cluster status --json", 0))
         self.assertEqual(status["cluster_id"], cluster_id)
 
@@ -291,14 +286,9 @@ class Membership(Installation):
             self.delete_pod(n)
         self.until(
             "the brokers report that they may not form a cluster",
-            lambda: all(FORMATION in self.pod(n).readiness() for n in range(3)),
+            lambda: all("cluster form" in self.pod(n).readiness() for n in range(3)),
         )
-
-        setting = "settings." + FORMATION.replace(".", r"\.")
-        self.upgrade(f"{setting}=true")
-        for n in (2, 1, 0):
-            self.delete_pod(n)
+        self.tidelog("cluster form", 0)
         self.wait_ready()
-        self.upgrade(f"{setting}=false")
         self.start_load()
         self.verify()

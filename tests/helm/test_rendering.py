@@ -21,11 +21,22 @@ MUTABLE = {
 }
 FORMATION = "TIDELOG_CLUSTER_FORMATION_ENABLE"
 KINDS = {
+    "batch/v1": ["Job"],
     "v1": ["ConfigMap", "Service"],
     "apps/v1": ["StatefulSet"],
     "policy/v1": ["PodDisruptionBudget"],
     "networking.k8s.io/v1": ["NetworkPolicy"],
 }
+
+
+def peers_of(release: Release) -> list[dict[str, object]]:
+    """The selectors of the brokers and of the Job that forms their cluster."""
+    labels = release.form_job()["metadata"]["labels"].items()
+    job = {name: value for name, value in labels if name.startswith("app.")}
+    return [
+        {"podSelector": release.set["selector"]},
+        {"podSelector": {"matchLabels": job}},
+    ]
 
 
 class ApiServer(BaseHTTPRequestHandler):
@@ -187,12 +198,11 @@ class Rendering(unittest.TestCase):
             for chart in (CHART, reused):
                 before, after = Release(values, old), Release(values, chart)
                 after.template["metadata"]["labels"]["helm.sh/chart"] = "tidelog-0.1.0"
-                after.container["env"] = [
-                    variable
-                    for variable in after.container["env"]
-                    if variable["name"] != FORMATION
-                ]
-                del after.objects["ConfigMap", "tidelog-formation"]
+                after.objects = {
+                    (kind, name): item
+                    for (kind, name), item in after.objects.items()
+                    if kind != "Job"
+                }
                 self.assertEqual(before.set, after.set)
                 self.assertEqual(
                 {*before.objects, ("NetworkPolicy", "tidelog")}, set(after.objects)
@@ -269,22 +279,24 @@ class Rendering(unittest.TestCase):
             with self.assertRaisesRegex(CommandError, "with seedBrokers=3"):
                 upgrade(installed, wanted)
 
-    def test_an_upgrade_forbids_forming_a_cluster_without_a_restart(self):
+    def test_only_an_installation_forms_a_cluster(self) -> None:
         installed = Release({})
         name = "cluster.formation.enable"
-        for release, expected in [
-            (installed, "true"),
-            (upgrade(installed, {}), "false"),
-            (upgrade(installed, {"settings": None}), "false"),
-            (upgrade(installed, {"settings": {name: None}}), "false"),
-            (upgrade(installed, {"settings": {name: True}}), "true"),
-            (Release({"settings": {name: False}}), "false"),
-            (Release({"settings": {name: "false"}}), "false"),
-        ]:
-            self.assertEqual(release.environment()[FORMATION], expected)
-        forbidden = Release({"settings": {name: False}})
-        self.assertEqual(forbidden.template, installed.template)
+        self.assertNotIn(FORMATION, installed.environment())
+        (container,) = installed.form_job()["spec"]["containers"]
+        self.assertEqual(container["env"], installed.container["env"])
         self.assertEqual(upgrade(installed, {}).template, installed.template)
+        for release in [
+            upgrade(installed, {}),
+            Release({"settings": {name: False}}),
+            Release({"settings": {name: "true"}}),
+        ]:
+            self.assertIsNone(release.form_job())
+            brokers = release.spec("NetworkPolicy")["ingress"][0]
+            self.assertEqual(brokers, {"from": [{"podSelector": release.set["selector"]}]})
+        self.assertNotEqual(
+            set(installed.objects), set(Release({"image": {"tag": "2"}}).objects)
+        )
 
     def test_a_stopped_cluster_remembers_its_brokers(self):
         stopped = upgrade(upgrade(Release({}), {"replicas": 4}), {"replicas": 0})
@@ -348,7 +360,7 @@ class Rendering(unittest.TestCase):
     def test_the_policy_hides_the_peer_port_and_the_monitor_selects_one_service(self):
         release = Release(example("secure") | example("external"))
         brokers, *others = release.spec("NetworkPolicy")["ingress"]
-        self.assertEqual(brokers, {"from": [{"podSelector": release.set["selector"]}]})
+        self.assertEqual(brokers, {"from": peers_of(release)})
         self.assertEqual(
             {port["port"] for rule in others for port in rule["ports"]},
             set(release.ports.values()) - {9192},
@@ -368,7 +380,7 @@ class Rendering(unittest.TestCase):
     def test_by_default_only_brokers_reach_the_peer_port(self) -> None:
         release = Release({"frontEnds": ["amqp", "rest"]})
         brokers, everyone = release.spec("NetworkPolicy")["ingress"]
-        self.assertEqual(brokers, {"from": [{"podSelector": release.set["selector"]}]})
+        self.assertEqual(brokers, {"from": peers_of(release)})
         self.assertNotIn("from", everyone)
         ranges = [(p["port"], p.get("endPort", p["port"])) for p in everyone["ports"]]
         admitted = {port for low, high in ranges for port in range(low, high + 1)}

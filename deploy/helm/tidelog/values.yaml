@@ -14,7 +14,6 @@ image:
 imagePullSecrets: []
 
 # Broker settings by name; see docs/reference/configuration.md.
-# Unless it is set here, cluster.formation.enable is true after `helm install` and false after `helm upgrade`.
 settings:
   default.replication.factor: "3"
   num.partitions: "6"

@@ -18,8 +18,9 @@
 {{ int .Values.seedBrokers | default (include "tidelog.installed" . | fromYaml).seeds | default .Values.replicas }}
 {{- end }}
 
-{{- /* Whether brokers with empty volumes may form a new cluster: only until the first upgrade, unless `settings` decides. */}}
-{{- define "tidelog.mayForm" -}}
-{{- $chosen := dig "cluster.formation.enable" nil (.Values.settings | default dict) }}
-{{- ternary .Release.IsInstall $chosen (kindIs "invalid" $chosen) }}
+{{- /* Not empty if the release has the Job that forms the cluster. */}}
+{{- define "tidelog.forms" -}}
+{{- $name := "cluster.formation.enable" }}
+{{- $isChosen := or (not (kindIs "invalid" (dig $name nil (.Values.settings | default dict)))) (hasKey (.Values.secretSettings | default dict) $name) }}
+{{- if and .Release.IsInstall (int .Values.replicas) (not $isChosen) }}true{{ end }}
 {{- end }}

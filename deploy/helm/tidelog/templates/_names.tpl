@@ -13,6 +13,12 @@ app.kubernetes.io/name: {{ .Chart.Name }}-topics
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
+{{- /* The pod of the Job that forms the cluster. */}}
+{{- define "tidelog.formSelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-form
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
 {{- define "tidelog.labels" -}}
 {{ include "tidelog.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}

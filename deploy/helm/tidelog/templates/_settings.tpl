@@ -93,12 +93,6 @@ remote.storage.secret.access.key: {name: {{ quote . }}, key: AWS_SECRET_ACCESS_K
   valueFrom:
     secretKeyRef: {{ toJson $reference }}
 {{- end }}
-{{- if not (hasKey (.Values.secretSettings | default dict) "cluster.formation.enable") }}
-{{- /* An image that lacks the setting ignores the variable. A rollback to an older chart deletes the ConfigMap. */}}
-- name: TIDELOG_CLUSTER_FORMATION_ENABLE
-  valueFrom:
-    configMapKeyRef: {name: {{ include "tidelog.name" . }}-formation, key: cluster.formation.enable, optional: true}
-{{- end }}
 {{- if and (.Values.racks).topologyKey (not .Values.racks.names) }}
 - name: TIDELOG_BROKER_RACK
   valueFrom:

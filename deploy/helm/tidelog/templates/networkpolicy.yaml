@@ -11,10 +11,14 @@ spec:
     matchLabels: {{- include "tidelog.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # Brokers reach every port, and only they reach the peer port.
+    # Brokers reach every port. Only they, and the Job that forms the cluster, reach the peer port.
     - from:
         - podSelector:
             matchLabels: {{- include "tidelog.selector" . | nindent 14 }}
+        {{- if include "tidelog.forms" . }}
+        - podSelector:
+            matchLabels: {{- include "tidelog.formSelector" . | nindent 14 }}
+        {{- end }}
     {{- if not $policy.enabled }}
     # The known ports are listed too, because some network plugins ignore endPort.
     - ports:

@@ -1,7 +1,6 @@
 {{- /* New sections are read as (.Values.section).key, because `helm upgrade --reuse-values` omits their defaults. */}}
 {{- include "tidelog.validate" . }}
 {{- $files := include "tidelog.files" . | fromYaml }}
-{{- $host := include "tidelog.bindHost" . }}
 {{- $journal := .Values.storage.journal | default dict }}
 {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
 {{- if $files }}{{ $_ := set $annotations "checksum/config" (toJson $files | sha256sum) }}{{ end }}
@@ -85,48 +84,7 @@ spec:
           args: ["start"]
           {{- end }}
           env:{{ if $journal.enabled }} &env{{ end }}
-            - name: POD_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: TIDELOG_BROKER_ID
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-            {{- if not (.Values.external).addresses }}
-            - name: TIDELOG_ADVERTISED_LISTENERS
-              value: "{{ include "tidelog.scheme" . }}$(POD_NAME).{{ include "tidelog.domain" . }}:9092"
-            {{- end }}
-            - name: TIDELOG_SEED_BROKERS
-              value: {{ include "tidelog.seeds" . | quote }}
-            - name: TIDELOG_DATA_DIR
-              value: /var/lib/tidelog/data
-            {{- if and $journal.enabled (not $journal.moveBack) }}
-            - name: TIDELOG_JOURNAL_DIR
-              value: /var/lib/tidelog-journal/data
-            {{- end }}
-            - name: TIDELOG_LISTENERS
-              value: "{{ include "tidelog.scheme" . }}{{ $host }}:9092{{ if (.Values.external).addresses }},EXTERNAL://{{ $host }}:9094{{ end }}"
-            - name: TIDELOG_PEER_LISTENER
-              value: "{{ $host }}:9192"
-            - name: TIDELOG_HTTP_LISTENER
-              value: "{{ $host }}:9292"
-            - name: TIDELOG_LOG
-              value: {{ .Values.log | quote }}
-            {{- with include "tidelog.environment" . | trim }}{{ nindent 12 . }}{{ end }}
-            {{- $derived := include "tidelog.settings" . | fromYaml }}
-            {{- $settings := mergeOverwrite (deepCopy $derived) (.Values.settings | default dict) }}
-            {{- /* The command line in the pods runs as the first user. */}}
-            {{- with get $derived "super.users" }}
-            {{- $_ := set $settings "super.users" (list . (get $settings "super.users") | compact | uniq | join ";") }}
-            {{- end }}
-            {{- range $name, $_ := .Values.secretSettings }}{{ $_ := unset $settings $name }}{{ end }}
-            {{- range $name, $value := omit $settings "cluster.formation.enable" }}
-            - name: TIDELOG_{{ $name | upper | replace "." "_" }}
-              {{- /* Without toJson, a large number would be written with an exponent. */}}
-              value: {{ ternary (toJson $value) $value (kindIs "float64" $value) | quote }}
-            {{- end }}
-            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- include "tidelog.brokerEnvironment" . | nindent 12 }}
           ports:
             - name: kafka
               containerPort: 9092
@@ -225,3 +183,51 @@ spec:
           requests:
             storage: {{ $journal.size | default "4Gi" }}
     {{- end }}
+
+{{- /* The variables of a broker's container. */}}
+{{- define "tidelog.brokerEnvironment" -}}
+{{- $host := include "tidelog.bindHost" . }}
+{{- $journal := .Values.storage.journal | default dict -}}
+- name: POD_NAME
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+- name: TIDELOG_BROKER_ID
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+{{- if not (.Values.external).addresses }}
+- name: TIDELOG_ADVERTISED_LISTENERS
+  value: "{{ include "tidelog.scheme" . }}$(POD_NAME).{{ include "tidelog.domain" . }}:9092"
+{{- end }}
+- name: TIDELOG_SEED_BROKERS
+  value: {{ include "tidelog.seeds" . | quote }}
+- name: TIDELOG_DATA_DIR
+  value: /var/lib/tidelog/data
+{{- if and $journal.enabled (not $journal.moveBack) }}
+- name: TIDELOG_JOURNAL_DIR
+  value: /var/lib/tidelog-journal/data
+{{- end }}
+- name: TIDELOG_LISTENERS
+  value: "{{ include "tidelog.scheme" . }}{{ $host }}:9092{{ if (.Values.external).addresses }},EXTERNAL://{{ $host }}:9094{{ end }}"
+- name: TIDELOG_PEER_LISTENER
+  value: "{{ $host }}:9192"
+- name: TIDELOG_HTTP_LISTENER
+  value: "{{ $host }}:9292"
+- name: TIDELOG_LOG
+  value: {{ .Values.log | quote }}
+{{- with include "tidelog.environment" . | trim }}{{ nindent 0 . }}{{ end }}
+{{- $derived := include "tidelog.settings" . | fromYaml }}
+{{- $settings := mergeOverwrite (deepCopy $derived) (.Values.settings | default dict) }}
+{{- /* The command line in the pods runs as the first user. */}}
+{{- with get $derived "super.users" }}
+{{- $_ := set $settings "super.users" (list . (get $settings "super.users") | compact | uniq | join ";") }}
+{{- end }}
+{{- range $name, $_ := .Values.secretSettings }}{{ $_ := unset $settings $name }}{{ end }}
+{{- range $name, $value := $settings }}
+- name: TIDELOG_{{ $name | upper | replace "." "_" }}
+  {{- /* Without toJson, a large number would be written with an exponent. */}}
+  value: {{ ternary (toJson $value) $value (kindIs "float64" $value) | quote }}
+{{- end }}
+{{- with .Values.extraEnv }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}
