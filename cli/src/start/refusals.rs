@@ -39,7 +39,8 @@ fn open_peer_port(config: &BrokerConfig) -> Vec<String> {
         format!(
             "clients must authenticate, but any host that reaches peer.listener ({address}) could \
              join as a broker and act as any user: set peer.tls = \"require\" (docs/guides/tls.md), \
-             or peer.tls = \"off\" if only brokers can reach that port"
+             or peer.tls = \"off\" if only brokers can reach that port; a single broker can \
+             instead bind it to 127.0.0.1"
         )
     }))
 }
