@@ -85,7 +85,8 @@ impl Serializer {
     /// Encodes a value through its JSON form.
     ///
     /// A field of bytes must be a string: Base64 for Protobuf, and one character from U+0000 to
-    /// U+00FF per byte for Avro. NaN and infinite floats become null, which is Protobuf's default
+    /// U+00FF per byte for Avro. An Avro decimal is a number, with or without quotes.
+    /// NaN and infinite floats become null, which is Protobuf's default
     /// value; to keep them, write the strings `NaN`, `Infinity` and `-Infinity`.
     ///
     /// # Errors
@@ -109,6 +110,16 @@ impl Serializer {
     /// As [`Serializer::serialize`], and if the steps are used up.
     pub fn serialize_json_within(&self, json: &str, allowance: &mut Allowance) -> Result<Bytes> {
         let body = (self.schema).encode_within(json, self.message.as_deref(), allowance)?;
+        Ok(wire::frame(self.id, &body).into())
+    }
+
+    /// Like [`Serializer::serialize_json_within`], but a string holds the bytes of an Avro decimal, as
+    /// in Confluent's REST proxy.
+    ///
+    /// # Errors
+    /// As [`Serializer::serialize_json_within`].
+    pub fn serialize_confluent_json(&self, json: &str, allowance: &mut Allowance) -> Result<Bytes> {
+        let body = (self.schema).encode_confluent(json, self.message.as_deref(), allowance)?;
         Ok(wire::frame(self.id, &body).into())
     }
 }

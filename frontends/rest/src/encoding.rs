@@ -44,11 +44,11 @@ impl Effort {
             self.turn_began = Instant::now();
         }
         if json.len() <= INLINE_BYTES_MAX
-            && let Ok(encoded) = serializer.serialize_json_within(json, &mut Allowance::none())
+            && let Ok(encoded) = serializer.serialize_confluent_json(json, &mut Allowance::none())
         {
             return Ok(encoded);
         }
-        let serialize = || serializer.serialize_json_within(json, &mut self.allowance);
+        let serialize = || serializer.serialize_confluent_json(json, &mut self.allowance);
         Ok(Box::pin(self.account.work(serialize)).await?)
     }
 }

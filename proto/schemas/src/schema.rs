@@ -1,5 +1,6 @@
 //! A parsed schema of any format.
 
+use crate::avro::QuotedDecimal;
 use crate::error::{CodecError, Incompatibility, SchemaError};
 use crate::format::Format;
 use crate::json::Allowance;
@@ -175,8 +176,8 @@ impl Schema {
         crate::json::Json::check_unique_keys(record)
     }
 
-    /// Converts JSON to what follows the schema id in a record. It accepts all output of
-    /// [`decode`](Self::decode). `message` names a Protobuf message; the default is the file's first.
+    /// Converts JSON to what follows the schema id in a record. An Avro decimal is a number, with or
+    /// without quotes. `message` names a Protobuf message; the default is the file's first.
     ///
     /// # Errors
     /// Fails if the JSON does not match the schema.
@@ -194,13 +195,37 @@ impl Schema {
         message: Option<&str>,
         allowance: &mut Allowance,
     ) -> Result<Vec<u8>, CodecError> {
+        self.encode_with(json, message, QuotedDecimal::Number, allowance)
+    }
+
+    /// Like [`encode_within`](Self::encode_within), but a string holds the bytes of an Avro decimal,
+    /// as in Confluent's REST proxy. It accepts all output of [`decode`](Self::decode).
+    ///
+    /// # Errors
+    /// Fails if the JSON does not match the schema, or the steps are used up.
+    pub fn encode_confluent(
+        &self,
+        json: &str,
+        message: Option<&str>,
+        allowance: &mut Allowance,
+    ) -> Result<Vec<u8>, CodecError> {
+        self.encode_with(json, message, QuotedDecimal::Bytes, allowance)
+    }
+
+    fn encode_with(
+        &self,
+        json: &str,
+        message: Option<&str>,
+        quoted_decimal: QuotedDecimal,
+        allowance: &mut Allowance,
+    ) -> Result<Vec<u8>, CodecError> {
         match (&self.0, message) {
             (Parsed::Protobuf(schema), _) => schema.encode(json, message),
             (_, Some(_)) => Err(CodecError(format!(
                 "only Protobuf schemas have messages, and this one is {}",
                 self.format()
             ))),
-            (Parsed::Avro(schema), None) => schema.encode(json, allowance),
+            (Parsed::Avro(schema), None) => schema.encode(json, quoted_decimal, allowance),
             (Parsed::Json(schema), None) => schema.encode(json, allowance),
         }
     }

@@ -48,10 +48,13 @@ fn check_record(schema: &Schema, body: &[u8]) {
     assert!(!json.contains('\n'), "{json}");
     // Only Avro promises a round trip: JSON Schema decodes invalid records, and a Protobuf record
     // need not hold the first message.
-    let encoded = schema.encode(&json, None);
+    let encode = |json: &str| {
+        schema.encode_confluent(json, None, &mut tidelog_schemas::Allowance::default())
+    };
+    let encoded = encode(&json);
     if schema.format() == Format::Avro {
         let body = encoded.expect("decoded JSON is accepted");
         let json = schema.decode(&body).expect("an encoded record is valid");
-        assert_eq!(schema.encode(&json, None), Ok(body));
+        assert_eq!(encode(&json), Ok(body));
     }
 }

@@ -46,6 +46,14 @@ impl DecimalType {
         Some(format!("{}{digits}", if unscaled < 0 { "-" } else { "" }))
     }
 
+    /// Whether a decoded record shows a decimal as this text, because its bytes begin with more
+    /// padding than the number needs. No amount that a person writes looks like that.
+    pub fn is_padded(self, text: &str) -> bool {
+        let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
+        bytes
+            .is_ok_and(|bytes| matches!(bytes[..], [0 | 0xff, ..]) && self.number(&bytes).is_none())
+    }
+
     /// The bytes for a number, if it fits without rounding.
     pub fn bytes(self, number: &Decimal) -> Option<Vec<u8>> {
         self.unscaled_bytes(number.scaled(self.scale)?)

@@ -24,12 +24,22 @@ enum Source {
     Check,
 }
 
+/// What a string means where a record has a decimal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuotedDecimal {
+    /// The number that it spells, as people and most exports write an amount.
+    Number,
+    /// The bytes of the unscaled value, as in Avro's own JSON encoding.
+    Bytes,
+}
+
 /// A branch of a union, and the part of the value that belongs to it.
 type Choice<'a> = (usize, &'a Json);
 
 pub struct Encoder<'a> {
     types: &'a Types,
     source: Source,
+    pub quoted_decimal: QuotedDecimal,
     out: Vec<u8>,
     depth: usize,
     pub budget: Budget,
@@ -49,6 +59,7 @@ impl<'a> Encoder<'a> {
         Encoder {
             types,
             source: Source::Record,
+            quoted_decimal: QuotedDecimal::Bytes,
             out: Vec::new(),
             depth: 0,
             budget: Budget::new(bytes),
@@ -91,6 +102,11 @@ impl<'a> Encoder<'a> {
                 self.nested(|encoder| encoder.array(*item, items))
             }
             (_, Json::Number(text)) => self.number(current, text, value),
+            (_, Json::String(text))
+                if self.quoted_decimal == QuotedDecimal::Number && current.is_decimal() =>
+            {
+                self.decimal_in_quotes(current, text, value)
+            }
             (_, Json::String(text)) => self.string(current, text, value),
             (Kind::Primitive(Primitive::Null), Json::Null) => Ok(()),
             (Kind::Primitive(Primitive::Boolean), Json::Bool(flag)) => {
@@ -137,12 +153,36 @@ impl<'a> Encoder<'a> {
             }
             (kind, Some(decimal)) if self.source == Source::Record => {
                 let bytes = value.as_decimal().and_then(|number| decimal.bytes(&number));
-                let wrong = || Mismatch::expected(&decimal.describe(), value);
                 self.bytes(kind, &bytes.ok_or_else(wrong)?);
             }
             _ => return Err(wrong()),
         }
         Ok(())
+    }
+
+    /// Never takes text for the bytes of a decimal, which would silently store another amount.
+    fn decimal_in_quotes(&mut self, of: &Type, text: &str, value: &Json) -> Result<(), Mismatch> {
+        self.budget.spend_on(text)?;
+        match (self.source, Json::parse_record(text), of.decimal) {
+            (Source::Default, Ok(Json::Number(_)), _) => Err(Mismatch::new(format!(
+                "the field is missing, and Avro reads its default {text:?} as the bytes of another \
+                 decimal; give the field a value"
+            ))),
+            (Source::Default, ..) => self.string(of, text, value),
+            (_, _, None) => Err(Mismatch::new(
+                "only a decimal with a valid precision and a scale of at most 38 can be written",
+            )),
+            (_, Ok(number @ Json::Number(_)), Some(decimal)) => {
+                let bytes = number
+                    .as_decimal()
+                    .and_then(|number| decimal.bytes(&number));
+                let wrong = || Mismatch::expected(&of.describe(), value);
+                self.bytes(&of.kind, &bytes.ok_or_else(wrong)?);
+                Ok(())
+            }
+            (.., Some(decimal)) if decimal.is_padded(text) => self.string(of, text, value),
+            _ => Err(Mismatch::expected(&of.describe(), value)),
+        }
     }
 
     fn string(&mut self, of: &Type, text: &str, value: &Json) -> Result<(), Mismatch> {
@@ -259,7 +299,10 @@ impl<'a> Encoder<'a> {
             Some(mismatch) if !has_several || mismatch.depth() > 0 => mismatch,
             Some(mismatch) if mismatch.exceeds_limit() => mismatch,
             _ => {
-                let names = union.branches.iter().map(|&id| self.types[id].full_name());
+                let names = union.branches.iter().map(|&id| match &self.types[id] {
+                    branch if branch.is_decimal() && branch.named.is_none() => "decimal",
+                    branch => branch.full_name(),
+                });
                 Mismatch::expected(&format!("one of {}", list(names)), value)
             }
         });

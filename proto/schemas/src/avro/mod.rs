@@ -12,6 +12,7 @@ mod printer;
 mod types;
 mod union;
 
+pub use encoder::QuotedDecimal;
 pub use fingerprint::fingerprint;
 pub use parser::Strictness;
 
@@ -89,9 +90,15 @@ impl Schema {
         decoder::decode(&self.types, self.root, body).map_err(|e| e.into_error(self.root_name()))
     }
 
-    pub fn encode(&self, json: &str, allowance: &mut Allowance) -> Result<Vec<u8>, CodecError> {
+    pub fn encode(
+        &self,
+        json: &str,
+        quoted_decimal: QuotedDecimal,
+        allowance: &mut Allowance,
+    ) -> Result<Vec<u8>, CodecError> {
         let value = Json::parse_record(json)?;
         let mut encoder = encoder::Encoder::new(&self.types, json.len());
+        encoder.quoted_decimal = quoted_decimal;
         encoder.budget = allowance.budget(json.len());
         let body = encoder.encode(self.root, &value);
         allowance.settle(&encoder.budget);

@@ -138,8 +138,20 @@ impl Type {
         named.map_or(self.kind.name(), |named| named.name.full())
     }
 
+    /// Whether the schema calls the type a decimal, even one that cannot be converted to a number.
+    pub fn is_decimal(&self) -> bool {
+        let logical = || self.properties.get("logicalType")?.as_str();
+        matches!(
+            self.kind,
+            Kind::Fixed(_) | Kind::Primitive(Primitive::Bytes)
+        ) && matches!(logical(), Some("decimal" | "big-decimal"))
+    }
+
     /// A description for messages, such as `int` or `record shop.Order`.
     pub fn describe(&self) -> String {
+        if let Some(decimal) = self.decimal {
+            return decimal.describe();
+        }
         match &self.named {
             Some(named) => format!("{} {}", self.kind.name(), excerpt(named.name.full())),
             None => self.kind.name().to_owned(),

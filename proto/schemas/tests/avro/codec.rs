@@ -79,6 +79,44 @@ fn encoding_accepts_wrappers_chooses_branches_and_fills_in_defaults() {
     }
 }
 
+#[test]
+fn a_quoted_decimal_is_a_number_or_is_refused() {
+    let nullable = format!("['null',{DECIMAL}]");
+    for (text, json) in [
+        (DECIMAL.to_owned(), "@"),
+        (FIXED_DECIMAL.replace("5}", "5,'scale':2}"), "@"),
+        (nullable.clone(), "@"),
+        (nullable.clone(), "{'bytes':@}"),
+        (format!("{{'type':'array','items':{DECIMAL}}}"), "[@]"),
+        (format!("{{'type':'map','values':{nullable}}}"), "{'k':@}"),
+    ] {
+        let encode = |value: &str| schema(&text).encode(&quoted(&json.replace('@', value)), None);
+        for number in ["12.50", "-0.05", "125", "1.25e1", "0"] {
+            let expected = encode(number).expect(number);
+            assert_eq!(encode(&format!("'{number}'")), Ok(expected), "{text}");
+        }
+        for other in [
+            "'12,50'", "'$12'", "''", "'1.234'", "'1000'", "'NaN'", "'+1'", "true",
+        ] {
+            assert_fails(encode(other), "decimal");
+        }
+    }
+    assert_fails(schema(DECIMAL).encode("null", None), "expected a decimal");
+    let unsupported = schema("{'type':'bytes','logicalType':'big-decimal'}");
+    assert_fails(unsupported.encode("\"12.50\"", None), "decimal");
+    let field = format!("{{'name':'price','type':{DECIMAL},'default':'0.00'}}");
+    assert_fails(
+        schema(&record("R", &field)).encode("{}", None),
+        "give the field a value",
+    );
+    let raw = schema(DECIMAL).encode_confluent(
+        "\"09\"",
+        None,
+        &mut tidelog_schemas::Allowance::default(),
+    );
+    assert_eq!(raw.as_deref(), Ok(&b"\x0409"[..]));
+}
+
 fn order() -> tidelog_schemas::Schema {
     let fields =
         format!("{{'name':'n','type':'int'}},{{'name':'price','type':{DECIMAL},'default':'a'}}");
@@ -109,7 +147,7 @@ fn an_encoding_error_names_the_field() {
             "{'n':1,'price':1000}",
             "price: expected a decimal with at most 3 digits",
         ),
-        ("{'n':1,'price':'€'}", "price: expected bytes"),
+        ("{'n':1,'price':'€'}", "price: expected a decimal"),
         (
             "true",
             "Order.lines[1]: expected one of [null, Line], found true",
@@ -120,7 +158,7 @@ fn an_encoding_error_names_the_field() {
     }
     assert_fails(
         schema(FIXED_DECIMAL).encode("\"ab\"", None),
-        "D: expected 3 bytes",
+        "D: expected a decimal",
     );
     assert_fails(schema("'float'").encode("1e39", None), "$: expected float");
 }

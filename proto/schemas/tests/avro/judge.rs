@@ -121,7 +121,7 @@ impl Judge {
 
     fn our_record(&mut self, text: &str, value: &Value) {
         let json = value.to_string();
-        let bytes = BASE64_STANDARD.encode(parse(text).encode(&json, None).expect(text));
+        let bytes = BASE64_STANDARD.encode(encode(&parse(text), &json).expect(text));
         let java = self.ask(json!({"ask": "read", "schema": text, "json": json, "bytes": bytes}));
         if java["grammarFailed"] == true {
             return self.count("records on which Java's grammar fails");
@@ -147,7 +147,7 @@ impl Judge {
         );
         for json in [&decoded, string("json")] {
             assert_eq!(
-                schema.encode(json, None),
+                encode(&schema, json),
                 Ok(bytes("bytes")),
                 "{json}\n{context}"
             );
@@ -156,10 +156,15 @@ impl Judge {
         let unordered = |bytes: &[u8]| {
             serde_json::from_str::<Value>(&schema.decode(bytes).expect(&context)).ok()
         };
-        let filled = schema.encode(string("sparse"), None).expect(&context);
+        let filled = encode(&schema, string("sparse")).expect(&context);
         assert_eq!(unordered(&filled), unordered(&bytes("filled")), "{context}");
         self.count("records written by Java");
     }
+}
+
+/// Java writes the bytes of a decimal as a string.
+fn encode(schema: &Schema, json: &str) -> Result<Vec<u8>, tidelog_schemas::CodecError> {
+    schema.encode_confluent(json, None, &mut tidelog_schemas::Allowance::default())
 }
 
 fn parse(text: &str) -> Schema {

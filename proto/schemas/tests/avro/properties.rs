@@ -28,8 +28,9 @@ proptest! {
         let random = RandomSchema::new(seed, 0);
         let schema = parse(&random.text(0));
         for value in values {
-            let bytes = schema.encode(&random.value(value).to_string(), None)?;
-            prop_assert_eq!(schema.encode(&schema.decode(&bytes)?, None)?, bytes);
+            let encode = |json: &str| schema.encode_confluent(json, None, &mut tidelog_schemas::Allowance::default());
+            let bytes = encode(&random.value(value).to_string())?;
+            prop_assert_eq!(encode(&schema.decode(&bytes)?)?, bytes);
         }
     }
 }
