@@ -15,7 +15,12 @@ use tidelog_client::schemas::{Deleted, Mode, Registry, SubjectVersion, Version};
 /// A subject, or `None` for the registry, and its mode.
 type ScopedMode<'a> = (Option<&'a str>, Mode);
 
-pub async fn apply(target: &Registry, plan: &Plan<'_>, before: &Snapshot) -> Result<()> {
+/// Returns what the copy lacks although its schemas were written.
+pub async fn apply(
+    target: &Registry,
+    plan: &Plan<'_>,
+    before: &Snapshot,
+) -> Result<Option<String>> {
     let mut interrupts = Interrupts::new()?;
     let mut changed = Vec::new();
     let written = async {
@@ -34,12 +39,13 @@ pub async fn apply(target: &Registry, plan: &Plan<'_>, before: &Snapshot) -> Res
     if let (Err(_), Err(error)) = (&written, &restored) {
         eprintln!("tidelog: {}", plain(&format!("{error:#}")));
     }
-    written.and(restored)?;
+    let gap = written?;
+    restored?;
     for &(subject, mode) in &plan.modes {
         let set = target.set_mode(Some(subject), mode, true).await;
         set.with_context(|| format!("copy the mode of subject {subject:?}"))?;
     }
-    Ok(())
+    Ok(gap)
 }
 
 /// The global mode, which keeps other clients from taking ids meanwhile, and the modes of the
@@ -56,7 +62,11 @@ fn modes_to_change<'a>(plan: &Plan<'a>, before: &Snapshot) -> Vec<ScopedMode<'a>
 }
 
 /// An interrupt takes effect between requests, so that none is in flight when the modes change.
-async fn write(target: &Registry, plan: &Plan<'_>, interrupts: &mut Interrupts) -> Result<()> {
+async fn write(
+    target: &Registry,
+    plan: &Plan<'_>,
+    interrupts: &mut Interrupts,
+) -> Result<Option<String>> {
     let (progress, total) = (ProgressLine::new(), plan.steps.len() + plan.configs.len());
     let mut begin = |done: usize| {
         progress.show(&format!("made {done} of {total} changes"));
@@ -90,13 +100,11 @@ async fn write(target: &Registry, plan: &Plan<'_>, interrupts: &mut Interrupts) 
     if let Some(id) = plan.reserved_id
         && let Err(error) = deleted_ids::reserve(target, id).await
     {
-        eprintln!(
-            "tidelog: warning: the target may give new schemas the ids up to {id}, which the source \
-             has used: {}",
-            plain(&format!("{error:#}"))
-        );
+        return Ok(Some(format!(
+            "the target may give new schemas the ids up to {id}, which the source has used: {error:#}"
+        )));
     }
-    Ok(())
+    Ok(None)
 }
 
 async fn import(target: &Registry, version: &SubjectVersion) -> Result<()> {

@@ -7,6 +7,7 @@ mod plan;
 mod snapshot;
 
 use super::print_result;
+use crate::partial::Partial;
 use crate::profile::registry::{Urls, read_secret};
 use anyhow::{Context, Error, Result, bail, ensure};
 use clap::Args;
@@ -44,6 +45,8 @@ pub struct CopyCommand {
     /// Copy only the default context, if the source has others
     #[arg(long)]
     skip_contexts: bool,
+    #[command(flatten)]
+    partial: Partial,
     /// Check for conflicts and count the changes, without making them
     #[arg(long)]
     dry_run: bool,
@@ -79,7 +82,11 @@ impl CopyCommand {
             plan.reserved_id = used;
         }
         if !self.dry_run && !plan.is_empty() {
-            apply::apply(target, &plan, &existing).await?;
+            let gap = apply::apply(target, &plan, &existing).await?;
+            self.partial.check(
+                "the schemas were copied, but not all ids are reserved",
+                gap.as_slice(),
+            )?;
         }
         if existing.global.mode == Some(Mode::Import) {
             eprintln!(
