@@ -23,6 +23,7 @@ pub mod blocking;
 pub mod config;
 pub mod log_levels;
 pub mod metadata;
+pub mod own_topics;
 pub mod platform;
 pub mod re2;
 pub mod settings;

@@ -1,5 +1,6 @@
 //! The effective dynamic settings of this broker, resolved once per change and shared.
 
+use crate::config::feature_topics::FeatureTopics;
 use crate::config::group::clamp_to_bounds;
 use crate::config::table::dynamic::DYNAMIC;
 use crate::config::table::{DynamicValues, GROUP, GroupValues, TOPIC, TopicValues};
@@ -7,6 +8,7 @@ use crate::config::topic::{broker_defaults, layers};
 use crate::config::value::Values;
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::metadata::{MetadataImage, Topic};
+use crate::own_topics;
 use crate::sorted::SortedMap;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -36,6 +38,7 @@ struct Defaults {
     /// The dynamic broker settings that the defaults were resolved from.
     set: BrokerOverrides,
     topic_values: TopicValues,
+    feature_topics: FeatureTopics,
     topic: Arc<TopicConfig>,
     group: Arc<GroupValues>,
 }
@@ -57,6 +60,7 @@ impl Settings {
             set: BrokerOverrides::of(config, image),
             topic: Arc::new(topic_config(&topic_values, &dynamic)),
             topic_values,
+            feature_topics: FeatureTopics::of(config),
             group: Arc::new(clamp_to_bounds(group, &config.fixed)),
         };
         let broker = Settings {
@@ -73,6 +77,15 @@ impl Settings {
     pub fn topic(&self, topic: &Topic) -> Arc<TopicConfig> {
         let own = self.topics.get(&topic.id);
         own.unwrap_or(&self.defaults.topic).clone()
+    }
+
+    /// The values that a topic of the broker has instead of the defaults: see [`own_topics`].
+    pub fn corrections(&self, topic: &Topic) -> RawSettings {
+        own_topics::corrections(
+            topic,
+            &self.defaults.topic_values,
+            &self.defaults.feature_topics,
+        )
     }
 
     /// Whether any topic has `remote.replication.enable`.
@@ -100,8 +113,13 @@ impl Settings {
             topics.remove(&topic.id);
         }
         for (_, topic) in image.topics.differences(&before.topics) {
-            if !topic.configs.is_empty() {
-                let values = defaults.topic_values.clone().with(&topic.configs);
+            let corrections = self.corrections(topic);
+            if !topic.configs.is_empty() || !corrections.is_empty() {
+                let values = defaults
+                    .topic_values
+                    .clone()
+                    .with(&corrections)
+                    .with(&topic.configs);
                 let mut config = topic_config(&values, &self.broker);
                 config.tiering.is_copying &= !topic.is_read_only();
                 topics.insert(topic.id, Arc::new(config));
@@ -320,6 +338,43 @@ mod tests {
         assert_eq!(now(&image), (8, 9, 4));
         image.broker_configs.clear();
         assert_eq!(now(&image), (3_600_000, 9, 2));
+    }
+
+    #[test]
+    fn the_topics_of_the_broker_keep_their_records_under_any_default() {
+        use own_topics::OwnTopic;
+        let live = live(&[("mqtt.listeners", "127.0.0.1:1883")]);
+        let mut image = MetadataImage::default();
+        let mut add = |name, settings: RawSettings| {
+            let set = Vec::from_iter(settings.iter().map(|(n, v)| (n.as_str(), v.as_str())));
+            add_topic(&mut image, name, &set)
+        };
+        let mut older = OwnTopic::MESSAGES.settings();
+        older.remove("cleanup.policy");
+        let (older, routed) = (add("older", older), add("mqtt", RawSettings::new()));
+        let new = add("new", OwnTopic::DEAD_LETTERS.settings());
+        let week_ms = 604_800_000;
+        for (policy, ms, kept_ms) in [
+            ("compact", 5, week_ms),
+            ("compact,delete", -1, -1),
+            ("delete", 2 * week_ms, 2 * week_ms),
+        ] {
+            let defaults = texts(&[
+                ("log.cleanup.policy", policy),
+                ("log.retention.ms", &ms.to_string()),
+                ("log.retention.bytes", "1"),
+            ]);
+            image.broker_configs.insert(None, defaults);
+            live.update(&image);
+            let of = |topic| {
+                let it = live.load().topic(topic);
+                (it.compact, it.delete, it.retention_ms, it.retention_bytes)
+            };
+            let deletes = policy.contains("delete");
+            assert_eq!(of(&new), (false, true, kept_ms, -1));
+            assert_eq!(of(&older), (false, deletes, kept_ms, -1));
+            assert_eq!(of(&routed), (false, deletes, ms, 1));
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use tidelog_broker_cluster::controller::changes::{NewTopic, create_topic};
 use tidelog_broker_cluster::rpc::topics::{AppendOnce, TopicCall};
 use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
+use tidelog_broker_metadata::own_topics::OwnTopic;
 use tidelog_budget::Charge;
 use tidelog_messaging::catalog::{Kind, Queue};
 use tidelog_messaging::{
@@ -29,11 +30,6 @@ use uuid::Uuid;
 
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
-/// The settings of a topic that the broker creates. A message of 16 MiB fits with its headers.
-const SETTINGS: [(&str, &str); 2] = [
-    ("max.message.bytes", "18874368"),
-    ("message.timestamp.type", "LogAppendTime"),
-];
 
 impl Core {
     /// Opens a topic that this broker's metadata does not have.
@@ -55,9 +51,7 @@ impl Core {
             }
             let new = NewTopic {
                 name: name.to_owned(),
-                configs: SETTINGS
-                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                    .into(),
+                configs: OwnTopic::MESSAGES.settings(),
                 ..NewTopic::default()
             };
             if let Err(rejection) = create_topic(cluster, &new, LEADER_WAIT).await {
@@ -76,7 +70,7 @@ impl Core {
         client: &Client,
         topic: &Topic,
     ) -> Result<WritePermit<Topic>> {
-        self.gate(&self.broker.cluster.metadata.load(), &client.user)
+        self.gate_of(&self.broker.cluster.metadata.load(), client)
             .permit_topic_write(topic)
     }
 

@@ -3,6 +3,7 @@
 //! [`super::consumed`] finds. Setting changes take effect at once, except that a running compaction
 //! keeps its thread and its memory.
 
+use super::unfinished_jobs;
 use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -314,8 +315,19 @@ impl Shared {
         Some(chosen)
     }
 
+    /// Compaction that a topic only inherits waits until its queue has finished the closed segments.
+    fn first_protected_offset(&self, partition: &Partition) -> Option<i64> {
+        let image = self.cluster.metadata.load();
+        let topic = image.topic(&partition.spec().topic);
+        let topic = topic.filter(|topic| !topic.configs.contains_key("cleanup.policy"))?;
+        unfinished_jobs::first_offset(&image, topic, partition.log())
+    }
+
     fn compact(&self, (partition, finished): Job) {
-        let should_continue = || self.is_running() && self.cluster.node.disk_has_free_space();
+        let needed = self.first_protected_offset(&partition);
+        let spares_jobs = || needed.is_none_or(|at| partition.log().active_base_offset() <= at);
+        let should_continue =
+            || self.is_running() && self.cluster.node.disk_has_free_space() && spares_jobs();
         let run = CompactionRun {
             now_ms: now_ms(),
             closed_before: 0,
@@ -331,6 +343,7 @@ impl Shared {
                 Ok(CompactionReport::default())
             }
             Some(finished) => partition.remove_finished(finished, &run),
+            None if !spares_jobs() => Ok(CompactionReport::default()),
             None => partition.compact(&run),
         };
         match result {

@@ -12,6 +12,7 @@ pub mod recent_batches;
 pub mod retention;
 mod steady_clock;
 pub mod token_expiry;
+mod unfinished_jobs;
 
 use std::time::Duration;
 

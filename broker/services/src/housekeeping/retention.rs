@@ -2,6 +2,7 @@
 //! decides and writes the new log start offset to the partition's Raft log, so that it is the same
 //! on all replicas.
 
+use super::unfinished_jobs;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
@@ -112,7 +113,24 @@ fn scan(cluster: &Cluster, began: Instant, check: bool) -> Vec<(Arc<Partition>, 
             if !matches!(partition.role(), Role::Leader { ready: true, .. }) {
                 continue;
             }
-            let start = log.retention_candidate(now, config.retention_ms, config.retention_bytes);
+            let (ms, bytes) = (config.retention_ms, config.retention_bytes);
+            let mut start = log.retention_candidate(now, ms, bytes);
+            if start.is_some()
+                && let Some(needed) = unfinished_jobs::first_offset(&image, topic, log)
+            {
+                let own = |name, limit| {
+                    if topic.configs.contains_key(name) {
+                        limit
+                    } else {
+                        -1
+                    }
+                };
+                let (ms, bytes) = (own("retention.ms", ms), own("retention.bytes", bytes));
+                let finished = start
+                    .min(Some(needed))
+                    .filter(|at| *at > log.log_start_offset());
+                start = finished.max(log.retention_candidate(now, ms, bytes));
+            }
             expired.extend(start.map(|start| (partition, start)));
         }
     }

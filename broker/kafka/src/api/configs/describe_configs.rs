@@ -113,10 +113,14 @@ fn describe(
                     format!("The topic '{name}' does not exist."),
                 )
             })?;
+            let corrections = context.broker.cluster.settings().corrections(topic);
             Ok(listed(&topic.configs)
                 .filter(|s| requested.includes(s.name))
                 .map(|s| {
-                    let of = (&topic.configs, source_code(TopicSource::Topic));
+                    let of = match corrections.contains_key(s.name) {
+                        true => (&corrections, source_code(TopicSource::Default)),
+                        false => (&topic.configs, source_code(TopicSource::Topic)),
+                    };
                     resource_config(context, image, of, s, requested)
                 })
                 .collect())

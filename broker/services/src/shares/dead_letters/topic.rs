@@ -3,12 +3,12 @@
 //! must opt in (KIP-1191).
 
 use kafka_protocol::error::ResponseError;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::changes::{NewTopic, create_topic};
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
+use tidelog_broker_metadata::own_topics::OwnTopic;
 
 /// How long topic creation waits for leaders. The dead letters wait for them in any case.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -109,15 +109,9 @@ pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, DeadLette
     if !matches!(checked, Err(DeadLetterError::Missing(_))) || !auto_creates(cluster) {
         return checked;
     }
-    let configs = [
-        ("errors.deadletterqueue.group.enable", "true"),
-        // Keep the time at which the dead letter was created, regardless of the broker default.
-        ("message.timestamp.type", "CreateTime"),
-    ];
-    let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let new = NewTopic {
         name: name.to_owned(),
-        configs: BTreeMap::from(configs),
+        configs: OwnTopic::DEAD_LETTERS.settings(),
         ..NewTopic::default()
     };
     match create_topic(cluster, &new, CREATE_TIMEOUT).await {

@@ -1,0 +1,78 @@
+//! Keeps the `log.*` defaults, which are meant for Kafka's applications, from deleting messages in
+//! the topics that the broker creates for MQTT and for the dead letters of share groups.
+//!
+//! The corrections are derived whenever the settings are resolved, so they also cover older topics and
+//! the defaults that are set later. Each of them only keeps more records.
+//!
+//! The broker's other topics need none. Those of queues and streams set their policy and both limits
+//! themselves. The internal topics and `_schemas` set compaction alone, to which no limit applies.
+
+use crate::config::feature_topics::{Feature, FeatureTopics};
+use crate::config::table::TopicValues;
+use crate::metadata::Topic;
+use std::collections::BTreeMap;
+
+const POLICY: &str = "cleanup.policy";
+
+/// The settings by which the broker recognizes a topic that it has created.
+#[derive(Debug, Clone, Copy)]
+pub struct OwnTopic([(&'static str, &'static str); 2]);
+
+impl OwnTopic {
+    /// The topic of an MQTT route. A message of 16 MiB fits with its headers.
+    pub const MESSAGES: OwnTopic = OwnTopic([
+        ("max.message.bytes", "18874368"),
+        ("message.timestamp.type", "LogAppendTime"),
+    ]);
+    /// The dead-letter topic of share groups, which keeps the time at which a dead letter was created.
+    pub const DEAD_LETTERS: OwnTopic = OwnTopic([
+        ("errors.deadletterqueue.group.enable", "true"),
+        ("message.timestamp.type", "CreateTime"),
+    ]);
+
+    /// Returns the settings of a new topic.
+    pub fn settings(self) -> BTreeMap<String, String> {
+        let all = self.0.into_iter().chain([(POLICY, "delete")]);
+        all.map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect()
+    }
+
+    fn matches(self, topic: &Topic) -> bool {
+        let own = |name: &str| topic.configs.get(name).map(String::as_str);
+        self.0.iter().all(|(name, value)| own(name) == Some(value))
+    }
+}
+
+/// Returns the values that replace those which `topic` would inherit from `defaults`.
+pub(crate) fn corrections(
+    topic: &Topic,
+    defaults: &TopicValues,
+    features: &FeatureTopics,
+) -> BTreeMap<String, String> {
+    let is_own = OwnTopic::MESSAGES.matches(topic) || OwnTopic::DEAD_LETTERS.matches(topic);
+    // Compaction would also leave gaps in the sessions on a route's topic that a user has created.
+    let is_routed = || (features.0.iter()).any(|it| it.1 == Feature::Mqtt && it.0 == topic.name);
+    let mut all = Vec::new();
+    if defaults.cleanup_policy.compact && (is_own || is_routed()) {
+        // Retention must not begin for a topic that has only been compacted so far.
+        let policy = if defaults.cleanup_policy.delete {
+            "delete"
+        } else {
+            ""
+        };
+        all.push((POLICY, policy.to_owned()));
+    }
+    if is_own {
+        let usual_ms = TopicValues::default().retention_ms;
+        if (0..usual_ms).contains(&defaults.retention_ms) {
+            all.push(("retention.ms", usual_ms.to_string()));
+        }
+        if defaults.retention_bytes >= 0 {
+            all.push(("retention.bytes", "-1".to_owned()));
+        }
+    }
+    all.retain(|(name, _)| !topic.configs.contains_key(*name));
+    all.into_iter()
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
+}
