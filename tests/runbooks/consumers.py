@@ -38,7 +38,8 @@ def abandon_transaction(cluster: Cluster) -> None:
         try:
             # The unfinished second line fills kcat's input buffer.
             print("-1\n" + " " * 8192, end="", file=producer.stdin, flush=True)
-            cluster.hosts[0].until("tidelog consume orders --offset -1", r"(?m)^-1$")
+            last = "tidelog consume orders -o -1 --isolation-level read_uncommitted"
+            cluster.hosts[0].until(last, r"(?m)^-1$")
         finally:
             producer.kill()
 
@@ -53,7 +54,9 @@ def open_transaction(cluster: Cluster) -> None:
         blocked = cluster.write()
         assert cluster.read(options=COMMITTED) == cluster.expected
         find.run(host, shows=rf"(?s) {start}\s.*checkout-1")
-        abort.run(host, example=("", "") if abort is by_id else ("5120", start))
+        # This transaction only stands in for one that hangs.
+        forced = ("5120", f"{start} --force")
+        abort.run(host, example=("", "") if abort is by_id else forced)
         host.until(f"tidelog consume orders {COMMITTED}", f"(?m)^{blocked[-1]}$")
         cluster.expected += blocked
         assert cluster.read(options=COMMITTED) == cluster.expected

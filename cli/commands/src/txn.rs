@@ -3,12 +3,13 @@
 use crate::dry_run::{DryRun, would};
 use crate::output::{Table, Target};
 use crate::units;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
 use tidelog_client::{Admin, TopicPartition, TransactionFilters};
+use tidelog_ops::open_transactions::{self, Coordination};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog txn list\n  tidelog txn describe transfers")]
@@ -97,6 +98,10 @@ struct Abort {
     /// Start offset of the transaction, as shown by `txn producers`
     #[arg(long, requires = "topic", value_parser = clap::value_parser!(i64).range(0..))]
     start_offset: Option<i64>,
+    /// Abort in this partition without asking the coordinators. A transaction that is still running
+    /// can then commit its other records
+    #[arg(long, requires = "topic")]
+    force: bool,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -151,15 +156,18 @@ impl Abort {
             bail!("specify a transactional id, or --topic, --partition and --start-offset");
         };
         let partition = TopicPartition::new(topic.as_str(), partition);
+        let producers = admin.describe_producers(&partition).await?;
+        let Some(open) = producers
+            .iter()
+            .find(|it| it.transaction_start == Some(start))
+        else {
+            bail!("no open transaction of {partition} begins at offset {start}");
+        };
+        let producer = open.producer_id;
+        if !self.force {
+            check_hanging(admin, &partition, producer).await?;
+        }
         if self.dry_run.is_on() {
-            let producers = admin.describe_producers(&partition).await?;
-            let Some(open) = producers
-                .iter()
-                .find(|it| it.transaction_start == Some(start))
-            else {
-                bail!("no open transaction of {partition} begins at offset {start}");
-            };
-            let producer = open.producer_id;
             return would(
                 json,
                 &format!("abort the transaction of producer {producer} in {partition}"),
@@ -183,8 +191,29 @@ impl Abort {
     }
 }
 
+/// Fails unless it is certain that no coordinator will end the producer's transaction.
+async fn check_hanging(admin: &Admin, partition: &TopicPartition, producer: i64) -> Result<()> {
+    const UNKNOWN: &str = "nothing was aborted, because the transaction may be running";
+    let found = open_transactions::coordination(admin, partition, producer).await;
+    match found.with_context(|| format!("{UNKNOWN} (--force skips this check)"))? {
+        Coordination::Running(id) => bail!(
+            "nothing was aborted, because the transaction of {id:?} is running, and could still \
+             commit its other records; `tidelog txn abort {id}` aborts all of it"
+        ),
+        Coordination::Uncertain => bail!(
+            "{UNKNOWN}: a partition of __transaction_state has no steady leader, or you may not \
+             describe that topic; try again, or add --force"
+        ),
+        Coordination::MayBeHidden => bail!(
+            "{UNKNOWN} under a transactional id that ACLs hide from you; run the command as a user \
+             who may describe all of them, or add --force"
+        ),
+        Coordination::Hanging => Ok(()),
+    }
+}
+
 async fn list(admin: &Admin, filters: Filters, json: bool) -> Result<()> {
-    let transactions = admin.list_transactions(&filters.for_client()).await?;
+    let (transactions, is_complete) = open_transactions::list(admin, &filters.for_client()).await?;
     let mut out = std::io::stdout().lock();
     let mut table = Table::new(["TRANSACTIONAL ID", "PRODUCER", "STATE"]);
     for t in transactions {
@@ -201,6 +230,10 @@ async fn list(admin: &Admin, filters: Filters, json: bool) -> Result<()> {
     if !json {
         table.print(&mut out)?;
     }
+    ensure!(
+        is_complete != Some(false),
+        "transactions may be missing, because a partition of __transaction_state has no steady leader"
+    );
     Ok(())
 }
 

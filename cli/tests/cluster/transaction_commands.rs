@@ -199,7 +199,7 @@ async fn the_benchmark_commits_whole_transactions_and_prints_a_summary() -> Resu
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn consume_reports_or_omits_aborted_records() -> Result<()> {
+async fn consume_omits_aborted_records_unless_they_are_requested() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "orders", 1, 3).await?;
     let mut producer = TxnProducer::init(&cluster, "shop", TIMEOUT_MS, false).await?;
@@ -210,19 +210,16 @@ async fn consume_reports_or_omits_aborted_records() -> Result<()> {
         wait_until_stable(&cluster, "orders", 0).await?;
     }
     let file = tempfile::NamedTempFile::new()?;
-    std::fs::write(file.path(), "isolation.level=read_committed\n")?;
+    std::fs::write(file.path(), "isolation.level=read_uncommitted\n")?;
     let imported = format!("--command-config {}", file.path().display());
     for (options, expected) in [
-        ("", "kept\ndropped\n"),
-        ("-n 1", "kept\n"),
-        ("--isolation-level read_committed", "kept\n"),
-        (imported.as_str(), "kept\n"),
+        ("", "kept\n"),
+        ("--isolation-level read_uncommitted", "kept\ndropped\n"),
+        (imported.as_str(), "kept\ndropped\n"),
     ] {
         let line = format!("consume orders -b {} {options}", cluster.bootstrap());
         let output = dev::run(&Vec::from_iter(line.split_whitespace()))?;
         assert_eq!(String::from_utf8(output.stdout)?, expected);
-        let notice = String::from_utf8(output.stderr)?;
-        assert_eq!(notice.contains("aborted records"), options.is_empty());
     }
     Ok(())
 }

@@ -8,9 +8,11 @@
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
 //! cluster links. [`inspection`] lists connections and MQTT sessions. [`deleted_entries`] reads and
 //! restores what Redis's `XDEL` has removed. [`reserve`] finds what stopping a broker would interrupt.
-//! [`search`] finds records in the topics and queues whose names match a [`pattern`].
+//! [`search`] finds records in the topics and queues whose names match a [`pattern`]. [`data_loss`]
+//! finds the changes that can discard messages, and [`open_transactions`] what holds records back.
 
 pub mod acl;
+pub mod data_loss;
 pub mod dead_letters;
 pub mod deleted_entries;
 pub mod holders;
@@ -18,12 +20,14 @@ pub mod inspection;
 pub mod lag;
 pub mod link;
 pub mod listing;
+pub mod open_transactions;
 pub mod pattern;
 pub mod peek;
 pub mod position;
 pub mod queue;
 pub mod queue_declaration;
 pub mod reader;
+pub mod record_lifetime;
 pub mod reserve;
 pub mod reset;
 pub mod search;

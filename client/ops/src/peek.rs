@@ -1,10 +1,12 @@
 //! Peeks at the records that a queue delivers next. They are read with a plain consumer, so none is
 //! acquired.
 
-use crate::reader::Reader;
+use crate::position::{Position, find_committed};
+use crate::reader::{ClientSettings, Reader};
 use crate::{existing_offsets, queue};
 use tidelog_client::{
-    Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition, TopicPartition,
+    Admin, ConfigResource, ConsumerRecord, Isolation, QueueRecords, Result, ShareGroupProgress,
+    StartPosition, TopicPartition,
 };
 use tidelog_values::clock::now_ms;
 
@@ -20,13 +22,13 @@ const REDRIVE_QUEUE_HEADER: &str = "tl.redrive-group";
 /// Fails if `show` fails or a partition cannot be read.
 pub async fn for_each_partition<E: From<tidelog_client::Error>>(
     admin: &Admin,
-    reader: &mut Reader,
+    clients: &ClientSettings,
     queue: &queue::QueueDescription,
     count: usize,
     mut show: impl FnMut(Vec<ConsumerRecord>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut partitions = Partitions::new(admin, queue, count).await?;
-    while let Some(records) = partitions.read_next(reader).await? {
+    let mut partitions = Partitions::new(admin, clients, queue, count).await?;
+    while let Some(records) = partitions.read_next().await? {
         show(records)?;
     }
     Ok(())
@@ -35,6 +37,7 @@ pub async fn for_each_partition<E: From<tidelog_client::Error>>(
 /// Reads like [`for_each_partition`], for callers that must await between partitions.
 pub struct Partitions<'a> {
     group: &'a str,
+    reader: Reader,
     /// The unread partitions, each with its end offset.
     unread: std::vec::IntoIter<(&'a TopicPartition, &'a ShareGroupProgress, i64)>,
     /// The number of records that may still be read.
@@ -48,19 +51,26 @@ impl<'a> Partitions<'a> {
     /// Fails if the partitions' end offsets cannot be read.
     pub async fn new(
         admin: &Admin,
+        clients: &ClientSettings,
         queue: &'a queue::QueueDescription,
         count: usize,
     ) -> Result<Partitions<'a>> {
         let mut started: Vec<_> = queue.partitions.iter().collect();
         started.retain(|(_, progress)| progress.start.is_some());
         let names = started.iter().map(|(name, _)| (*name).clone()).collect();
-        let ends = existing_offsets(admin, names, StartPosition::Latest).await?;
+        let mut ends = existing_offsets(admin, names, StartPosition::Latest).await?;
+        let isolation = isolation_of(admin, queue).await;
+        if isolation == Isolation::ReadCommitted {
+            let existing = Vec::from_iter(ends.into_keys());
+            ends = find_committed(admin, &existing, Position::At(StartPosition::Latest)).await?;
+        }
         let unread: Vec<_> = started
             .into_iter()
             .map(|(name, progress)| (name, progress, ends.get(name).copied().unwrap_or(0)))
             .collect();
         Ok(Partitions {
             group: &queue.description.group_id,
+            reader: Reader::with_isolation(clients, isolation).await?,
             unread: unread.into_iter(),
             left: count,
         })
@@ -70,10 +80,11 @@ impl<'a> Partitions<'a> {
     ///
     /// # Errors
     /// Fails if the partition cannot be read.
-    pub async fn read_next(&mut self, reader: &mut Reader) -> Result<Option<Vec<ConsumerRecord>>> {
+    pub async fn read_next(&mut self) -> Result<Option<Vec<ConsumerRecord>>> {
         let Some((topic_partition, progress, end)) = self.unread.next() else {
             return Ok(None);
         };
+        let reader = &mut self.reader;
         let offsets = redeliverable(progress, now_ms()).take(self.left).collect();
         let mut records = reader.at(topic_partition, offsets).await?;
         let (rest, group) = (self.left - records.len(), self.group);
@@ -82,6 +93,23 @@ impl<'a> Partitions<'a> {
         records.extend(new.await?);
         self.left -= records.len();
         Ok(Some(records))
+    }
+}
+
+/// Returns the level at which the queue delivers. A group whose settings the user may not see is
+/// taken to have the default of share groups.
+async fn isolation_of(admin: &Admin, queue: &queue::QueueDescription) -> Isolation {
+    if queue.declared.is_some() {
+        return Isolation::ReadCommitted;
+    }
+    let group = ConfigResource::Group(queue.description.group_id.clone());
+    let settings = admin.describe_configs(&group).await.unwrap_or_default();
+    let level = settings
+        .into_iter()
+        .find(|it| it.name == "share.isolation.level");
+    match level.and_then(|it| it.value).as_deref() {
+        Some("read_committed") => Isolation::ReadCommitted,
+        _ => Isolation::ReadUncommitted,
     }
 }
 

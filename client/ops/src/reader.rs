@@ -47,7 +47,15 @@ impl Reader {
     #[boxed]
     pub async fn new(clients: &ClientSettings) -> Result<Reader> {
         // By default, share groups also receive records of open transactions.
-        Ok(Reader(clients.consumer(Isolation::ReadUncommitted).await?))
+        Reader::with_isolation(clients, Isolation::ReadUncommitted).await
+    }
+
+    /// With `read_committed`, the caller must not read beyond the last stable offset.
+    pub(crate) async fn with_isolation(
+        clients: &ClientSettings,
+        isolation: Isolation,
+    ) -> Result<Reader> {
+        Ok(Reader(clients.consumer(isolation).await?))
     }
 
     /// Reads the records at these offsets, which must be sorted and below the partition's end.

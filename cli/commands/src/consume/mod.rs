@@ -72,7 +72,7 @@ pub struct Consume {
     #[arg(long, short)]
     follow: bool,
     /// Whether to print the records of open and aborted transactions. Defaults to isolation.level in
-    /// --command-config, then read_uncommitted
+    /// --command-config, then read_committed
     #[arg(long, value_enum, value_name = "LEVEL", ignore_case = true)]
     isolation_level: Option<isolation::Level>,
     /// Stop after this many records

@@ -2,7 +2,6 @@
 
 use super::decode::Decoder;
 use super::format::{Format, Style};
-use super::isolation::Outcomes;
 use super::reader::StopReason;
 use super::{Consume, bounds::Offsets};
 use anyhow::Result;
@@ -19,7 +18,6 @@ pub struct Printer<'a> {
     out: BufWriter<std::io::Stdout>,
     decoder: Decoder,
     count: u64,
-    outcomes: Outcomes,
 }
 
 impl<'a> Printer<'a> {
@@ -35,7 +33,6 @@ impl<'a> Printer<'a> {
             out: BufWriter::with_capacity(64 << 10, stdout()),
             decoder,
             count: 0,
-            outcomes: Outcomes::default(),
         }
     }
 
@@ -72,14 +69,12 @@ impl<'a> Printer<'a> {
             self.count += 1;
         }
         self.out.flush()?;
-        self.outcomes.add(fetched, next);
         Ok((next, outcome))
     }
 
     /// On a terminal, prints the record count and how to resume. Fails if records could not be
     /// decoded.
     pub fn finish(&self, ended: StopReason, next: &Offsets) -> Result<()> {
-        self.outcomes.finish();
         if self.style.on_terminal && stderr().is_terminal() {
             eprintln!("{}", summary(self.count, ended, self.args, next));
         }

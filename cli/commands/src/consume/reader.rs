@@ -4,6 +4,7 @@ use super::Consume;
 use super::bounds::{self, EndBounds, Offsets};
 use super::discovery::{Change, Discovery};
 use super::interrupt::Interrupt;
+use super::isolation;
 use super::member::{self, Member};
 use super::printer::Printer;
 use crate::partitions::pattern::is_pattern;
@@ -14,8 +15,11 @@ use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidelog_client::{
-    Admin, Consumer, ConsumerConfig, Error, Fetched, OffsetReset, StartPosition, TopicPartition,
+    Admin, Consumer, ConsumerConfig, Error, Fetched, Isolation, OffsetReset, StartPosition,
+    TopicPartition,
 };
+use tidelog_ops::open_transactions;
+use tokio::task::JoinSet;
 
 /// Timeout for leaving a group whose coordinator does not respond.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,6 +50,8 @@ pub struct Reader {
     known: Option<Existing>,
     /// The partition whose records were fetched last. Its position may be past unprinted records.
     last_fetched: Option<TopicPartition>,
+    /// Owns the task that reports open transactions while the reader follows.
+    watcher: JoinSet<()>,
 }
 
 impl Reader {
@@ -53,7 +59,7 @@ impl Reader {
     pub async fn begin(args: &Consume) -> Result<Reader> {
         super::warnings::print();
         let setting = args.target.imported_setting("isolation.level")?;
-        let isolation = super::isolation::choose(args.isolation_level, setting.as_deref())?;
+        let isolation = isolation::choose(args.isolation_level, setting.as_deref())?;
         let mut client = args.target.client()?;
         let admin = Admin::new(client.clone()).await?;
         let selectors = selectors(args)?;
@@ -94,9 +100,10 @@ impl Reader {
             member: None,
             known,
             last_fetched: None,
+            watcher: JoinSet::new(),
         };
         if reader.in_group {
-            reader.find_ends().await?;
+            reader.find_ends(&admin, isolation).await?;
             // A group can subscribe to topics that do not exist yet.
             let named = selectors
                 .iter()
@@ -114,13 +121,28 @@ impl Reader {
         // Resolve starts before ends, so that the range covers the last N records even if more
         // arrive in between.
         let starts = bounds::find(&reader.consumer, &reader.partitions, from).await?;
-        reader.find_ends().await?;
+        reader.find_ends(&admin, isolation).await?;
         reader.assign(from, starts).await?;
         Ok(reader)
     }
 
-    async fn find_ends(&mut self) -> Result<()> {
-        self.ends.find(&self.consumer, &self.partitions).await
+    /// Resolves the end offsets, and reports those that an open transaction has set.
+    async fn find_ends(&mut self, admin: &Admin, isolation: Isolation) -> Result<()> {
+        let mut held = Offsets::new();
+        match (isolation, self.follow) {
+            (Isolation::ReadCommitted, true) => {
+                self.watcher
+                    .spawn(isolation::watch(admin.clone(), self.partitions.clone()));
+            }
+            (Isolation::ReadCommitted, false) => {
+                held = open_transactions::first_offsets(admin, &self.partitions).await?;
+            }
+            _ => {}
+        }
+        self.ends.find(&self.consumer, &self.partitions).await?;
+        held.retain(|partition, first| self.ends.of(partition) == Some(*first));
+        isolation::report(&held);
+        Ok(())
     }
 
     /// Subscribes to `named` and to the topics of all known partitions.

@@ -8,7 +8,6 @@ use anyhow::Result;
 use clap::Args;
 use tidelog_client::Admin;
 use tidelog_ops::peek::Partitions;
-use tidelog_ops::reader::Reader;
 
 #[derive(Debug, Args)]
 pub struct Peek {
@@ -35,9 +34,10 @@ impl Peek {
                  these may be in flight or already acknowledged"
             );
         }
-        let mut reader = Reader::new(&target.client()?.into()).await?;
-        let mut partitions = Partitions::new(admin, &queue_state, self.max_records).await?;
-        while let Some(records) = partitions.read_next(&mut reader).await? {
+        let clients = target.client()?.into();
+        let mut partitions =
+            Partitions::new(admin, &clients, &queue_state, self.max_records).await?;
+        while let Some(records) = partitions.read_next().await? {
             for record in &records {
                 printer.print(record).await?;
             }

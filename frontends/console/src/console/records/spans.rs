@@ -20,7 +20,7 @@ pub type Spans = BTreeMap<i32, Range<i64>>;
 pub type Contents = BTreeMap<TopicPartition, PartitionContents>;
 
 /// A leader that does not respond within this time is skipped.
-const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
+pub const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The offset ranges of one partition or of all. `known` holds what leaders have already reported.
 /// Partitions whose leaders do not respond are omitted.

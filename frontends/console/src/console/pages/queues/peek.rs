@@ -14,7 +14,6 @@ use axum::routing::get;
 use std::sync::Arc;
 use tidelog_client::{ConsumerRecord, Error};
 use tidelog_ops::peek;
-use tidelog_ops::reader::Reader;
 
 const ROWS: usize = 50;
 
@@ -63,13 +62,13 @@ async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response
             "The progress of queue {name} cannot be read."
         )));
     }
-    let mut reader = Reader::new(&client_configs(&request)).await?;
+    let clients = client_configs(&request);
     let mut rows: Vec<Row> = Vec::new();
     let keep = |records: Vec<ConsumerRecord>| {
         rows.extend(records.into_iter().map(Row::from));
         Ok::<(), Error>(())
     };
-    peek::for_each_partition(&admin, &mut reader, &state, ROWS, keep).await?;
+    peek::for_each_partition(&admin, &clients, &state, ROWS, keep).await?;
     let fields = rows
         .iter_mut()
         .flat_map(|row| [&mut row.key, &mut row.value]);

@@ -19,7 +19,8 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::{Error, Operation, ResourceType, TopicInfo};
+use tidelog_client::{Admin, Error, Operation, ResourceType, TopicInfo, TopicPartition};
+use tidelog_ops::open_transactions;
 
 const ROWS: usize = 50;
 
@@ -168,6 +169,17 @@ pub fn describe_missing(topic: &TopicInfo, all: &Spans, partition: Option<i32>) 
     ))
 }
 
+/// Describes the partitions in which an open transaction hides the newest messages.
+async fn describe_held_back(admin: &Admin, topic: &str, all: &Spans) -> Option<String> {
+    let partitions = Vec::from_iter(all.keys().map(|index| TopicPartition::new(topic, *index)));
+    let found = open_transactions::first_offsets(admin, &partitions);
+    let found = tokio::time::timeout(spans::OFFSETS_TIMEOUT, found).await;
+    let listed = open_transactions::listed(&found.ok()?.ok()?)?;
+    Some(format!(
+        "An open transaction holds back the messages of {listed}."
+    ))
+}
+
 async fn list(
     request: PageRequest,
     Path(name): Path<String>,
@@ -224,6 +236,7 @@ async fn list(
     Decoder::of(&request).decode_short(fields).await;
     let [older, newer] = adjacent_marks(&all, &read.covered);
     let base = query.url(&topic);
+    let held_back = describe_held_back(&admin, &name, &all).await;
     let page = Page {
         frame,
         permissions,
@@ -233,6 +246,7 @@ async fn list(
         failed: describe_missing(&topic.info, &all, partition)
             .into_iter()
             .chain(describe_failures(&read.failed))
+            .chain(held_back)
             .collect(),
         is_empty: all.values().all(std::ops::Range::is_empty),
         topic,
