@@ -8,7 +8,7 @@ use super::{Core, append, consumer, seek, stream};
 use futures_util::future::{BoxFuture, join_all, try_join_all};
 use std::borrow::Cow;
 use std::sync::Arc;
-use tidelog_broker_cluster::rpc::{CountsRecord, QueueCall};
+use tidelog_broker_cluster::rpc::{CountsRecord, PurgeCall, QueueCall};
 use tidelog_broker_queues::partitions_of;
 use tidelog_messaging::catalog::{Queue, QueueKind, SERVICE_BUS_TTL, Use};
 use tidelog_messaging::routing::{Origin, Route, delay_ms};
@@ -197,11 +197,15 @@ impl Queues for Core {
     }
 
     fn purge<'a>(&'a self, client: &'a Client, queue: &'a str) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move {
-            let (queue, _) = self.open_queue(client, queue, Use::Purge).await?;
-            let purged = self.counts_from(&queue, QueueCall::Purge(())).await?;
-            Ok(purged.iter().map(|counts| counts.ready).sum())
-        })
+        Box::pin(self.purge_partitions(client, queue, false))
+    }
+
+    fn purge_with_dead_letters<'a>(
+        &'a self,
+        client: &'a Client,
+        queue: &'a str,
+    ) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(self.purge_partitions(client, queue, true))
     }
 
     fn seek<'a>(
@@ -273,5 +277,19 @@ impl Core {
             .into_iter()
             .filter_map(|reply| reply.counts)
             .collect())
+    }
+
+    async fn purge_partitions(
+        &self,
+        client: &Client,
+        queue: &str,
+        includes_dead_letters: bool,
+    ) -> Result<u64> {
+        let (queue, _) = self.open_queue(client, queue, Use::Purge).await?;
+        let call = QueueCall::Purge(PurgeCall {
+            includes_dead_letters,
+        });
+        let purged = self.counts_from(&queue, call).await?;
+        Ok(purged.iter().map(|counts| counts.ready).sum())
     }
 }

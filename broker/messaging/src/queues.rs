@@ -288,9 +288,16 @@ pub trait Queues: Send + Sync + 'static {
         is_use: bool,
     ) -> BoxFuture<'a, Result<QueueCounts>>;
 
-    /// Removes the messages that are not leased, and the dead letters that a target has not
-    /// accepted. Returns their number.
+    /// Removes the messages that are not leased, and returns their number. The dead letters that wait
+    /// for their target stay.
     fn purge<'a>(&'a self, client: &'a Client, queue: &'a str) -> BoxFuture<'a, Result<u64>>;
+
+    /// Like [`Queues::purge`], but also removes the dead letters that a target has not accepted.
+    fn purge_with_dead_letters<'a>(
+        &'a self,
+        client: &'a Client,
+        queue: &'a str,
+    ) -> BoxFuture<'a, Result<u64>>;
 
     /// Finishes the messages before the target, and delivers all others as new ones. All leases
     /// end, and consumers stay attached.

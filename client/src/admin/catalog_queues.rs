@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_proto_kafka::catalog_queues::{
     ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
-    LIST_PAUSED, PURGE, QueueRequest, QueueResponse, QueueSetting, SEEK, TAG,
+    LIST_PAUSED, PURGE, PURGE_WITH_DEAD_LETTERS, QueueRequest, QueueResponse, QueueSetting, SEEK,
+    TAG,
 };
 use tidelog_values::cold::CollectMap as _;
 
@@ -87,6 +88,9 @@ pub struct DeclaredQueue {
     pub declared_name: String,
     /// Whether the queue has no topic of its own, so that Kafka clients cannot use it.
     pub is_temporary: bool,
+    /// The queue that gets the rejected and undeliverable records because no target is set. The
+    /// broker creates it for the first such record.
+    pub default_dead_letter_queue: Option<String>,
     /// The policy that contributes settings.
     pub policy: Option<String>,
     /// The settings that are on. Only [`Admin::describe_queue`] returns them.
@@ -166,6 +170,8 @@ fn declared(queue: &DescribedQueue) -> DeclaredQueue {
         is_temporary: queue.is_temporary,
         role: Some(queue.role.to_string()).filter(|role| !role.is_empty()),
         parent: Some(queue.parent.to_string()).filter(|name| !name.is_empty()),
+        default_dead_letter_queue: Some(queue.default_dead_letter_queue.to_string())
+            .filter(|name| !name.is_empty()),
         obstacles: queue.obstacles.iter().map(ToString::to_string).collect(),
         policy: queue.policy.as_ref().map(ToString::to_string),
         settings: queue.settings.iter().filter_map(pair).collect_map(),
@@ -334,7 +340,8 @@ impl Admin {
         self.call_catalog("alter queue", &request).await.map(drop)
     }
 
-    /// Removes the records that are not in flight from a queue, and returns their number.
+    /// Removes the records that are not in flight from a queue, and returns their number. The dead
+    /// letters that wait for their target stay.
     ///
     /// # Errors
     /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue.
@@ -349,12 +356,28 @@ impl Admin {
         Ok(count(response.removed))
     }
 
+    /// Like [`Admin::purge_queue`], but also discards the dead letters that wait for their target.
+    ///
+    /// # Errors
+    /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, some or all of its changes may still take effect, as after a
+    /// timeout.
+    #[boxed]
+    pub async fn purge_queue_with_dead_letters(&self, name: &str) -> Result<u64> {
+        let request = request(PURGE_WITH_DEAD_LETTERS, name);
+        let response = self.call_catalog("purge queue", &request).await?;
+        Ok(count(response.removed))
+    }
+
     /// Deletes a queue with its bindings, its share group and its progress, and its topic if that
     /// was created with the queue. Returns the number of ready records that it had.
     ///
     /// # Errors
-    /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue, and
-    /// [`ErrorCode::NON_EMPTY_GROUP`] if a condition is not met.
+    /// [`ErrorCode::GROUP_ID_NOT_FOUND`] if there is no such declared queue,
+    /// [`ErrorCode::NON_EMPTY_GROUP`] if a condition is not met, and [`ErrorCode::INVALID_REQUEST`]
+    /// if dead letters wait for their target.
     ///
     /// # Cancel safety
     /// If the call is cancelled, some or all of its changes may still take effect, as after a

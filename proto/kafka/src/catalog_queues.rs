@@ -24,6 +24,8 @@ pub const SEEK: i8 = 6;
 pub const LIST_PAUSED: i8 = 7;
 /// The name is an MQTT client id. [`QueueResponse::removed`] is 1 if it had a session.
 pub const DELETE_MQTT_SESSION: i8 = 8;
+/// Like [`PURGE`], but also discards the dead letters that wait for their target.
+pub const PURGE_WITH_DEAD_LETTERS: i8 = 9;
 
 pub const PAUSE: &str = "pause";
 
@@ -102,6 +104,8 @@ tables! {
         /// empty.
         role: StrBytes, 0+, tag 7;
         parent: StrBytes, 0+, tag 8;
+        /// The queue that gets the failed records because no target is set, or else empty.
+        default_dead_letter_queue: StrBytes, 0+, tag 9;
     }
 
     /// The messages that a queue has discarded for one reason.

@@ -142,13 +142,6 @@ def returns_to_an_ending_queue(outline: Outline) -> bool:
     )
 
 
-def purges_waiting_dead_letters(outline: Outline) -> bool:
-    return any(
-        "at-least-once" in outline.queues[step["queue"]].values("dead-letter-strategy")
-        for step in outline.steps("purge")
-    )
-
-
 def expires_behind_the_head(outline: Outline) -> bool:
     expirations = set(outline.properties("expiration"))
     has_consumers = any(_consumers(queue) for queue in outline.queues.values())
@@ -250,7 +243,6 @@ AVOIDED = (
     returns_beyond_the_limit,
     sets_a_rejecting_limit_on_messages,
     returns_to_an_ending_queue,
-    purges_waiting_dead_letters,
     expires_behind_the_head,
     deletes_a_queue_of_an_open_transaction,
     shifts_the_turn_of_normal_priority,

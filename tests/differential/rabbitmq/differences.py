@@ -178,21 +178,6 @@ DIFFERENCES = (
         ],
     ),
     Difference(
-        "purged-dead-letters",
-        [
-            quorum(
-                "q0",
-                dead_letter_exchange="dx0",
-                dead_letter_strategy="at-least-once",
-                overflow="reject-publish",
-            ),
-            publish("q0", "m1"),
-            get("q0"),
-            {"op": "reject", "delivery": 0, "requeue": False},
-            {"op": "purge", "queue": "q0"},
-        ],
-    ),
-    Difference(
         "expiry-behind-head",
         [
             declare("q0"),

@@ -32,7 +32,7 @@ pub enum QueueCall {
     #[prost(bool, tag = "5")]
     Count(bool),
     #[prost(message, tag = "6")]
-    Purge(()),
+    Purge(PurgeCall),
     #[prost(message, tag = "7")]
     Read(StreamRead),
     #[prost(message, tag = "8")]
@@ -53,7 +53,8 @@ pub enum QueueCall {
     #[prost(message, tag = "15")]
     Delete(DeleteCall),
     /// Waits for a while until the dead letters have reached the targets that accept them. The
-    /// reply counts those that are still in transit. Requires `metadata.version` 8.
+    /// reply counts those in transit as waiting, the refused ones as delayed, and those without a route
+    /// as ready. Requires `metadata.version` 8.
     #[prost(message, tag = "16")]
     Flush(()),
     /// A client has declared the existing queue. Requires `metadata.version` 8.
@@ -77,6 +78,13 @@ pub struct NamedRequest {
     pub attempt: u64,
     #[prost(bool, tag = "15")]
     pub is_repeated: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct PurgeCall {
+    /// Whether the dead letters that wait for their target are discarded too.
+    #[prost(bool, tag = "1")]
+    pub includes_dead_letters: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]

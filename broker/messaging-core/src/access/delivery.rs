@@ -82,6 +82,10 @@ impl Gate<'_> {
         }
         let catalog = &self.image.catalog;
         // The dead letters of a subscription are messages of its topic too.
+        let mut queue = queue;
+        while let Some(source) = catalog.source_of_default_target(queue) {
+            queue = source;
+        }
         let queue = catalog
             .served_entity(&queue.definition)
             .map_or(queue, |entity| entity);

@@ -344,7 +344,11 @@ impl Gate<'_> {
             .and_then(|name| name.as_str());
         for key in named.iter().filter(|key| Some(**key) != settled) {
             let target = Subject::routed_queue(catalog, namespace, key);
-            match (is_direct && self.reaches_all_queues(namespace))
+            // The queue that was created for these dead letters is a part of their source.
+            let is_own = (catalog.default_target(source))
+                .is_some_and(|target| catalog.source_of_default_target(target).is_some());
+            match is_own
+                || (is_direct && self.reaches_all_queues(namespace))
                 || (!has_owner && parking == Some(key))
             {
                 true => self.check_not_denied(Operation::Write, &target)?,

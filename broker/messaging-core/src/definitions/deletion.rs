@@ -12,7 +12,7 @@ use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::OwnerRecord;
 use tidelog_broker_queues::partitions_of;
-use tidelog_messaging::catalog::{ConnectionId, Kind, Queue, QueueKind, Storage, Use};
+use tidelog_messaging::catalog::{ConnectionId, Kind, Protocol, Queue, QueueKind, Storage, Use};
 use tidelog_messaging::{
     Client, Cursor, DeleteConditions, Error, QueueCounts, Queues as _, Result, Streams as _,
 };
@@ -21,30 +21,40 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Waits until the queue's dead letters have reached their targets. A partition
 /// without a leader does not prevent the deletion, because that may be the only way to repair the
-/// queue.
-async fn flush_dead_letters(core: &Core, queue: &Queue) -> Result<()> {
-    if queue.settings.dead_letter_exchange.is_none() || !core.replicates_outcomes() {
+/// queue. Only the clients of other protocols delete the dead letters without a route, as their own
+/// brokers do.
+async fn flush_dead_letters(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
+    if !queue.settings.has_dead_letter_target() || !core.replicates_outcomes() {
         return Ok(());
     }
     let deadline = Instant::now() + UNREACHABLE_TIMEOUT;
+    let remedy = &format!(
+        "`tidelog queue purge {} --dead-letters` discards them",
+        queue.resource
+    );
+    let refusal = |count: u64, cause: &str| {
+        let name = &queue.definition.name;
+        Err(Error::Invalid(format!(
+            "queue '{name}' has {count} dead letters that wait for {cause}; {remedy}"
+        )))
+    };
     let flush = |partition| async move {
         while let Ok(reply) = core.request(queue, partition, QueueCall::Flush(())).await
-            && let Some(counts) = reply
-                .counts
-                .filter(|c| c.waiting_dead_letters + c.delayed > 0)
+            && let Some(counts) = reply.counts
         {
             if counts.delayed > 0 {
-                return Err(Error::Invalid(format!(
-                    "queue '{}' has {} dead letters that wait for a full target or for a permission; \
-                     purge the queue to discard them",
-                    queue.definition.name, counts.delayed
-                )));
+                return refusal(counts.delayed, "a full target or for a permission");
+            }
+            if counts.ready > 0 && client.protocol == Protocol::Kafka {
+                return refusal(counts.ready, "a missing target");
+            }
+            let waiting = counts.waiting_dead_letters;
+            if waiting == 0 {
+                break;
             }
             if Instant::now() >= deadline {
                 let reason = format!(
-                    "{} dead letters wait for a target that is unavailable; purge the queue to \
-                     discard them",
-                    counts.waiting_dead_letters
+                    "{waiting} dead letters wait for a target that is unavailable; {remedy}"
                 );
                 return Err(unavailable(queue, &reason));
             }
@@ -125,7 +135,7 @@ pub async fn delete(
     check_owner(client, queue)?;
     core.check_use(client, queue, Use::Delete)?;
     core.check_topic_deletion(queue)?;
-    match flush_dead_letters(core, queue).await {
+    match flush_dead_letters(core, client, queue).await {
         Err(Error::Invalid(_)) if conditions.if_empty => {
             return Err(Error::NotEmpty(name.to_owned()));
         }

@@ -1,6 +1,7 @@
 //! Reads and changes the catalog for clients. Each change is validated and authorized here, and
 //! decided by the metadata state machine.
 
+pub(crate) mod default_target;
 mod deletion;
 mod dry_run;
 mod exchanges;

@@ -100,11 +100,17 @@ pub fn add_death(message: &mut Message, queue: &Queue, reason: DeadReason, now_m
     death.count = death.count.saturating_add(1);
     message.deaths.insert(0, death);
     message.ttl_ms = None;
-    message
-        .exchange
-        .clone_from(&queue.settings.dead_letter_exchange);
-    if let Some(key) = &queue.settings.dead_letter_routing_key {
-        message.routing_key = Some(key.clone());
+    let settings = &queue.settings;
+    let (exchange, key) = match queue.default_dead_letter_queue() {
+        Some(name) => (Some(String::new()), Some(name)),
+        None => (
+            settings.dead_letter_exchange.clone(),
+            settings.dead_letter_routing_key.clone(),
+        ),
+    };
+    message.exchange = exchange;
+    if key.is_some() {
+        message.routing_key = key;
         message.properties.retain(|(name, _)| name != MORE_KEYS);
     }
 }

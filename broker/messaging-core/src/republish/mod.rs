@@ -8,6 +8,7 @@ pub(crate) mod origin;
 mod routes;
 
 use super::Core;
+use super::definitions::default_target;
 use super::publish::{stored_with, take_publisher};
 use super::publisher::Series;
 use async_recursion::async_recursion as boxed;
@@ -76,6 +77,7 @@ async fn attempt(
     partition: Option<i32>,
     batch: RepublishBatch,
 ) -> RepublishReport {
+    let provided = default_target::provide(core, source).boxed().await;
     let (image, key) = loop {
         if let Ok(key) = SigningKey::ensure(&core.broker.cluster).await
             && let Ok(image) = core.image().await
@@ -147,6 +149,10 @@ async fn attempt(
             Ok(copies) => outcome_of(source, copies, &mut failure, &mut report.reasons).await,
             Err(outcome) => outcome,
         });
+    }
+    if let Err(error) = provided {
+        let cause = format!("their queue cannot be created: {error}");
+        (report.reasons).insert(Obstacle::Unrouted, routes::explanation(source, cause));
     }
     if let Some(error) = failure {
         report.is_unavailable = matches!(error, Error::Unavailable(_));

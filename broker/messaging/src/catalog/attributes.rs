@@ -119,6 +119,20 @@ impl QueueDefinition {
         !self.is_role_inferred && fallback.is_some() && fallback == self.dead_letter_queue()
     }
 
+    /// Returns whether an AMQP 1.0 link has created the queue by its address, as JMS clients do.
+    /// Their users expect ActiveMQ's rules.
+    pub fn is_jms(&self) -> bool {
+        self.amqp_argument(DEFAULT_PRIORITY_ARGUMENT).is_some()
+    }
+
+    /// Returns whether the declared target for dead letters is the one in RabbitMQ's arguments.
+    pub fn has_target_of_arguments(&self) -> bool {
+        let text = |name| self.amqp_argument(name).and_then(Value::as_str);
+        let settings = &self.settings;
+        text("x-dead-letter-exchange") == settings.dead_letter_exchange.as_deref()
+            && text("x-dead-letter-routing-key") == settings.dead_letter_routing_key.as_deref()
+    }
+
     pub fn is_quorum(&self) -> bool {
         self.amqp_argument("x-queue-type").and_then(Value::as_str) == Some("quorum")
     }

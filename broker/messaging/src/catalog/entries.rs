@@ -1,6 +1,6 @@
 //! The entries of the catalog.
 
-use super::{Parent, QueueSettings, Role};
+use super::{Parent, QueueSettings, Role, dead_letter_queue};
 use crate::User;
 use crate::filter::Filter;
 use crate::value::Table;
@@ -161,6 +161,12 @@ impl Queue {
             Some(Parent::Exchange(name)) => Some(name),
             _ => None,
         }
+    }
+
+    /// Returns the name of the queue that gets the failed messages because no target is set. The
+    /// broker creates that queue for the first of them.
+    pub fn default_dead_letter_queue(&self) -> Option<String> {
+        (self.settings.has_default_target).then(|| dead_letter_queue(&self.definition.name))
     }
 
     /// Returns the namespace of the target for dead letters.

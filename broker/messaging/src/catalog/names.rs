@@ -5,6 +5,11 @@ use super::DEFAULT_NAMESPACE;
 
 /// The maximum length of the name of a namespace, queue, exchange or policy.
 pub const NAME_BYTES_MAX: usize = 255;
+
+/// Returns the name of the queue that is created for the dead letters of `queue`.
+pub fn dead_letter_queue(queue: &str) -> String {
+    format!("{queue}.dlq")
+}
 /// Kafka's limit for the name of a topic.
 const RESOURCE_BYTES_MAX: usize = 249;
 const PREFIX_BYTES_MAX: usize = 100;

@@ -54,6 +54,9 @@ pub struct QueueSettings {
     pub is_sequential: bool,
     /// Whether expired messages are dropped although the queue has a dead-letter target.
     pub discards_expired: bool,
+    /// Whether a dead letter without a target, or with a missing one, is dropped. It needs
+    /// `metadata.version` 11.
+    pub discards_dead_letters: bool,
     pub forwarding: Option<Box<Forwarding>>,
     /// Whether the queue has two priorities, as RabbitMQ's quorum queues do. The priorities above 4
     /// are then high and all others normal, and every third delivery takes the oldest message. The
@@ -62,6 +65,16 @@ pub struct QueueSettings {
     /// Whether the dead-letter strategy is `at-least-once`. Dead letters without a route then wait
     /// for one, and those that wait count towards a length limit that refuses messages.
     pub retains_dead_letters: bool,
+    /// Whether the messages that consumers have failed to process go to the
+    /// [default dead-letter queue](super::Queue::default_dead_letter_queue). The catalog derives this.
+    pub has_default_target: bool,
+}
+
+impl QueueSettings {
+    /// Returns whether any dead letters are passed on to another queue.
+    pub fn has_dead_letter_target(&self) -> bool {
+        self.dead_letter_exchange.is_some() || self.has_default_target
+    }
 }
 
 /// Makes the dead-letter routing key name a stream of any namespace. Dead letters wait while that
@@ -136,6 +149,7 @@ impl fmt::Display for QueueSettings {
             ("is_ordered", flag(self.is_ordered)),
             ("is_sequential", flag(self.is_sequential)),
             ("discards_expired", flag(self.discards_expired)),
+            ("discards_dead_letters", flag(self.discards_dead_letters)),
             ("forwarding", shown(forwarding.map(|f| &f.handler))),
             ("pause", shown(forwarding.and_then(|f| f.pause.as_ref()))),
         ];

@@ -230,6 +230,9 @@ impl MetadataImage {
         if self.metadata_version() >= FIRST_WITH_TYPED_SETTINGS {
             self.catalog.adopt_typed_settings(now_ms);
         }
+        if self.metadata_version() >= super::version::FIRST_WITH_SAFE_DEFAULTS {
+            self.catalog.adopt_default_targets();
+        }
     }
 
     /// The topics of `earlier` that this image lacks. The time depends on the changes between them.

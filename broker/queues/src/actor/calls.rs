@@ -28,7 +28,7 @@ impl Actor {
                 )
             }
             QueueCall::Consumer(call) => self.engine.handle_consumer(&call),
-            QueueCall::Purge(()) => return self.purge(responder),
+            QueueCall::Purge(call) => return self.purge(call, responder),
             QueueCall::Seek(call) => self.seek(&call),
             QueueCall::Session(call) => self.engine.handle_session(&call),
             QueueCall::Named(request) => self.engine.handle_named(&request),

@@ -75,6 +75,7 @@ impl Actor {
                 waiting_dead_letters: self.engine.in_transit(),
                 // As in a deletion, the refused dead letters count as delayed.
                 delayed: self.engine.refused(),
+                ready: self.engine.unrouted(),
                 ..CountsRecord::default()
             };
             self.reply(responder, QueueReply::with_counts(counts));
@@ -85,7 +86,7 @@ impl Actor {
         }
         if let Some((responder, mut reply)) = self.ending.deletion.take() {
             if self.end != Some(End::Abandoned) {
-                let reason = "its dead letters wait for a target; purge it to discard them";
+                let reason = "its dead letters wait for a target; `tidelog queue purge --dead-letters` discards them";
                 reply = QueueReply::of(QueueStatus::Retry, reason);
             }
             self.reply(responder, reply);

@@ -3,7 +3,7 @@
 
 use super::{Actor, Responder};
 use std::time::Duration;
-use tidelog_broker_cluster::rpc::{CountsRecord, QueueReply};
+use tidelog_broker_cluster::rpc::{CountsRecord, PurgeCall, QueueReply};
 use tokio::time::Instant;
 
 /// The longest wait of a purge, which is longer than the transaction of a failed broker stays open.
@@ -14,14 +14,16 @@ pub(super) struct Purge {
     /// The end of the log when the call arrived.
     end: i64,
     deadline: Instant,
+    call: PurgeCall,
     responder: Responder,
 }
 
 impl Actor {
-    pub(super) fn purge(&mut self, responder: Responder) {
+    pub(super) fn purge(&mut self, call: PurgeCall, responder: Responder) {
         self.purges.push_back(Purge {
             end: self.engine.hidden().end,
             deadline: Instant::now() + PATIENCE,
+            call,
             responder,
         });
         self.run_purges();
@@ -36,8 +38,12 @@ impl Actor {
             let Some(purge) = self.purges.pop_front_if(is_due) else {
                 return;
             };
+            let mut purged = self.engine.purge();
+            if purge.call.includes_dead_letters {
+                purged += self.engine.purge_outbox();
+            }
             let counts = CountsRecord {
-                ready: self.engine.purge(),
+                ready: purged,
                 ..CountsRecord::default()
             };
             self.reply(purge.responder, QueueReply::with_counts(counts));

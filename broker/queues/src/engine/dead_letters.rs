@@ -86,9 +86,13 @@ impl<S: Source> Engine<S> {
         self.index.totals().rejected += u64::from(reason == DeadReason::Rejected);
         self.index.totals().exhausted += u64::from(reason == DeadReason::Exhausted);
         let settings = self.settings();
-        if settings.dead_letter_exchange.is_none()
-            || (reason == DeadReason::Expired && settings.discards_expired)
-        {
+        // A time to live or a length limit is a request to discard, unless a target is named.
+        let is_kept = match reason {
+            DeadReason::Rejected | DeadReason::Exhausted => settings.has_dead_letter_target(),
+            DeadReason::Expired if settings.discards_expired => false,
+            DeadReason::Expired | DeadReason::Overflow => settings.dead_letter_exchange.is_some(),
+        };
+        if !is_kept {
             self.discard(offset, discard);
         } else if let Some(span) = self.take_span(offset, Some(reason)) {
             self.index.replicate(offset, offset, state_of(&span, None));
@@ -152,7 +156,7 @@ impl<S: Source> Engine<S> {
     }
 
     /// Discards the messages that wait for a target, and returns their number.
-    pub(super) fn purge_outbox(&mut self) -> u64 {
+    pub fn purge_outbox(&mut self) -> u64 {
         let spans = self.outbox.purge();
         for span in &spans {
             self.discard_span(span, DiscardReason::Purged);
@@ -176,6 +180,12 @@ impl<S: Source> Engine<S> {
             Obstacle::Rejected(_) | Obstacle::Forbidden => !is_retired,
             Obstacle::Unrouted => false,
         })
+    }
+
+    /// Returns the number of dead letters that wait for a missing target.
+    pub fn unrouted(&self) -> u64 {
+        self.outbox
+            .stalled(|obstacle| *obstacle == Obstacle::Unrouted)
     }
 
     /// Returns the reasons for which messages wait in the outbox.

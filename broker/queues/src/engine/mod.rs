@@ -425,13 +425,12 @@ impl<S: Source> Engine<S> {
         self.index.head().is_some() && self.index.counts().leased < LEASES_MAX
     }
 
-    /// Discards the messages that are ready, delayed or deferred, and the dead letters that wait
-    /// for a target. Returns their number.
+    /// Discards the messages that are ready, delayed or deferred, and returns their number.
     pub fn purge(&mut self) -> u64 {
         let count = self.finish_waiting();
         self.count_discards(DiscardReason::Purged, count);
         self.dequeued = 0;
-        count + self.purge_outbox()
+        count
     }
 
     fn finish_waiting(&mut self) -> u64 {

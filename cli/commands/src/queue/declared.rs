@@ -27,6 +27,9 @@ pub fn print(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> {
     if let Some(policy) = &queue.policy {
         writeln!(out, "policy        {}", plain(policy))?;
     }
+    if let Some(target) = &queue.default_dead_letter_queue {
+        writeln!(out, "failures to   {}", plain(target))?;
+    }
     for (name, value) in &queue.settings {
         writeln!(out, "setting       {}={}", plain(name), plain(value))?;
     }
@@ -50,6 +53,7 @@ pub fn as_json(queue: &DeclaredQueue) -> Value {
         "consumers": counts.map(|c| c.consumers),
         "waiting_dead_letters": counts.map(|c| c.waiting_dead_letters),
         "dead_letter_topics": queue.dead_letter_topics, "ignored_settings": queue.ignored_settings,
+        "default_dead_letter_queue": queue.default_dead_letter_queue,
         "dead_lettered": counts.map(|c| c.dead_lettered),
         "discarded": counts.map(|_| &queue.discarded),
     })

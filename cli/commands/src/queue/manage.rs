@@ -5,12 +5,13 @@ use crate::color::plain;
 use crate::dry_run::{DryRun, would};
 use crate::output::name_value;
 use crate::units::milliseconds;
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::{ArgGroup, Args};
 use serde_json::json;
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
-use tidelog_client::{Admin, ErrorCode, QueueDeletion, QueueSettings};
+use tidelog_client::{Admin, DeclaredQueue, ErrorCode, QueueDeletion, QueueSettings};
+use tidelog_ops::data_loss::of_present_messages;
 use tidelog_ops::queue::{declaration, declarations};
 use tidelog_ops::queue_declaration::conflict;
 use tidelog_values::units::plain_number;
@@ -29,7 +30,8 @@ struct Settings {
     /// Deliver the records of each key one at a time, in order
     #[arg(long)]
     ordered: bool,
-    /// Send rejected, expired and undeliverable records to this queue
+    /// Send rejected, expired and undeliverable records to this queue. By default, rejected and
+    /// undeliverable records go to QUEUE.dlq
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     dead_letter_queue: Option<String>,
     /// Set a queue setting, such as delivery.limit=5. Can be repeated
@@ -136,12 +138,18 @@ pub struct Alter {
     /// Turn a queue setting off, such as delay.ms. Can be repeated
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
+    /// Allow a change that discards records which the queue has now, such as a lower max.length
+    #[arg(long)]
+    allow_data_loss: bool,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 impl Alter {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        if !self.allow_data_loss {
+            self.check_losses(admin).await?;
+        }
         if self.dry_run.is_on() {
             let queue = with_contents(admin, &self.group).await?;
             return would(json, &format!("alter {queue}"));
@@ -156,12 +164,32 @@ impl Alter {
         }
         print_result(json, &self.group, "altered", None)
     }
+
+    async fn check_losses(&self, admin: &Admin) -> Result<()> {
+        // A queue that the user may not describe has neither known settings nor counts.
+        let described = admin.describe_queue(&self.group).await?;
+        let queue = described.clone().unwrap_or_default();
+        let set = self.settings.config.iter();
+        let set = set.map(|(name, value)| (name, Some(value.as_str())));
+        let mut changes = set.chain(self.delete_config.iter().map(|name| (name, None)));
+        match changes.find_map(|(name, value)| of_present_messages(&queue, name, value)) {
+            Some(_) if described.is_none() => bail!(not_declared(&self.group)),
+            Some(loss) => bail!(
+                "queue {:?} was not altered, because {loss}; add --allow-data-loss to accept that",
+                self.group
+            ),
+            None => Ok(()),
+        }
+    }
 }
 
 #[derive(Debug, Args)]
 pub struct Purge {
     /// Queue name
     group: String,
+    /// Also discard the dead letters that wait for their target
+    #[arg(long)]
+    dead_letters: bool,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -169,10 +197,17 @@ pub struct Purge {
 impl Purge {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         if self.dry_run.is_on() {
-            let queue = with_contents(admin, &self.group).await?;
-            return would(json, &format!("purge {queue}"));
+            let queue = described(admin, &self.group).await?;
+            return would(
+                json,
+                &format!("purge {}", contents(&queue, self.dead_letters)),
+            );
         }
-        let removed = explained(&self.group, admin.purge_queue(&self.group).await)?;
+        let purged = match self.dead_letters {
+            true => admin.purge_queue_with_dead_letters(&self.group).await,
+            false => admin.purge_queue(&self.group).await,
+        };
+        let removed = explained(&self.group, purged)?;
         print_result(json, &self.group, "purged", Some(removed))
     }
 }
@@ -198,10 +233,7 @@ impl Delete {
             if_unused: self.if_unused,
         };
         let name = &self.group;
-        let declared = declaration(admin, name).await;
-        let topic = declared
-            .inspect(targets::warn_of_discards)
-            .map(|queue| queue.topic);
+        let topic = declaration(admin, name).await.map(|queue| queue.topic);
         targets::warn_of_sources(declarations(admin).await.as_deref(), name);
         if self.dry_run.is_on() {
             return self.preview(admin, json).await;
@@ -239,6 +271,13 @@ impl Delete {
         }
         if self.if_empty && queue.waiting() > Some(0) {
             bail!("queue {name:?} is not empty");
+        }
+        let is_held_up = queue.declared.iter().any(|it| !it.obstacles.is_empty());
+        if let Some(waiting @ 1..) = queue.pending_dead_letters().filter(|_| is_held_up) {
+            bail!(
+                "queue {name:?} has {waiting} dead letters that wait for their target; `tidelog \
+                 queue purge {name} --dead-letters` discards them"
+            );
         }
         let depth = queue
             .depth()
@@ -283,16 +322,26 @@ fn print_kept(json: bool, name: &str, records: u64, kept: &str) -> Result<()> {
 
 /// Names a declared queue with the number of its records, for a dry run.
 pub async fn with_contents(admin: &Admin, name: &str) -> Result<String> {
-    let Some(queue) = admin.describe_queue(name).await? else {
-        bail!(not_declared(name));
-    };
-    Ok(match queue.counts {
+    Ok(contents(&described(admin, name).await?, true))
+}
+
+async fn described(admin: &Admin, name: &str) -> Result<DeclaredQueue> {
+    admin
+        .describe_queue(name)
+        .await?
+        .with_context(|| not_declared(name))
+}
+
+fn contents(queue: &DeclaredQueue, has_dead_letters: bool) -> String {
+    let name = &queue.name;
+    match queue.counts {
         Some(counts) => {
-            let waiting = counts.ready + counts.delayed + counts.waiting_dead_letters;
+            let dead_letters = counts.waiting_dead_letters * u64::from(has_dead_letters);
+            let waiting = counts.ready + counts.delayed + dead_letters;
             format!("queue {name}; waiting records: {waiting}")
         }
         None => format!("queue {name}"),
-    })
+    }
 }
 
 pub fn not_declared(name: &str) -> String {

@@ -27,15 +27,3 @@ pub fn warn_of_sources(queues: Option<&[DeclaredQueue]>, name: &str) {
         );
     }
 }
-
-/// Dead letters without a route do not prevent the deletion of their queue.
-pub fn warn_of_discards(queue: &DeclaredQueue) {
-    let waiting = queue.counts.map_or(0, |counts| counts.waiting_dead_letters);
-    let lacks_route = |it: &String| target::is_missing(it) || it.ends_with("they have no route");
-    if waiting > 0 && queue.obstacles.iter().any(lacks_route) {
-        eprintln!(
-            "tidelog: warning: deleting {} discards the dead letters that wait for their target: {waiting}",
-            plain(&queue.name)
-        );
-    }
-}

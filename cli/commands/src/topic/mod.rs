@@ -141,14 +141,18 @@ fn replication_factor(topic: &TopicInfo) -> usize {
 
 impl Alter {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        if let Some(total) = self.partitions {
-            admin.add_partitions(&self.name, total).await?;
-        }
         let set = self.config.iter().map(Assignment::change);
         let deleted = self.delete_config.into_iter().map(ConfigChange::Delete);
         let changes: Vec<_> = set.chain(deleted).collect();
+        let resource = ConfigResource::Topic(self.name.clone());
+        if let Some(total) = self.partitions {
+            // New partitions cannot be removed, so an invalid setting must be refused first.
+            if !changes.is_empty() {
+                admin.alter_configs(&resource, &changes, true).await?;
+            }
+            admin.add_partitions(&self.name, total).await?;
+        }
         if !changes.is_empty() {
-            let resource = ConfigResource::Topic(self.name.clone());
             admin
                 .alter_configs(&resource, &changes, self.dry_run)
                 .await?;

@@ -155,6 +155,8 @@ async fn a_full_target_holds_up_only_its_own_dead_letters(cluster: &Cluster) -> 
             no_wait: false,
         })
         .await?;
+    ensure!(described(cluster, "capped")?["waiting_dead_letters"] != 0);
+    cluster.command(&["queue", "purge", "capped", "--dead-letters"])?;
     wait::until("the purge", RECOVERY_TIMEOUT, async || {
         Ok((described(cluster, "capped")?["waiting_dead_letters"] == 0).then_some(()))
     })

@@ -36,7 +36,7 @@ pub async fn dead_letters_wait_for_a_missing_target(site: &Site) -> Result<()> {
         Ok(Some(()))
     })
     .await?;
-    site.warns("queue delete bills --dry-run", "wait for their target: 2")?;
+    site.fails("queue delete bills --dry-run", "2 dead letters that wait")?;
     site.run("queue alter bills --dead-letter-queue unpaid")?;
     site.until_ready("unpaid", 2).await?;
     let history = "rejected in bills at ";

@@ -128,6 +128,8 @@ impl Catalog {
         if let Some(namespace) = self.namespaces.get(&*queue.definition.namespace) {
             namespace.policies.apply_to(queue, self.has_typed_settings);
             self.inherit_retention(queue);
+            queue.settings.has_default_target =
+                self.has_default_targets && super::dead_letters::needs_default_target(queue);
         }
     }
 
@@ -282,9 +284,19 @@ impl Catalog {
 
     /// Derives the settings of all queues again, once, according to their types.
     pub(in crate::metadata) fn adopt_typed_settings(&mut self, now_ms: i64) {
-        if std::mem::replace(&mut self.has_typed_settings, true) {
-            return;
+        if !std::mem::replace(&mut self.has_typed_settings, true) {
+            self.derive_all_settings(now_ms);
         }
+    }
+
+    /// Gives a default dead-letter queue to the existing queues that need one, once.
+    pub(in crate::metadata) fn adopt_default_targets(&mut self) {
+        if !std::mem::replace(&mut self.has_default_targets, true) {
+            self.derive_all_settings(0);
+        }
+    }
+
+    fn derive_all_settings(&mut self, now_ms: i64) {
         for name in Vec::from_iter(self.namespaces.keys().cloned()) {
             // The result can be ignored, because the namespace exists.
             let _ = self.reapply_policies(&name, now_ms, |_| true);

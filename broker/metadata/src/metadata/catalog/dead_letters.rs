@@ -2,15 +2,16 @@
 
 use super::Catalog;
 use crate::metadata::MetadataImage;
-use crate::metadata::version::FIRST_WITH_AWAITED_EXCHANGES;
+use crate::metadata::version::{FIRST_WITH_AWAITED_EXCHANGES, FIRST_WITH_SAFE_DEFAULTS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidelog_messaging::catalog::{ExchangeKind, Queue, QueueKind, QueueSettings};
+use tidelog_messaging::catalog::{
+    ExchangeKind, Parent, Queue, QueueKind, QueueSettings, Role, dead_letter_queue,
+};
 use tidelog_messaging::routing::{Origin, Target};
 use tidelog_messaging::{Message, Table, Value};
 
-/// Marks a queue whose dead letters wait for a named exchange. A queue from an older level may rely on
-/// their being discarded, and would grow without a limit.
+/// Marks a queue whose dead letters wait for a named exchange while `metadata.version` is 10.
 const AWAITS_TARGET: &str = "awaits-target";
 
 impl MetadataImage {
@@ -25,19 +26,41 @@ impl MetadataImage {
     }
 
     /// Returns whether a dead letter without a route waits for one. RabbitMQ drops such a dead
-    /// letter, unless it is asked not to, and so do its queues and the targets of its policies.
+    /// letter, unless it is asked not to, so the targets that its clients and policies name do too.
     pub fn dead_letters_wait(&self, source: &Queue) -> bool {
-        let declared = &source.definition.settings;
-        let is_awaited = |exchange: &str| {
-            exchange.is_empty() || source.definition.attribute(AWAITS_TARGET).is_some()
+        let (definition, settings) = (&source.definition, &source.settings);
+        if settings.discards_dead_letters {
+            return false;
+        }
+        if settings.retains_dead_letters || settings.has_default_target {
+            return true;
+        }
+        let Some(exchange) = &definition.settings.dead_letter_exchange else {
+            return false;
         };
-        source.settings.retains_dead_letters
-            || (!source.definition.is_amqp()
-                && declared
-                    .dead_letter_exchange
-                    .as_deref()
-                    .is_some_and(is_awaited))
+        // A retired queue declares the target that its policy had named.
+        if self.metadata_version() >= FIRST_WITH_SAFE_DEFAULTS
+            && definition.kind != QueueKind::Retired
+        {
+            return !definition.has_target_of_arguments();
+        }
+        !definition.is_amqp()
+            && (exchange.is_empty() || definition.attribute(AWAITS_TARGET).is_some())
     }
+}
+
+/// Returns whether the queue's failed messages would otherwise be discarded, although neither its
+/// user nor the rules of its protocol ask for that. A queue that ends with its clients keeps nothing.
+pub(super) fn needs_default_target(queue: &Queue) -> bool {
+    let (definition, settings) = (&queue.definition, &queue.settings);
+    let is_lasting =
+        !definition.is_temporary && !definition.auto_delete && definition.owner.is_none();
+    definition.kind == QueueKind::Queue
+        && definition.role == Role::General
+        && (!definition.is_amqp() || definition.is_jms())
+        && is_lasting
+        && settings.dead_letter_exchange.is_none()
+        && !settings.discards_dead_letters
 }
 
 /// Where the messages of an exchange can go.
@@ -48,6 +71,25 @@ struct Reach {
 }
 
 impl Catalog {
+    /// Returns the default dead-letter queue of `source`, if that exists.
+    pub fn default_target(&self, source: &Queue) -> Option<&Arc<Queue>> {
+        self.queue(
+            &source.definition.namespace,
+            &source.default_dead_letter_queue()?,
+        )
+    }
+
+    /// Returns the queue for which `target` was created, while it is that queue's default target.
+    pub fn source_of_default_target(&self, target: &Queue) -> Option<&Arc<Queue>> {
+        let definition = &target.definition;
+        let Some(Parent::Queue(name)) = &definition.parent else {
+            return None;
+        };
+        self.queue(&definition.namespace, name).filter(|source| {
+            source.settings.has_default_target && definition.name == dead_letter_queue(name)
+        })
+    }
+
     /// Returns those of `sources` that have a dead-letter exchange through which no dead letter can
     /// reach a queue. The bindings of each exchange are read once.
     pub fn without_dead_letter_target<'a>(
@@ -96,7 +138,7 @@ impl Catalog {
     pub fn dead_letter_targets(&self, source: &Queue) -> Vec<Arc<Queue>> {
         let settings = &source.settings;
         let Some(exchange) = settings.dead_letter_exchange.as_deref() else {
-            return Vec::new();
+            return Vec::from_iter(self.default_target(source).cloned());
         };
         let namespace = source.dead_letter_namespace();
         let (mut targets, is_routed_by_key) = self.bound_queues(namespace, exchange);

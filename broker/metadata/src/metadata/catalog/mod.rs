@@ -71,6 +71,8 @@ pub struct Catalog {
     usage: Usage,
     /// See [`FIRST_WITH_TYPED_SETTINGS`](super::version::FIRST_WITH_TYPED_SETTINGS).
     has_typed_settings: bool,
+    /// Whether queues can have a default dead-letter queue, which they do from `metadata.version` 11.
+    has_default_targets: bool,
 }
 
 impl Default for Catalog {
@@ -93,6 +95,7 @@ impl Default for Catalog {
             binding_count: 0,
             usage: Usage::default(),
             has_typed_settings: false,
+            has_default_targets: false,
         }
     }
 }

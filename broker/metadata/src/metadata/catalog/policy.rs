@@ -239,9 +239,11 @@ fn combined(own: QueueSettings, policy: QueueSettings) -> QueueSettings {
         is_ordered: own.is_ordered || policy.is_ordered,
         is_sequential: own.is_sequential,
         discards_expired: own.discards_expired,
+        discards_dead_letters: own.discards_dead_letters,
         dead_letter_topic: own.dead_letter_topic,
         forwarding: own.forwarding,
         has_two_priorities: own.has_two_priorities,
         retains_dead_letters: own.retains_dead_letters,
+        has_default_target: false,
     }
 }

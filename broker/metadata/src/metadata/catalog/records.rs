@@ -76,6 +76,8 @@ pub struct SettingsRecord {
     pub forwarding: Option<ForwardingRecord>,
     #[prost(bool, tag = "20")]
     pub is_sequential: bool,
+    #[prost(bool, tag = "21")]
+    pub discards_dead_letters: bool,
     #[prost(message, optional, boxed, tag = "30")]
     pub dead_letter_topic: Option<Box<DeadLetterTopicRecord>>,
 }
@@ -163,6 +165,7 @@ impl SettingsRecord {
             }),
             retention_ms: settings.retention_ms,
             discards_expired: settings.discards_expired,
+            discards_dead_letters: settings.discards_dead_letters,
             forwarding: settings.forwarding.as_deref().map(ForwardingRecord::of),
             dead_letter_exchange: settings.dead_letter_exchange.clone(),
             dead_letter_routing_key: settings.dead_letter_routing_key.clone(),
@@ -195,6 +198,7 @@ impl SettingsRecord {
             }),
             retention_ms: record.retention_ms,
             discards_expired: record.discards_expired,
+            discards_dead_letters: record.discards_dead_letters,
             forwarding: record.forwarding.as_ref().map(ForwardingRecord::forwarding),
             dead_letter_exchange: record.dead_letter_exchange.clone(),
             dead_letter_routing_key: record.dead_letter_routing_key.clone(),
@@ -205,6 +209,7 @@ impl SettingsRecord {
             delivery_limit: record.delivery_limit.map(|limit| limit as u16),
             has_two_priorities: false,
             retains_dead_letters: false,
+            has_default_target: false,
         })
     }
 }

@@ -6,7 +6,7 @@
 use super::Catalog;
 use super::records::QueueRecord;
 use crate::metadata::image::MetadataImage;
-use crate::metadata::version::FIRST_WITH_ROLES;
+use crate::metadata::version::{FIRST_WITH_ROLES, FIRST_WITH_SAFE_DEFAULTS};
 use std::sync::Arc;
 use tidelog_messaging::Value;
 use tidelog_messaging::catalog::{
@@ -124,6 +124,7 @@ pub(super) fn restrict(image: &MetadataImage, queue: &mut QueueDefinition) {
     if image.metadata_version() < FIRST_WITH_ROLES {
         (queue.is_role_inferred, queue.dead_letter_owner) = (true, None);
     }
+    queue.settings.discards_dead_letters &= image.metadata_version() >= FIRST_WITH_SAFE_DEFAULTS;
 }
 
 /// Brings a queue of this cluster into the form that its version stores.

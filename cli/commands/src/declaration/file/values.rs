@@ -10,7 +10,8 @@ use tidelog_values::units::plain_number;
 use toml_edit::{Item, TableLike};
 
 /// The brokers have no request that only validates the settings of a queue.
-pub const QUEUE_SETTINGS: [&str; 13] = [
+pub const QUEUE_SETTINGS: [&str; 14] = [
+    "dead.letter.discard",
     "dead.letter.exchange",
     "dead.letter.routing.key",
     "delay.ms",

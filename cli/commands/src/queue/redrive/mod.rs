@@ -92,6 +92,14 @@ impl Redrive {
             .declared
             .as_ref()
             .is_some_and(|it| it.settings.contains_key("dead.letter.exchange"));
+        let declared = queue.declared.as_ref();
+        let default = declared.and_then(|it| it.default_dead_letter_queue.as_ref());
+        if let ([], Some(default)) = (&topics[..], default) {
+            bail!(
+                "queue {group:?} has no dead letters: the broker creates {default:?} for the \
+                 first one, and you need Describe on it"
+            );
+        }
         match &topics[..] {
             [topic] => Ok(topic.clone()),
             [] if has_exchange => bail!(

@@ -14,9 +14,7 @@ pub fn subscription_queue(topic: &str, subscription: &str) -> String {
     format!("{topic}{SUBSCRIPTION_INFIX}{subscription}")
 }
 
-pub fn dead_letter_queue(queue: &str) -> String {
-    format!("{queue}.dlq")
-}
+pub use tidelog_messaging::catalog::dead_letter_queue;
 
 /// Checks the name of a new entity, whose queue has the name `queue`.
 ///

@@ -26,7 +26,8 @@ use tidelog_messaging::filter::Filter;
 use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, User, Value};
 use tidelog_proto_kafka::catalog_queues::{
     ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
-    LIST_PAUSED, PAUSE, PURGE, QueueDiscards, QueueRequest, QueueResponse, QueueSetting, SEEK,
+    LIST_PAUSED, PAUSE, PURGE, PURGE_WITH_DEAD_LETTERS, QueueDiscards, QueueRequest, QueueResponse,
+    QueueSetting, SEEK,
 };
 use tokio::time::timeout;
 
@@ -137,6 +138,10 @@ pub async fn respond(
         }
         (PURGE, false) => {
             response.removed = core.purge(client, &name).await.map_err(rejection)? as i64;
+        }
+        (PURGE_WITH_DEAD_LETTERS, false) => {
+            let purged = core.purge_with_dead_letters(client, &name).await;
+            response.removed = purged.map_err(rejection)? as i64;
         }
         (SEEK, false) => {
             let target = seek_target(&metadata.load_full().catalog, client, &request)?;
@@ -284,6 +289,7 @@ fn listed(queue: &Queue) -> DescribedQueue {
             Some(Parent::Exchange(name) | Parent::Queue(name)) => name.clone(),
             None => String::new(),
         }),
+        default_dead_letter_queue: text(queue.default_dead_letter_queue().unwrap_or_default()),
         ..DescribedQueue::default()
     }
 }

@@ -8,6 +8,7 @@ use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::config::validate::group_setting;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_SAFE_DEFAULTS};
 use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_broker_services::shares::ineffective;
 use tidelog_messaging::catalog::{Overflow, Queue, QueueSettings};
@@ -43,8 +44,9 @@ impl Field for bool {
 }
 
 /// The settings that also apply to what Kafka clients produce and consume.
-fn fields(of: &mut QueueSettings) -> [(&'static str, &mut dyn Field); 13] {
+fn fields(of: &mut QueueSettings) -> [(&'static str, &mut dyn Field); 14] {
     [
+        ("dead.letter.discard", &mut of.discards_dead_letters),
         ("dead.letter.exchange", &mut of.dead_letter_exchange),
         ("dead.letter.routing.key", &mut of.dead_letter_routing_key),
         ("delay.ms", &mut of.delay_ms),
@@ -96,6 +98,14 @@ pub fn check_effects(
     changes: &[QueueSetting],
 ) -> Result<(), ApiError> {
     let (cluster, mut settings) = (&context.broker.cluster, changed(settings, changes)?);
+    if settings.discards_dead_letters {
+        version::require(&cluster.metadata.load(), FIRST_WITH_SAFE_DEFAULTS).map_err(|reason| {
+            ApiError::new(
+                ResponseError::InvalidConfig,
+                format!("dead.letter.discard: {reason}"),
+            )
+        })?;
+    }
     // A policy may supply what a setting needs.
     for policy in cluster.metadata.load().catalog.policies_in(namespace) {
         let offered = &policy.settings;

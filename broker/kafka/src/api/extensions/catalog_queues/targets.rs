@@ -8,6 +8,9 @@ use tidelog_messaging::catalog::Queue;
 /// Returns the target if the settings name it. Following the bindings for each queue of a list would
 /// take quadratic time.
 pub fn named(catalog: &Catalog, source: &Queue) -> Option<Arc<Queue>> {
+    if let Some(target) = catalog.default_target(source) {
+        return Some(target.clone());
+    }
     let settings = &source.settings;
     let name = settings.dead_letter_routing_key.as_deref();
     let name = name.filter(|_| settings.dead_letter_exchange.as_deref() == Some(""))?;

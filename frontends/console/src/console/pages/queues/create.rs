@@ -178,15 +178,12 @@ async fn preview(request: &PageRequest, typed: &QueueForm) -> Result<Plan, Strin
         warnings.push(format!(
             "The share group {name} exists already. The queue will continue from its progress."
         ));
-    } else if !queue.settings.contains_key(EXCHANGE) {
-        warnings
-            .push("Without a dead-letter queue, failed and expired records are discarded.".into());
     }
     if let Some(target) = given(&typed.target)
         && !declared.all().any(|queue| queue.definition.name == target)
     {
         warnings.push(format!(
-            "There is no queue {target}. Until you create it, dead letters are discarded."
+            "There is no queue {target}. Dead letters wait until you create it."
         ));
     }
     Ok(Plan {

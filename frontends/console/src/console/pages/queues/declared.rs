@@ -122,11 +122,13 @@ impl DeclaredQueues {
 
     /// The reasons for which dead letters wait, by queue, as far as the leaders report them in time.
     pub async fn stuck(&self, queues_max: usize, deadline: Instant) -> BTreeMap<String, String> {
+        let mut sources = Vec::from_iter(self.by_group.values());
+        sources.retain(|queue| queue.settings.has_dead_letter_target());
+        // A named target is more likely to be missing or full.
+        sources.sort_by_key(|queue| queue.settings.has_default_target);
         let mut requests = Vec::new();
-        for queue in self.by_group.values() {
-            if queue.settings.dead_letter_exchange.is_some() && requests.len() < queues_max {
-                requests.push(self.stuck_reason(queue, deadline));
-            }
+        for queue in sources.into_iter().take(queues_max) {
+            requests.push(self.stuck_reason(queue, deadline));
         }
         let found = stream::iter(requests).buffered(CONCURRENT_QUEUES);
         let found: Vec<_> = found.collect().await;

@@ -26,12 +26,18 @@ const NUMBER: Input = Input::Number(i64::MAX as u64);
 
 pub const ALL: &[OwnSetting] = &[
     OwnSetting {
+        name: "dead.letter.discard",
+        input: Input::Flag,
+        value: |s| flag(s.discards_dead_letters),
+        documentation: "If true, a dead letter is discarded when no target is set, or when the \
+                        target is missing.",
+    },
+    OwnSetting {
         name: "dead.letter.exchange",
         input: Input::Text,
         value: |s| s.dead_letter_exchange.clone(),
         documentation: "The exchange that gets the dead letters. The empty name routes them to \
-                        the queue that dead.letter.routing.key names. Without an exchange, they \
-                        are discarded.",
+                        the queue that dead.letter.routing.key names.",
     },
     OwnSetting {
         name: "dead.letter.routing.key",

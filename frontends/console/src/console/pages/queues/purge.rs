@@ -9,6 +9,7 @@ use axum::Router;
 use axum::extract::{Form, Path};
 use axum::response::Response;
 use axum::routing::get;
+use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_ops::queue::QueueDescription;
 
@@ -40,16 +41,30 @@ async fn preview(request: PageRequest, Path(name): Path<String>) -> Result<Respo
     render(&request, &page)
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PurgeForm {
+    /// `yes` also discards the dead letters that wait for their target.
+    dead_letters: String,
+    #[serde(flatten)]
+    confirmation: Confirmation,
+}
+
 async fn purge(
     request: PageRequest,
     Path(name): Path<String>,
-    Form(form): Form<Confirmation>,
+    Form(form): Form<PurgeForm>,
 ) -> Result<Response> {
     let preview_url = format!("{}/purge", url(&name));
-    if let Err(reason) = form.check(&request, &name) {
+    if let Err(reason) = form.confirmation.check(&request, &name) {
         return Ok(request.redirect_failure(&preview_url, reason));
     }
-    Ok(match request.admin().await?.purge_queue(&name).await {
+    let admin = request.admin().await?;
+    let purged = match form.dead_letters == "yes" {
+        true => admin.purge_queue_with_dead_letters(&name).await,
+        false => admin.purge_queue(&name).await,
+    };
+    Ok(match purged {
         Ok(records) => {
             let text = format!("Purged {} from {name}.", counted(records, "record"));
             request.redirect_success(&url(&name), text)

@@ -1,6 +1,7 @@
 //! Changes or removes one setting of a queue, after a preview.
 
 use super::confirmation::Confirmation;
+use super::declared::DeclaredQueues;
 use super::own_settings;
 use super::settings::find;
 use super::{QueueHeader, Tab, url};
@@ -16,15 +17,8 @@ use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigResource, ConfigSource, QueueSettings};
 use tidelog_messaging::catalog::{Overflow, Queue};
+use tidelog_ops::data_loss::of_queue_setting;
 use tidelog_ops::queue::QueueDescription;
-
-/// The settings that can remove records which are in the queue already.
-const DESTRUCTIVE: [&str; 4] = [
-    "idle.expiry.ms",
-    "max.length",
-    "max.length.bytes",
-    "message.ttl.ms",
-];
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -166,9 +160,10 @@ async fn preview(
         );
         let checked = admin.alter_configs(&group, &[change], true).await;
         checked.map_err(|error| PageError::Rejected(format!("{error}.")))?;
-    } else if let (Some(declared), Some(value)) = (&queue.declared, &plan.value)
-        && DESTRUCTIVE.contains(&name)
+    } else if let Some(declared) = &queue.declared
+        && can_discard(declared, name, plan.value.as_deref())
     {
+        let value = plan.value.as_deref().unwrap_or_default();
         let state = queue.describe_completely(request).await;
         plan.losses = Some(losses(declared, state.as_ref(), name, value));
     }
@@ -182,7 +177,16 @@ fn new_value(change: &ConfigChange) -> Option<String> {
     }
 }
 
-/// Describes the effect of one of the [`DESTRUCTIVE`] settings.
+/// Whether the new value of one of the queue's own settings can discard records.
+fn can_discard(queue: &Queue, name: &str, new: Option<&str>) -> bool {
+    let own = own_settings::ALL.iter().find(|own| own.name == name);
+    own.is_some_and(|own| {
+        let old = (own.value)(&queue.definition.settings);
+        of_queue_setting(name, old.as_deref(), new).is_some()
+    })
+}
+
+/// Describes the effect of a change that [`can_discard`] records.
 fn losses(queue: &Queue, state: Option<&QueueDescription>, name: &str, value: &str) -> String {
     let (settings, limit) = (&queue.settings, display_value(name, value));
     let is_discarded = settings.dead_letter_exchange.is_none()
@@ -196,6 +200,19 @@ fn losses(queue: &Queue, state: Option<&QueueDescription>, name: &str, value: &s
             format!("After {limit} without use, the queue is deleted with its records.")
         }
         ("message.ttl.ms", _) => format!("Records that are older than {limit} {fate}."),
+        ("dead.letter.discard", _) => "Dead letters without a target are discarded.".to_owned(),
+        ("dead.letter.exchange", _) => {
+            "Without their target, dead letters can be discarded.".to_owned()
+        }
+        ("delivery.limit", _) => {
+            let fate = if settings.has_dead_letter_target() {
+                "become dead letters"
+            } else {
+                fate
+            };
+            format!("Records with more than {limit} failed deliveries {fate}.")
+        }
+        ("retention.ms", _) => "Finished records are deleted earlier.".to_owned(),
         (_, None | Some(Overflow::DropOldest)) => {
             format!("Beyond the limit of {limit}, the oldest records {fate}.")
         }
@@ -222,8 +239,8 @@ async fn change(
         Err(reason) => return Ok(request.redirect_failure(&url, reason)),
     };
     let value = new_value(&change);
-    if value.is_some()
-        && DESTRUCTIVE.contains(&setting.as_str())
+    let declared = DeclaredQueues::of(&request).get(&name).cloned();
+    if declared.is_some_and(|queue| can_discard(&queue, &setting, value.as_deref()))
         && let Err(reason) = form.confirmation.check(&request, &name)
     {
         return Ok(request.redirect_failure(&url, reason));

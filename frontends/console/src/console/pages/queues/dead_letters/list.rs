@@ -111,6 +111,10 @@ struct Page {
 }
 
 impl Page {
+    fn default_target(&self) -> Option<String> {
+        self.queue.declared.as_ref()?.default_dead_letter_queue()
+    }
+
     fn setup(&self) -> String {
         setup_commands(self.queue.name(), self.queue.declared.is_some()).join("\n")
     }

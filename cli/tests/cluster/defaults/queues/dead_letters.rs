@@ -1,0 +1,148 @@
+//! A queue keeps the jobs that its user has not given up.
+
+use super::Site;
+use crate::amqp::{self, same};
+use crate::amqp10::client::{Client, WIDE};
+use anyhow::{Context as _, Result, ensure};
+use tidelog_amqp10::codec::Item;
+use tidelog_amqp10::codec::descriptor::{ACCEPTED, DISPOSITION, REJECTED, TRANSFER};
+use tidelog_amqp10::message::Sections;
+use tidelog_tests::browser::Browser;
+use tidelog_tests::{ClusterOptions, topics};
+
+const AMQP: &[&str] = &["amqp.listeners"];
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn failed_jobs_reach_a_default_queue_although_a_broker_dies() -> Result<()> {
+    let mut site = Site::start(ClusterOptions::default()).await?;
+    site.run(
+        "queue create jobs -c delivery.limit=1; queue send jobs poison;
+         queue take jobs --release",
+    )?;
+    let leader = topics::leader_of(&site.cluster, "jobs", 0).await?;
+    site.cluster.broker_mut(leader).kill()?;
+    site.until_counts("jobs", 1, 0).await?;
+    site.run("queue take jobs --release; queue send jobs bad; queue take jobs --reject")?;
+    site.until_counts("jobs.dlq", 2, 0).await?;
+    site.cluster.restart(leader).await?;
+    site.run("queue redrive jobs --execute")?;
+    site.until_counts("jobs.dlq", 0, 0).await?;
+    same(site.run("queue take jobs -n 2")?, "poison\nbad\n")?;
+
+    site.run("queue delete jobs.dlq; queue send jobs again; queue take jobs --reject")?;
+    site.run("queue delete jobs")?;
+    same(site.run("queue take jobs.dlq")?, "again\n")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn only_a_request_or_the_rules_of_rabbitmq_discard_a_message() -> Result<()> {
+    let site = Site::single(AMQP, &[]).await?;
+    site.run(
+        "queue create lossy -c dead.letter.discard=true; queue send lossy a;
+         queue take lossy --reject; queue create short -c max.length=1; queue send short a b;
+         queue create brief --ttl 1ms; queue send brief a",
+    )?;
+    let mut rabbit = amqp::connect(&site.cluster, 1).await?;
+    rabbit.declare("classic", &[]).await?;
+    rabbit
+        .declare("named", &[("x-dead-letter-exchange", "nowhere")])
+        .await?;
+    for queue in ["classic", "named"] {
+        site.run(&format!(
+            "queue send {queue} a; queue take {queue} --reject"
+        ))?;
+    }
+    for (queue, ready) in [
+        ("lossy", 0),
+        ("short", 1),
+        ("brief", 0),
+        ("classic", 0),
+        ("named", 0),
+    ] {
+        site.until_counts(queue, ready, 0).await?;
+    }
+    same(site.admin.list_queues().await?.len(), 5)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_a_jms_client_rejects_is_kept() -> Result<()> {
+    let site = Site::single(AMQP, &[]).await?;
+    let mut client = Client::connect(site.cluster.broker(1).listener(AMQP[0])?).await?;
+    client.attach(0, false, "queue://jms");
+    let message = Sections::default().encode();
+    same(client.publish(0, &message).await?, Some(ACCEPTED))?;
+    client.attach(1, true, "queue://jms");
+    client.flow(WIDE, (1, 1), false);
+    client.expect(TRANSFER).await?;
+    let outcome = Item::composite(REJECTED, Vec::new());
+    let fields = vec![true.into(), Item::U32(0), Item::Null, false.into(), outcome];
+    client.send(DISPOSITION, fields, &[]);
+    client.expect(DISPOSITION).await?;
+    site.until_counts("jms.dlq", 1, 0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn waiting_dead_letters_outlast_a_typo_a_purge_and_a_deletion() -> Result<()> {
+    let site = Site::single(AMQP, &[]).await?;
+    amqp::connect(&site.cluster, 1)
+        .await?
+        .declare("q", &[])
+        .await?;
+    site.run(
+        "queue alter q --dead-letter-queue typo; queue send q a b c; queue take q -n 2 --reject",
+    )?;
+    site.until_counts("q", 1, 2).await?;
+    same(
+        site.run("queue purge q")?,
+        "purged queue q; records removed: 1\n",
+    )?;
+    site.fails("queue delete q", "queue purge q --dead-letters")?;
+    site.fails("queue delete q --if-unused", "wait for a missing target")?;
+    site.fails(
+        "queue alter q --delete-config dead.letter.exchange",
+        "--allow-data-loss",
+    )?;
+    let mut browser = Browser::new(site.cluster.broker(1).http);
+    browser
+        .get("/ui/queues/q/purge")
+        .await?
+        .has(&["Also discard 2 dead letters"])?;
+    site.run("queue create failed; queue alter q --dead-letter-queue failed")?;
+    site.until_counts("failed", 2, 0).await?;
+
+    site.run("queue delete failed; queue send q d; queue take q --reject")?;
+    site.until_counts("q", 0, 1).await?;
+    site.run("queue purge q --dead-letters; queue delete q")
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_length_limit_below_the_backlog_needs_consent() -> Result<()> {
+    let site = Site::single(&[], &[]).await?;
+    site.run("queue create jobs; queue send jobs a b c; queue alter jobs -c max.length=3")?;
+    for change in [
+        "max.length=1",
+        "max.length=1 --dry-run",
+        "max.length.bytes=1",
+    ] {
+        site.fails(
+            &format!("queue alter jobs -c {change}"),
+            "--allow-data-loss",
+        )?;
+    }
+    let mut browser = Browser::new(site.cluster.broker(1).http);
+    browser
+        .post("/ui/queues/jobs/settings/max.length", "value=1")
+        .await?;
+    let queue = site
+        .admin
+        .describe_queue("jobs")
+        .await?
+        .context("no queue")?;
+    ensure!(queue.settings["max.length"] == "3", "{queue:?}");
+    site.run("queue alter jobs -c max.length=1 --allow-data-loss")?;
+    site.until_counts("jobs", 1, 0).await
+}
