@@ -161,11 +161,12 @@ fn setting(kind: Kind, path: &str, value: &Value) -> Result<Value> {
         return Ok(text.into());
     }
     let max: u64 = match (name, text.as_str()) {
-        ("dead.letter.exchange" | "dead.letter.routing.key", _) | ("ordered", "true") => {
+        ("dead.letter.exchange" | "dead.letter.routing.key", _)
+        | ("dead.letter.discard" | "ordered", "true") => {
             return Ok(json!(text));
         }
-        ("ordered", "false") => return Ok(Value::Null),
-        ("ordered", _) => bail!("expected true or false"),
+        ("dead.letter.discard" | "ordered", "false") => return Ok(Value::Null),
+        ("dead.letter.discard" | "ordered", _) => bail!("expected true or false"),
         ("max.priority", _) => 255,
         ("delivery.limit", _) => 65_535,
         _ if QUEUE_SETTINGS.contains(&name) => u64::MAX,

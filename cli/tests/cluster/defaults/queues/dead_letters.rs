@@ -146,3 +146,30 @@ async fn a_length_limit_below_the_backlog_needs_consent() -> Result<()> {
     site.run("queue alter jobs -c max.length=1 --allow-data-loss")?;
     site.until_counts("jobs", 1, 0).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_backup_and_an_export_carry_the_choice_and_the_dead_letters() -> Result<()> {
+    let (source, dir) = (Site::single(&[], &[]).await?, tempfile::tempdir()?);
+    source.run(
+        "queue create lossy -c dead.letter.discard=true; queue create jobs; queue send jobs a;
+         queue take jobs --reject",
+    )?;
+    source.until_counts("jobs.dlq", 1, 0).await?;
+    let (file, backup) = (dir.path().join("queues.toml"), dir.path().join("backup"));
+    std::fs::write(&file, source.run("export --only queue")?)?;
+    let (file, backup) = (file.display(), backup.display());
+    source.run(&format!("apply {file} --check; cluster backup {backup}"))?;
+    for (command, dead_letters) in [
+        (format!("apply {file} --execute"), 1),
+        (format!("cluster restore {backup}"), 2),
+    ] {
+        let copy = Site::single(&[], &[]).await?;
+        copy.run(&command)?;
+        copy.run("queue send jobs b; queue take jobs --reject; queue send lossy c; queue take lossy --reject")?;
+        copy.until_counts("jobs.dlq", dead_letters, 0).await?;
+        copy.until_counts("lossy", 0, 0).await?;
+        same(copy.admin.list_queues().await?.len(), 3)?;
+    }
+    Ok(())
+}

@@ -18,3 +18,23 @@ fn dead_letters_wait_for_an_exchange_only_if_it_was_set_at_version_10() {
         );
     }
 }
+
+#[test]
+fn version_11_keeps_the_dead_letters_of_older_queues() {
+    let mut image = image_at(10);
+    let (mut named, mut lossy) = (definition("/", "named"), definition("/", "lossy"));
+    named.settings.dead_letter_exchange = Some("missing".to_owned());
+    // Older brokers do not store this setting.
+    lossy.settings.discards_dead_letters = true;
+    for queue in [named, lossy] {
+        declare(&mut image, queue, Storage::Own);
+    }
+    let waits = |image: &MetadataImage| {
+        ["named", "lossy"]
+            .map(|name| image.dead_letters_wait(image.catalog.queue("/", name).unwrap()))
+    };
+    assert_eq!(waits(&image), [false, false]);
+    image.features.insert(METADATA_VERSION.to_owned(), 11);
+    image.follow_version(0);
+    assert_eq!(waits(&image), [true, true]);
+}
