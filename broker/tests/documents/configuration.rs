@@ -84,7 +84,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("The object store", "remote.storage. remote.replication."),
     (
         "Other protocols",
-        "amqp. mqtt. pubsub. redis. sns. sqs. stomp.",
+        "amqp. mqtt. pubsub. redis. sns. sqs. stomp. websocket.",
     ),
     ("The HTTP port", "http. console. rest. schema. webhook."),
     ("Traces and telemetry", "otel. telemetry."),
