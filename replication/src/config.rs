@@ -102,7 +102,7 @@ pub trait MetadataMachine: Send + 'static {
 }
 
 /// The seed brokers as brokers compare them.
-pub(crate) fn seeds_text(seeds: &[PeerAddress]) -> String {
+pub fn seeds_text(seeds: &[PeerAddress]) -> String {
     let mut parts: Vec<String> = seeds
         .iter()
         .map(|s| format!("{}@{}", s.broker, s.address))

@@ -55,7 +55,7 @@ mod waiters;
 pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use catch_up::{CopyNeed, CopyOutlook, CopyProgress, SpaceCheck};
-pub use config::{MetadataMachine, NodeConfig, PeerAddress};
+pub use config::{MetadataMachine, NodeConfig, PeerAddress, seeds_text};
 pub use connectivity::{NetworkFault, PathState};
 pub use copies::has_intact_timelines;
 pub use error::{ProposeError, ReplicationError};

@@ -6,7 +6,7 @@
 use crate::listeners::tls::Tls;
 use std::time::Duration;
 use tidelog_broker_metadata::config::{Address, BrokerConfig};
-use tidelog_replication::{FormError, FormationState, request_formation};
+use tidelog_replication::{FormError, FormationState, request_formation, seeds_text};
 use tokio::time::Instant;
 
 const SETTING: &str = "cluster.formation.enable";
@@ -66,26 +66,27 @@ pub async fn form(config: &BrokerConfig, wait: Duration) -> Result<Formed, Strin
     let tls = tls.map(|(_, peers)| peers);
     let (started, mut is_new) = (Instant::now(), false);
     loop {
-        let obstacle = match request_formation(founder, &seeds, tls.as_ref()).await {
-            Ok(FormationState::Exists(cluster_id)) => return Ok(Formed { cluster_id, is_new }),
-            Ok(FormationState::Waiting(missing)) => {
-                is_new = true;
-                match missing.is_empty() {
-                    true => "the seed brokers have not elected a controller yet".to_owned(),
-                    false => format!(
-                        "all seed brokers must run, with the same seed.brokers and without \
+        let obstacle =
+            match request_formation(&founder.address, seeds_text(&seeds), tls.as_ref()).await {
+                Ok(FormationState::Exists(cluster_id)) => return Ok(Formed { cluster_id, is_new }),
+                Ok(FormationState::Waiting(missing)) => {
+                    is_new = true;
+                    match missing.is_empty() {
+                        true => "the seed brokers have not elected a controller yet".to_owned(),
+                        false => format!(
+                            "all seed brokers must run, with the same seed.brokers and without \
                          {SETTING} = false; check broker {}",
-                        Vec::from_iter(missing.iter().map(ToString::to_string))
-                            .join(" and broker ")
-                    ),
+                            Vec::from_iter(missing.iter().map(ToString::to_string))
+                                .join(" and broker ")
+                        ),
+                    }
                 }
-            }
-            Err(FormError::Refused(reason)) => return Err(reason),
-            Err(FormError::Unreachable(reason)) => format!(
-                "cannot reach broker {} at {}: {reason}",
-                founder.broker, founder.address
-            ),
-        };
+                Err(FormError::Refused(reason)) => return Err(reason),
+                Err(FormError::Unreachable(reason)) => format!(
+                    "cannot reach broker {} at {}: {reason}",
+                    founder.broker, founder.address
+                ),
+            };
         if started.elapsed() >= wait {
             return Err(format!("no cluster has formed within {wait:?}: {obstacle}"));
         }

@@ -5,7 +5,6 @@ use super::peer::HELLO_RESPONSE_TIMEOUT;
 use super::single_request::exchange;
 use super::tls::connect_as_operator;
 use super::{PeerTls, Transport};
-use crate::config::{PeerAddress, seeds_text};
 use crate::ids::BrokerId;
 use tidelog_proto_peer::peer::{Form, FormReply, Refused, message::Body};
 use tidelog_values::escape::printable;
@@ -23,21 +22,18 @@ pub enum FormError {
     Unreachable(String),
 }
 
-/// Lets `founder`, the lowest of the `seeds`, form a cluster within the next moments. Repeat the
+/// Lets the lowest of the `seeds`, which is at `address`, form a cluster within the next moments. Repeat the
 /// request until the cluster exists.
 ///
 /// # Errors
 /// Says why the broker has not accepted the request.
 pub async fn request_formation(
-    founder: &PeerAddress,
-    seeds: &[PeerAddress],
+    address: &str,
+    seeds: String,
     tls: Option<&PeerTls>,
 ) -> Result<FormationState, FormError> {
-    let request = Body::Form(Form {
-        seeds: seeds_text(seeds),
-    });
-    let reply =
-        async { exchange(connect_as_operator(&founder.address, tls).await?, request).await };
+    let request = Body::Form(Form { seeds });
+    let reply = async { exchange(connect_as_operator(address, tls).await?, request).await };
     let unreachable = |reason: &str| Err(FormError::Unreachable(reason.to_owned()));
     match tidelog_resolver::timeout(HELLO_RESPONSE_TIMEOUT, reply).await {
         Ok(Ok(Some(Body::FormReply(reply)))) => Ok(match reply.cluster.is_empty() {

@@ -357,6 +357,11 @@ mod tests {
         assert!(!is_reported("broker.id=1"), "the default");
     }
 
+    fn checks_of(set: &[&str]) -> Vec<String> {
+        let findings = exposed_ports(&config_of(set)).into_iter();
+        findings.map(|finding| finding.check).collect()
+    }
+
     #[test]
     fn only_ports_that_other_machines_reach_need_protection() {
         assert!(checks_of(&["mqtt.listeners=127.0.0.1:1883"]).is_empty());

@@ -13,7 +13,7 @@ mod release;
 pub(crate) mod status;
 
 use crate::output::{self, Target};
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
@@ -107,6 +107,10 @@ impl Cluster {
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)
             }
+            Command::Form(_) if target.is_named_by_flag() => bail!(
+                "--profile does not apply, and neither does --bootstrap, because the command calls \
+                 the peer port: pass a broker's configuration with --config"
+            ),
             Command::Form(form) => form.run(request_formation, target.json()),
             Command::ForceRecover(recover) => recover.run(target, open_data_dir),
             Command::Release(release) => {
