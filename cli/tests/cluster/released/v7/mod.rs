@@ -163,13 +163,3 @@ pub(super) async fn check_leases(
     ])
     .await
 }
-
-/// The test of all data directories repeats these checks after it has raised `metadata.version` and
-/// killed the broker.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
-async fn the_features_of_version_7_continue_from_their_stored_state() -> Result<()> {
-    let fixture = Fixture::unpack(7)?;
-    let (cluster, services) = open(&fixture).await?;
-    check(&cluster, &services, &fixture).await
-}

@@ -70,7 +70,14 @@ async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<
     ]);
     let mut cluster = Cluster::start_with(options).await?;
     let described = fixture.list("active_descriptions")?;
-    descriptions::check(&cluster, described).await?;
+    // The webhooks are held until the release, which needs a later level to take the store.
+    let mut unheld = described.clone();
+    unheld.retain(|it| {
+        !it["path"]
+            .as_str()
+            .is_some_and(|path| path.starts_with("/webhooks"))
+    });
+    descriptions::check(&cluster, &unheld).await?;
     raise_and_kill(&mut cluster, VERSION).await?;
     descriptions::check(&cluster, described).await?;
 

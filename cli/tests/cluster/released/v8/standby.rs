@@ -15,6 +15,7 @@ async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()>
     let fixture = Fixture::unpack(VERSION)?;
     // Without its source, the link reports only the lag and the missing topic that it has stored.
     let alone = Cluster::start_with(fixture.options("standby")?).await?;
+    crate::released::steps::release_moved(&alone)?;
     descriptions::check(&alone, fixture.list("standby_descriptions")?).await?;
     let link: Value = run(&alone, "link describe everything --json")?.parse()?;
     ensure!(link["lag_seconds"].is_number(), "{link}");
