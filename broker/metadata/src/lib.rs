@@ -6,7 +6,7 @@
 //! | [`config`] | the settings of brokers, topics and groups, and the files that hold them |
 //! | [`acl`] | ACLs, and the index that finds those of a resource |
 //! | [`metadata`] | the image of the cluster, and the state machine that applies commands to it |
-//! | [`settings`] | the effective settings, resolved from the files and the metadata |
+//! | [`settings`], [`own_topics`] | the effective settings, and the defaults that the topics of the broker ignore |
 //! | [`api_error`], [`topic_name`] | the errors of Kafka's APIs, and the rules for names of topics |
 //! | [`log_levels`] | the levels of the process's log |
 //! | [`sorted`], [`re2`] | small sorted collections, and the regular expressions of subscriptions |
