@@ -45,8 +45,10 @@ async fn a_mirror_follows_its_source_through_crashes_and_rejects_changes() -> Re
     assert_fails(
         &b,
         "link create l --source c0 --topics t.*",
-        "missing: topic taken",
+        "topic taken: ",
     )?;
+    assert_fails(&b, "link describe l", "does not exist")?;
+    run(&b, "link create l --source c0 --topics t.* --allow-partial")?;
     wait_for_copy(&a, &b, "t", 4..9).await?;
     wait_for_warning(&b, "topic taken is not mirrored").await?;
     assert!(

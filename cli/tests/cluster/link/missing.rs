@@ -170,7 +170,7 @@ async fn records_that_a_former_source_has_deleted_are_missing_until_it_copies_th
     assert_eq!(write(&a, "t", records).await?, Ok(0));
     run(&b, "link create l --source c0 --topics t")?;
     wait_until_complete(&b).await?;
-    run(&b, "link failover l")?;
+    run(&b, "link failover l --force")?;
     let before = [(TopicPartition::new("t", 0), Some(2))].into();
     admin(&a).await?.delete_records(&before).await?;
     run(&a, "link reverse l --source c1")?;
@@ -208,10 +208,11 @@ async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
     }
     let (_, link) = report(&b, "link describe l")?;
     assert_eq!(missing_in(&link), ["topic both", "topic t"]);
-    assert_fails(&b, "link alter l --topics both|t", "the change is made")?;
+    assert_fails(&b, "link alter l --topics both|t", "nothing was changed")?;
+    run(&b, "link alter l --topics both|t --allow-partial")?;
     let (_, link) = report(&b, "link describe l")?;
     assert_eq!(missing_in(&link), ["topic both", "topic t"]);
-    assert_fails(&b, "link alter l --topics both", "the change is made")?;
+    run(&b, "link alter l --topics both --allow-partial")?;
     let (_, link) = report(&b, "link describe l")?;
     assert_eq!(missing_in(&link), ["topic both"]);
     Ok(())

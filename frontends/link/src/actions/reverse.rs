@@ -165,7 +165,8 @@ pub async fn reverse(call: &Call<'_>) -> Result<Plan> {
     found.taken.retain(|name| !is_reversed(name));
     plan.missing.extend(found.conflicts());
     // Sealing a returned source is urgent, so this refuses nothing. A promotion does.
-    plan.missing.extend(access::hidden(&link, &source).await?);
+    plan.missing
+        .extend(access::hidden(&link, &source).await.unwrap_or_default());
     Ok(Plan {
         link: Some(link),
         ..plan

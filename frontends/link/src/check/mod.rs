@@ -7,7 +7,7 @@ mod inventory;
 pub mod records;
 
 use crate::context::{Context, mirrors_of};
-use crate::coverage::{bounded, paused};
+use crate::coverage::{bounded, not_mirrored, paused};
 use crate::error::Result;
 use crate::pattern::pattern;
 use crate::peer::{LATEST, Topology, partitions};
@@ -73,7 +73,17 @@ async fn compare_with_source(
     });
     response.warnings.extend(warnings);
     // The controller may not have seen these yet.
-    let mut latest = unmirrored(context, link, &topology)?.missing();
+    let found = unmirrored(context, link, &topology)?;
+    let mut latest = found.missing();
+    // The description is older, so it lacks a mirror that has just been created.
+    let topics = &response.topics;
+    let is_described = |name: &String| {
+        topics
+            .binary_search_by_key(&name, |it| &it.mirror.topic)
+            .is_ok()
+    };
+    let undescribed = found.mirrored.keys().filter(|name| !is_described(name));
+    latest.extend(undescribed.map(|name| not_mirrored(name)));
     latest.retain(|item| !missing.iter().any(|known| known.is_same_resource(item)));
     count_offsets(context, (&source, &topology), &mut latest).await;
     missing.append(&mut latest);
