@@ -36,7 +36,7 @@ async fn every_line_of_an_offsets_file_is_planned_or_reported() -> Result<()> {
         let text = "orders,0,0\norders,1,0 \n,,\nordres,0,0\norders,2,0\n";
         let file = save(&dir, "offsets.csv", text, is_utf16)?;
         let reset = ["group", "reset-offsets", "g", "--to-file", &file];
-        let options = ["--output", "json", "--bootstrap", &bootstrap];
+        let options = ["--allow-partial", "--json", "--bootstrap", &bootstrap];
         let output = dev::run(&[&reset[..], &options].concat())?;
         let planned = String::from_utf8(output.stdout)?;
         let reported = String::from_utf8(output.stderr)?;

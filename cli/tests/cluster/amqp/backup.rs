@@ -94,7 +94,9 @@ async fn a_deleted_queue_is_restored_beside_the_others_with_its_routes() -> Resu
     // The namespace comes back too.
     client.close().await?;
     api.expect(204, "DELETE vhosts/shop", Value::Null).await?;
-    run("cluster restore BACKUP/all --topic shop.jobs")?;
+    let restore = "cluster restore BACKUP/all --topic shop.jobs";
+    assert!(run(restore).is_err(), "its dead-letter queue is missing");
+    run(&format!("{restore} --allow-partial"))?;
     let mut client = Client::log_in(address, "guest\0guest", "shop", 0).await?;
     same(client.drain("jobs").await?, ["2", "3"])
 }

@@ -91,13 +91,15 @@ async fn a_recovered_topic_keeps_its_offsets_and_reports_lost_objects() -> Resul
         tiered.store.remove(lost).await?;
     }
 
-    let report = json_of(cluster, "topic recover events --dry-run")?;
+    let report = json_of(cluster, "topic recover events --dry-run --allow-partial")?;
     ensure!(report["id"] == id && report["former_owner"].is_string());
     let partition = &report["partitions"][0];
     ensure!(partition["start_offset"] == 10 && partition["end_offset"] == 40);
     ensure!(partition["expired_or_lost"] == json!({"first_offset": 0, "last_offset": 9}));
     ensure!(partition["gaps"] == json!([{"first_offset": 20, "last_offset": 29}]));
-    let refused = cluster.failing_command(&["topic", "recover", TOPIC])?;
+    let refused = cluster.failing_command(&["topic", "recover", TOPIC, "--take-over"])?;
+    has(&refused, &["lost the offsets 20 to 29", "--allow-partial"])?;
+    let refused = cluster.failing_command(&["topic", "recover", TOPIC, "--allow-partial"])?;
     has(&refused, &["belongs to cluster", "--take-over"])?;
     let unknown = cluster.failing_command(&["topic", "recover", "evens"])?;
     has(&unknown, &["no topic 'evens'", "events ("])?;
@@ -105,7 +107,8 @@ async fn a_recovered_topic_keeps_its_offsets_and_reports_lost_objects() -> Resul
 
     let id = id.as_str().context("an id")?;
     let bootstrap = cluster.bootstrap();
-    let options = "topic recover --as again --take-over --config segment.ms=1h --bootstrap";
+    let options =
+        "topic recover --as again --take-over --allow-partial --config segment.ms=1h --bootstrap";
     let args: Vec<&str> = options.split(' ').chain([&*bootstrap, "--", id]).collect();
     let remedy = "topic delete-records again --partition 0 --before 30";
     let expected = [

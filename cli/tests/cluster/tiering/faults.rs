@@ -280,9 +280,10 @@ async fn recovery_reports_a_corrupt_object_and_replaces_a_corrupt_owner() -> Res
         .write(&tiered.objects().await?[0], "cut")
         .await?;
     tiered.store.write("cluster.json", "").await?;
-    let report = tiered
-        .cluster
-        .command(&["topic", "recover", TOPIC, "--take-over"])?;
+    let report =
+        tiered
+            .cluster
+            .command(&["topic", "recover", TOPIC, "--take-over", "--allow-partial"])?;
     ensure!(report.contains("offsets 0 to 9 are lost"), "{report}");
     expect_storage_error(tiered.cluster.broker(1), 0).await?;
     verify(tiered.cluster.broker(1), TOPIC, 10..20).await

@@ -118,6 +118,7 @@ impl Restore {
             is_partial: self.is_partial(),
             skips_queues: self.skip_queues,
             skipped_groups: &self.skip_group,
+            resumed_topics: &Vec::from_iter(resumed.keys().map(String::as_str)),
             starts_forwarders: self.start_forwarders,
         };
         let mut catalog = CatalogPlan::new(&manifest, admin, &options, &mut omissions).await?;

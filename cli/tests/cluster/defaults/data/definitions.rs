@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
-use tidelog_tests::cluster::binary;
+use tidelog_tests::cluster::{binary, free_port};
 
 const MANAGEMENT: &str = "amqp.management.listeners";
 
@@ -182,5 +182,41 @@ async fn the_default_profile_names_the_management_listener() -> Result<()> {
     ))?;
     tidelog("profile use staging")?;
     ensure!(tidelog("definitions export")?.contains("jobs"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn users_are_not_imported_with_permissions_that_would_restrict_nothing() -> Result<()> {
+    let mut site = Site::start(&[("sasl.enabled.mechanisms", "'PLAIN'")]).await?;
+    let broker = site.cluster.broker_mut(1);
+    broker.kill()?;
+    let listeners = format!(
+        "PLAINTEXT://{},SASL_PLAINTEXT://127.0.0.1:{}",
+        broker.kafka,
+        free_port()?
+    );
+    let settings = fs::read_to_string(&broker.config_path)?;
+    let plain = format!("listeners = \"{}\"", broker.kafka);
+    fs::write(
+        &broker.config_path,
+        settings.replace(&plain, &format!("listeners = '{listeners}'")),
+    )?;
+    site.cluster.restart(1).await?;
+    let import = site.import(&json!({
+        "users": [{"name": "ann", "password": "a secret"}],
+        "permissions": [{"user": "ann", "vhost": "/", "configure": "", "write": "", "read": "^billing"}],
+    }))?;
+    refuses(
+        &site.cluster,
+        &format!("{import} --with-access --allow-partial"),
+        "--skip-acls",
+    )?;
+    assert_eq!(site.exported()?["users"], json!([]));
+    run(
+        &site.cluster,
+        &format!("{import} --with-access --skip-acls"),
+    )?;
+    assert_eq!(site.exported()?["users"][0]["name"], "ann");
     Ok(())
 }

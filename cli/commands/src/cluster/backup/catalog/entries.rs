@@ -352,9 +352,11 @@ impl Entries {
         let mut queues = Vec::from_iter(&self.queues);
         queues.cold_sort_by_key(|queue| {
             let settings = queue.settings.as_ref();
-            queue.forwarded_exchange.is_some()
+            let passes_on = queue.forwarded_exchange.is_some()
                 || settings
-                    .is_some_and(|s| s.dead_letter_exchange.is_some() || s.forwarding.is_some())
+                    .is_some_and(|s| s.dead_letter_exchange.is_some() || s.forwarding.is_some());
+            // A broker creates a missing default dead-letter queue, which would replace the saved one.
+            (passes_on, !queue.name.ends_with(".dlq"))
         });
         // The step of each queue, and of each logged exchange, which is added with its log.
         let mut step_of = HashMap::new();

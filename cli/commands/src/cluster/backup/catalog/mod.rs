@@ -92,6 +92,7 @@ pub struct Options<'a> {
     pub is_partial: bool,
     pub skips_queues: bool,
     pub skipped_groups: &'a [String],
+    pub resumed_topics: &'a [&'a str],
     pub starts_forwarders: bool,
 }
 
@@ -162,6 +163,7 @@ impl CatalogPlan {
             };
             let request = Request {
                 topics,
+                resumed_topics: options.resumed_topics,
                 skipped_groups: options.skipped_groups,
                 starts_forwarders: options.starts_forwarders,
             };

@@ -33,6 +33,8 @@ pub fn for_backup(mut catalog: Entries, topics: &HashSet<&str>) -> Entries {
 /// What a partial restore is asked for.
 pub struct Request<'a> {
     pub topics: HashSet<&'a str>,
+    /// Those of the `topics` that an interrupted restore has created, maybe with their queues.
+    pub resumed_topics: &'a [&'a str],
     pub skipped_groups: &'a [String],
     pub starts_forwarders: bool,
 }
@@ -64,7 +66,11 @@ pub fn for_restore(backup: &Entries, existing: &Existing, request: &Request<'_>)
             continue;
         }
         let name = shown(queue.key());
-        if let Some(conflict) = names.conflict(queue) {
+        // The cluster skips such a queue, and adds those of its bindings that it still lacks.
+        let is_same = |other: &Queue| (other.key(), other.topic()) == (queue.key(), queue.topic());
+        let is_restored = request.resumed_topics.contains(&queue.topic())
+            && existing.catalog.queues.iter().any(|other| is_same(other));
+        if let Some(conflict) = names.conflict(queue).filter(|_| !is_restored) {
             (selection.warnings).push(format!("queue {name} is not restored: {conflict}"));
             selection.omitted.push(queue.resource.clone());
             continue;

@@ -93,6 +93,7 @@ fn listed(entries: &Entries) -> String {
 fn request<'a>(topics: &[&'a str]) -> Request<'a> {
     Request {
         topics: topics.iter().copied().collect(),
+        resumed_topics: &[],
         skipped_groups: &[],
         starts_forwarders: false,
     }
@@ -319,7 +320,7 @@ fn a_whole_restore_can_pause_the_running_forwarders() {
         "queue gone handler=webhook pause=410",
     ]);
     let mut plan = super::CatalogPlan::default();
-    let queues = Entries::decode(&plan.pause_forwarders(backup))
+    let queues = Entries::decode(&plan.pause_forwarders(backup).unwrap())
         .unwrap()
         .queues;
     let pauses = queues
