@@ -10,13 +10,13 @@ const BROKER: &str = "tidelog_broker";
 const MODULES: &[(&str, &str)] = &[
     (
         "metadata",
-        "acl api_error background blocking config escape log_levels metadata platform re2 settings \
-         sorted topic_name",
+        "acl api_error background blocking config escape log_levels metadata own_topics platform re2 \
+         settings sorted topic_name",
     ),
     (
         "cluster",
-        "audit budget cluster connections controller data_dir health listeners memory partitions \
-         quotas remote rpc security start_error",
+        "audit budget cluster connections controller data_dir formation health listeners memory \
+         partitions quotas remote rpc security start_error",
     ),
     ("queues", "topic_logs"),
     (

@@ -135,7 +135,7 @@ impl Witness {
             Action::Purge => {
                 // The dead letters of a running batch follow later.
                 self.possible.push(DiscardReason::Purged);
-                leader.iteration(Engine::purge);
+                leader.iteration(|engine| engine.purge() + engine.purge_outbox());
             }
             Action::SkipAll => {
                 self.possible.push(DiscardReason::Skipped);

@@ -39,7 +39,8 @@ fn a_backlog_of_dead_letters_is_counted_takes_no_read_ahead_and_can_be_purged() 
         while leader.iteration(|engine| engine.is_recovering()) {}
     }
     assert_eq!(leader.receive(), Some((49_998, 1)));
-    assert_eq!(leader.iteration(Engine::purge), 49_999);
+    assert_eq!(leader.iteration(Engine::purge), 1);
+    assert_eq!(leader.iteration(Engine::purge_outbox), 49_998);
     assert_eq!(leader.discards(), [(DiscardReason::Purged, 49_999)]);
 }
 
