@@ -16,7 +16,7 @@ const CYCLE_FILES_MAX: usize = 15;
 /// crates without a list consist of one layer.
 const BROKER: &[(&str, Option<&str>)] = &[
     ("broker/metadata", Some("platform background blocking escape log_levels re2 sorted api_error topic_name acl config
-        metadata settings")),
+        metadata own_topics settings")),
     ("broker/cluster", Some("memory security data_dir start_error remote cluster rpc controller quotas budget listeners audit
         connections partitions formation health")),
     ("broker/coordinator", None),

@@ -34,7 +34,9 @@ pub async fn handle(
             ..ReleaseResponse::default()
         });
     }
-    if !cluster.is_held() {
+    // Another request may release the cluster while this one waits for the original.
+    let restore = cluster.unreleased_restore();
+    if restore.is_none() && cluster.former_address().is_none() {
         return Ok(ReleaseResponse::default());
     }
     let image = cluster.metadata.load_full();
@@ -62,7 +64,11 @@ pub async fn handle(
         ));
     }
     let stored_fence = stored_fence(cluster, &image.cluster_id).await?;
-    if !request.is_forced && is_owner_running(cluster, &image.cluster_id, stored_fence).await? {
+    let is_owner = owns_store(cluster, &image.cluster_id).await?;
+    if is_owner
+        && !request.is_forced
+        && is_owner_running(cluster, &image.cluster_id, stored_fence).await?
+    {
         return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "The original cluster is running: one of its brokers has just responded through the \
@@ -70,7 +76,7 @@ pub async fn handle(
              shuts the original out of the store regardless, and can then delete its records.",
         ));
     }
-    match cluster.unreleased_restore() {
+    match restore {
         Some(number) => {
             let command = Command::ReleaseCluster(ReleaseCluster {
                 number,
@@ -80,7 +86,7 @@ pub async fn handle(
             propose(cluster, command).await?;
         }
         None => {
-            if cluster.remote.is_some() || image.has_claimed_store {
+            if is_owner || image.has_claimed_store {
                 // A copy begins with the fence of its original, so it must go beyond its own too.
                 take_store(cluster, stored_fence.max(image.store_fence() + 1)).await?;
             }
@@ -136,11 +142,18 @@ async fn is_owner_running(
     let Some(remote) = cluster.remote.as_ref().filter(|_| !wait.is_zero()) else {
         return Ok(false);
     };
-    let bucket = &remote.bucket;
-    Ok(bucket.owner().await?.as_deref() == Some(cluster_id)
-        && bucket
-            .is_history_alive(cluster_id, stored_fence, wait)
-            .await?)
+    Ok(remote
+        .bucket
+        .is_history_alive(cluster_id, stored_fence, wait)
+        .await?)
+}
+
+/// Whether the store names this cluster's id, which its copies and its original share.
+async fn owns_store(cluster: &Cluster, cluster_id: &str) -> Result<bool, ApiError> {
+    let Some(remote) = &cluster.remote else {
+        return Ok(false);
+    };
+    Ok(remote.bucket.owner().await?.as_deref() == Some(cluster_id))
 }
 
 async fn stored_fence(cluster: &Cluster, cluster_id: &str) -> Result<u64, ApiError> {

@@ -152,6 +152,7 @@ async fn a_topic_that_was_recovered_at_version_7_gets_its_markers_at_version_8()
         ..Tiered::options(&store, 1, &[SHORT_TAKEOVER_WAIT])
     };
     let [cluster, standby] = start_with_standby(options).await?;
+    command(&cluster, "cluster release")?;
     let refused = cluster.failing_command(&["topic", "recover", TOPIC, "--read-only"])?;
     has(&refused, &["needs metadata.version 8"])?;
     let report = command(&cluster, "topic recover events --take-over")?;

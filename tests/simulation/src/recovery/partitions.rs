@@ -126,7 +126,7 @@ pub async fn a_sole_replica_that_was_lost_with_a_disk_is_reopened(
     site.write(TOPIC, 0..10).await?;
     site.commit(GROUP, TOPIC, committed).await?;
     site.lose_disks(&[owner]).await?;
-    site.start(&[owner]).await?;
+    site.start_admitted(owner).await?;
     let report = site.force_recover(&[owner]).run_online().await?;
     ensure!(
         report.partitions.len() == 1 && entry(&report, TOPIC, 0)?.chosen == Some(owner),

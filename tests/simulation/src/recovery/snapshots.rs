@@ -93,6 +93,8 @@ async fn start(testbed: Arc<Testbed>, shape: Shape, store: &MemoryStore) -> Resu
     // Only validated: the brokers are started with the store in memory.
     site.set("remote.storage.url", "file:///unused");
     site.set("balance.enable", "false");
+    // The release must respond within the timeout of a simulated call.
+    site.set("remote.storage.takeover.wait.ms", "500");
     for (setting, value) in BROKER_SETTINGS {
         site.set(setting, value);
     }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker::config::{BrokerConfig, Source};
+use tidelog_broker::data_dir::consent;
 use tidelog_remote::memory::MemoryStore;
 use tidelog_replication::BrokerId;
 use tidelog_replication::host::Host;
@@ -188,6 +189,18 @@ impl Site {
 
     pub async fn start_all(&self) -> Result<()> {
         self.start(&self.brokers()).await
+    }
+
+    /// Starts a broker on an empty directory, and consents to the loss of its sole replicas.
+    pub async fn start_admitted(&self, broker: i32) -> Result<()> {
+        self.spawn_missing(&[broker]).await;
+        until("the broker takes the consent", async || {
+            let is_given = consent::give(&self.data_dir(broker), BrokerId(broker))?;
+            ensure!(is_given, "it is not running yet");
+            Ok(())
+        })
+        .await?;
+        self.await_ready(&[broker]).await
     }
 
     /// Starts a broker that must exit, and returns its error.
