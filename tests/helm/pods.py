@@ -133,6 +133,9 @@ class Pods(Sandbox):
             )
             environment["PATH"] = os.environ["PATH"]
             run(*self.entries[0][0], *container["args"], env=environment)
+        else:
+            # A released chart has no Job, and the brokers run the current binary.
+            self.tidelog("cluster form")
 
     def apply(self, release, while_down=lambda: None):
         """Scales, then replaces outdated pods from the highest ordinal down. Returns those that it replaced."""

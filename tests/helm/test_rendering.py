@@ -205,8 +205,8 @@ class Rendering(unittest.TestCase):
                 }
                 self.assertEqual(before.set, after.set)
                 self.assertEqual(
-                {*before.objects, ("NetworkPolicy", "tidelog")}, set(after.objects)
-            )
+                    {*before.objects, ("NetworkPolicy", "tidelog")}, set(after.objects)
+                )
 
     def test_each_cloud_gets_only_its_own_credentials(self):
         azure = {"url": "az://a", "account": "acme"}
@@ -293,7 +293,9 @@ class Rendering(unittest.TestCase):
         ]:
             self.assertIsNone(release.form_job())
             brokers = release.spec("NetworkPolicy")["ingress"][0]
-            self.assertEqual(brokers, {"from": [{"podSelector": release.set["selector"]}]})
+            self.assertEqual(
+                brokers, {"from": [{"podSelector": release.set["selector"]}]}
+            )
         self.assertNotEqual(
             set(installed.objects), set(Release({"image": {"tag": "2"}}).objects)
         )

@@ -72,7 +72,9 @@ def write(
                     active.tidelog(f"cluster backup {archive / 'backup'}")
                     for queue in context.tidelog.json("queue list"):
                         line = f"queue describe {queue['queue']}"
-                        context.describe_command(line, "oldest_ms", "state", "partitions")
+                        context.describe_command(
+                            line, "oldest_ms", "state", "partitions"
+                        )
                     mirror.tidelog(f"link create {LINK} --source c0 --everything")
                     mirror.tidelog(f"link check {LINK} --timeout 60s")
         mirror.tidelog(f"link failover {LINK}")
