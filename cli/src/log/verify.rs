@@ -64,6 +64,8 @@ struct Report {
     journal_files: usize,
     groups: usize,
     findings: Vec<Finding>,
+    /// Why a part was not verified. It is reported only without corruption, which is its usual cause.
+    failure: Option<anyhow::Error>,
     /// Whether a broker is running on the directory.
     in_use: bool,
     /// See [`JournalState::referred`]; keyed by full path.
@@ -82,7 +84,7 @@ pub fn run(path: &Path, volume: Option<&Path>, json: bool) -> Result<()> {
     )?;
     report.print(json)?;
     match report.corrupt_count() {
-        0 => Ok(()),
+        0 => report.failure.map_or(Ok(()), Err),
         count => bail!("corruption found in {count} of the locations above"),
     }
 }
@@ -354,11 +356,8 @@ impl Report {
         let short = match short_replicas(data, journal, self.in_use) {
             Ok(short) => short,
             Err(error) => {
-                // A corrupt journal or state file has its own finding, with the right remedy.
-                if self.corrupt_count() == 0 {
-                    self.progress.clear();
-                    eprintln!("cannot compare the segments with their checkpoints: {error:#}");
-                }
+                let context = "cannot compare the segments with their checkpoints";
+                self.failure = Some(error.context(context));
                 return;
             }
         };

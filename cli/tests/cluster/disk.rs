@@ -179,6 +179,8 @@ async fn a_leader_with_a_full_disk_keeps_only_what_no_other_replica_can_lead() -
 
     let second = full % 3 + 1;
     let (id, bootstrap) = (second.to_string(), cluster.bootstrap());
+    let refusal = cluster.failing_command(&["broker", "maintenance", &id, "on"])?;
+    ensure!(refusal.contains("cannot write"), "{refusal}");
     let output = dev::run(&[
         "broker",
         "maintenance",

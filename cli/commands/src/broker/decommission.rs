@@ -2,6 +2,8 @@
 
 use super::maintenance::{is_cordoned, is_on};
 use crate::cluster::check::warnings;
+use crate::partial::Partial;
+use crate::partitions::hidden;
 use crate::units;
 use anyhow::{Result, bail};
 use clap::Args;
@@ -31,6 +33,8 @@ pub struct Decommission {
     /// Stop waiting after this many seconds; the decommission continues
     #[arg(long, conflicts_with = "cancel", value_name = "SECONDS", value_parser = units::seconds)]
     wait: Option<u64>,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 impl Decommission {
@@ -51,6 +55,7 @@ impl Decommission {
                 )
             });
         }
+        hidden::check_all(admin, self.partial).await?;
         check(admin, id).await?;
         let change = ConfigChange::Set(SETTING.to_owned(), "true".to_owned());
         admin.alter_configs(&resource, &[change], false).await?;

@@ -2,7 +2,7 @@
 
 use crate::cluster::check;
 use crate::cluster::diagnosis::{self, DISK_FULL, DISK_HANGS};
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
 use serde_json::json;
 use std::io::Write;
@@ -27,7 +27,13 @@ pub enum Switch {
 /// Fails unless the cluster can spare the broker, or `force` is set. Waits up to `limit` for the
 /// replicas of live brokers to catch up.
 pub async fn check_reserve(admin: &Admin, id: i32, force: bool, limit: Duration) -> Result<()> {
-    warn_of_unwritable_brokers(admin, id).await;
+    if let Some(risk) = unwritable_broker(admin, id).await {
+        ensure!(
+            force,
+            "{risk}; nothing was changed. See `tidelog cluster status`, or pass --force"
+        );
+        eprintln!("tidelog: warning: {risk}");
+    }
     let (began, mut is_reported) = (Instant::now(), false);
     loop {
         let impact = Impact::of(admin, id, Minimums::OfAll).await?;
@@ -97,16 +103,15 @@ pub async fn switch(
 }
 
 /// Such a broker is ready and may be in sync, but does not count towards a majority.
-async fn warn_of_unwritable_brokers(admin: &Admin, id: i32) {
+async fn unwritable_broker(admin: &Admin, id: i32) -> Option<String> {
     let mut findings = diagnosis::recovery(admin).await.unwrap_or_default();
     findings.retain(|finding| [DISK_FULL, DISK_HANGS].contains(&finding.check.as_str()));
-    let brokers = findings.iter().flat_map(|finding| &finding.brokers);
-    for other in brokers.filter(|other| **other != id) {
-        eprintln!(
-            "tidelog: broker {other} cannot write, so the partitions that it shares with broker {id} \
-             may reject writes while broker {id} is stopped; see `tidelog cluster status`"
-        );
-    }
+    let mut brokers = findings.iter().flat_map(|finding| &finding.brokers);
+    let other = brokers.find(|other| **other != id)?;
+    Some(format!(
+        "broker {other} cannot write, so the partitions that it shares with broker {id} may reject \
+         writes while broker {id} is stopped"
+    ))
 }
 
 async fn wait_until_drained(admin: &Admin, id: i32, limit: Duration) -> Result<usize> {

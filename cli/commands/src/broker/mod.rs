@@ -9,6 +9,8 @@ pub(crate) use maintenance::is_cordoned;
 use crate::cluster::diagnosis;
 use crate::dry_run::{DryRun, would};
 use crate::output::{Table, Target};
+use crate::partial::Partial;
+use crate::partitions::hidden;
 use crate::settings::{self, Changes};
 use crate::units;
 use anyhow::{Result, bail};
@@ -67,9 +69,12 @@ enum Command {
         /// Seconds to wait for replicas to catch up, and for leadership to move
         #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = units::seconds)]
         wait: u64,
-        /// Enter maintenance even if writes depend on this broker, because another one is absent
+        /// Enter maintenance even if writes depend on this broker, because another one is absent or cannot
+        /// write
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Move all replicas off a broker so that it can be removed from the cluster
     #[command(after_help = "Examples:\n  tidelog broker decommission 3\n  \
@@ -151,10 +156,12 @@ impl Broker {
                 switch,
                 wait,
                 force,
+                partial,
             } => {
                 check_listed(admin, id).await?;
                 let limit = Duration::from_secs(wait);
                 if switch == maintenance::Switch::On {
+                    hidden::check_all(admin, partial).await?;
                     maintenance::check_reserve(admin, id, force, limit).await?;
                 }
                 maintenance::switch(admin, id, switch, limit, json).await

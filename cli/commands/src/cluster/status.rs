@@ -4,6 +4,8 @@
 use super::diagnosis::{self, Diagnosis};
 use super::{check, copies};
 use crate::output::{Table, Target};
+use crate::partial::Partial;
+use crate::partitions::hidden;
 use crate::topic::ongoing_reassignments;
 use crate::units;
 use anyhow::{Result, bail};
@@ -37,6 +39,8 @@ pub struct Show {
     /// Also require that all voters and replicas are up and in sync, as before the restart of a broker
     #[arg(long)]
     replicated: bool,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 impl Show {
@@ -53,7 +57,7 @@ impl Show {
         if !problems.is_empty() {
             bail!("the cluster is unhealthy: {}", problems.join("; "));
         }
-        Ok(())
+        hidden::check_all(&Admin::new(target.client()?).await?, self.partial).await
     }
 
     /// Polls until the cluster is healthy or the wait expires, and returns the last state.

@@ -7,9 +7,10 @@ mod collect;
 mod http;
 mod redact;
 
-use crate::color::{plain, plain_json};
+use crate::color::plain_json;
 use crate::date_time::rfc3339;
 use crate::output::{self, Target, ids};
+use crate::partial::Partial;
 use crate::profile::registry::Urls;
 use crate::{lost_majority, units};
 use anyhow::{Context, Result, bail};
@@ -39,8 +40,8 @@ enum Command {
     /// Write the settings, status, metrics and recent log lines of every reachable broker to an archive
     ///
     /// The archive has no secrets and no records, but it names topics, groups, users and addresses. The
-    /// command needs Alter and DescribeConfigs on the cluster, and works without a quorum. If secured
-    /// brokers have had none since their start, it writes only their health and metrics, and fails.
+    /// command needs Alter and DescribeConfigs on the cluster, and works without a quorum. If a part is
+    /// missing, it writes the others and fails.
     #[command(
         after_help = "Examples:\n  tidelog debug bundle\n  tidelog debug bundle outage.tar.gz --profile prod"
     )]
@@ -58,6 +59,8 @@ struct Bundle {
     /// 9292 of the bootstrap brokers
     #[arg(long, value_name = "URL")]
     http_url: Vec<Urls>,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 impl Diagnostics {
@@ -102,12 +105,17 @@ impl Bundle {
         });
         files.push(("manifest.json".to_owned(), format!("{manifest:#}\n")));
         create(&path, &files).with_context(|| format!("cannot write {shown}"))?;
-        for part in &missing {
-            eprintln!("tidelog: the bundle lacks {}", plain(part));
-        }
+        let outcome = format!("wrote only a partial bundle to {shown}");
+        let gaps = Vec::from_iter(
+            missing
+                .iter()
+                .map(|part| format!("the bundle lacks {part}")),
+        );
         if let Some(error) = failure {
-            return Err(error.context(format!("wrote only a partial bundle to {shown}")));
+            Partial::ALLOWED.check(&outcome, &gaps)?;
+            return Err(error.context(outcome));
         }
+        self.partial.check(&outcome, &gaps)?;
         let noun = if brokers.len() == 1 {
             "broker"
         } else {

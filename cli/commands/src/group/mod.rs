@@ -8,13 +8,14 @@ mod reset;
 
 use crate::dry_run::{DryRun, would};
 use crate::output::{Table, Target};
-use crate::partitions::{PartitionSelector, parse_selector};
+use crate::partial::Partial;
+use crate::partitions::{PartitionSelector, hidden, parse_selector};
 use crate::settings::{self, Changes};
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use reset::ResetOffsets;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use tidelog_client::{Admin, ConfigResource, Error, ErrorCode, GroupListing, TopicPartition};
 use tidelog_ops::{DEAD, SHARE, listing};
@@ -66,6 +67,8 @@ enum Command {
         topic: Vec<PartitionSelector>,
         #[command(flatten)]
         dry_run: DryRun,
+        #[command(flatten)]
+        partial: Partial,
     },
     /// Show a group's settings
     #[command(after_help = "Example:\n  tidelog group settings billing --all-configs")]
@@ -106,7 +109,8 @@ impl Group {
                     group,
                     topic,
                     dry_run,
-                } => delete_offsets(admin, &group, &topic, dry_run, json).await,
+                    partial,
+                } => delete_offsets(admin, &group, &topic, dry_run, partial, json).await,
                 Command::Settings { group, all } => {
                     settings::show(admin, &ConfigResource::Group(group), all, json).await
                 }
@@ -201,10 +205,12 @@ async fn delete_offsets(
     group: &str,
     targets: &[PartitionSelector],
     dry_run: DryRun,
+    partial: Partial,
     json: bool,
 ) -> Result<()> {
+    hidden::check(admin, targets, partial).await?;
     if admin.describe_group(group).await?.kind == SHARE {
-        return delete_queue_offsets(admin, group, targets, dry_run, json).await;
+        return delete_queue_offsets(admin, group, targets, dry_run, partial, json).await;
     }
     let committed = admin.group_offsets(group).await?;
     let is_selected = |topic_partition: &&TopicPartition| {
@@ -217,6 +223,7 @@ async fn delete_offsets(
              describe {group}` shows its offsets"
         );
     }
+    check_offsets_exist(group, targets, &committed, partial)?;
     if dry_run.is_on() {
         return selection
             .iter()
@@ -245,6 +252,7 @@ async fn delete_queue_offsets(
     group: &str,
     targets: &[PartitionSelector],
     dry_run: DryRun,
+    partial: Partial,
     json: bool,
 ) -> Result<()> {
     if let Some(selection) = targets
@@ -270,6 +278,7 @@ async fn delete_queue_offsets(
              shows its topics"
         );
     }
+    check_offsets_exist(group, targets, &progress, partial)?;
     let topics: Vec<String> = topics.into_iter().collect();
     if dry_run.is_on() {
         return would(
@@ -289,6 +298,25 @@ async fn delete_queue_offsets(
         }
     }
     Ok(())
+}
+
+/// A selector without any of the group's `offsets` is mistyped, or names a hidden topic.
+fn check_offsets_exist<T>(
+    group: &str,
+    selectors: &[PartitionSelector],
+    offsets: &BTreeMap<TopicPartition, T>,
+    partial: Partial,
+) -> Result<()> {
+    let mut gaps = Vec::new();
+    for selector in selectors {
+        if !offsets.keys().any(|partition| selector.contains(partition)) {
+            let topic = &selector.topic;
+            gaps.push(format!(
+                "group {group:?} has no offset that you may see in the selected partitions of {topic:?}"
+            ));
+        }
+    }
+    partial.check("the command would skip a topic", &gaps)
 }
 
 fn explain(error: Error, group: &str) -> anyhow::Error {

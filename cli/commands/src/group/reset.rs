@@ -1,11 +1,10 @@
 //! `tidelog group reset-offsets`: moves a group's offsets backward or forward.
 
-use super::explain;
-use super::offsets_file;
+use super::{check_offsets_exist, explain, offsets_file};
 use crate::output::Table;
 use crate::partial::Partial;
 use crate::partitions::position::{Position, position, seconds_hint, time_hint};
-use crate::partitions::{self, PartitionSelector, parse_selector};
+use crate::partitions::{self, PartitionSelector, hidden, parse_selector};
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
@@ -65,6 +64,11 @@ impl ResetOffsets {
             Some(file) => Some(offsets_file::read(file, admin, self.partial).await?),
             None => None,
         };
+        // A broker omits a group's offsets in hidden topics.
+        if self.topic.is_empty() && (self.all_topics || self.to_file.is_none()) {
+            hidden::check_all(admin, self.partial).await?;
+        }
+        hidden::check(admin, &self.topic, self.partial).await?;
         let description = admin.describe_group(&self.group).await?;
         let committed = progress(admin, &self.group, &description.kind).await?;
         let model = match &self.to_group {
@@ -88,6 +92,9 @@ impl ResetOffsets {
                 "group {:?} has no committed offsets; specify topics with --topic",
                 self.group
             );
+        }
+        if let (Some(group), Some(offsets)) = (&self.to_group, &model) {
+            check_offsets_exist(group, &self.topic, offsets, self.partial)?;
         }
         let goal = match (self.to, model) {
             (Some(to), _) => ResetTarget::At(to),

@@ -1,6 +1,8 @@
 //! Selects partitions on the command line as `TOPIC` or `TOPIC:PARTITION,...`, where the topic may
 //! be a [`pattern`], and positions within them ([`position`]).
 
+pub mod hidden;
+
 pub use tidelog_ops::pattern;
 
 use anyhow::{Result, bail};

@@ -6,6 +6,7 @@ use super::storage_errors::StorageErrors;
 use crate::color::plain;
 use crate::interrupts::Interrupts;
 use crate::output::Target;
+use crate::partial::Partial;
 use anyhow::{Result, bail};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -43,6 +44,8 @@ pub struct Take {
     topic: Vec<String>,
     #[command(flatten)]
     printing: PrintOptions,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 impl Take {
@@ -61,7 +64,7 @@ impl Take {
             .with_records_max(batch_size)
             .with_strict(true);
         let storage_errors = StorageErrors::watch(&mut client);
-        let consumer = ShareConsumer::new(client, config, topics).await?;
+        let consumer = ShareConsumer::new(client, config, topics.clone()).await?;
         // Hold the records until the end; released earlier, they would be fetched again and use up
         // another delivery attempt.
         let mut kept: Vec<Job> = Vec::new();
@@ -69,10 +72,25 @@ impl Take {
             .take((&consumer, admin), &storage_errors, &mut printer, &mut kept)
             .await;
         consumer.close().await;
-        if taken? == 0 {
+        let taken = taken?;
+        if taken == 0 {
             self.explain(admin).await;
         }
+        if taken < self.max_records {
+            self.check_leaders(admin, topics).await?;
+        }
         printer.decoder.finish()
+    }
+
+    /// Fails if a partition cannot deliver, because a short result would suggest an empty queue.
+    async fn check_leaders(&self, admin: &Admin, topics: BTreeSet<String>) -> Result<()> {
+        let mut gaps = Vec::new();
+        for topic in admin.existing_topics(&Vec::from_iter(topics)).await? {
+            for partition in topic.partitions.iter().filter(|it| it.leader.is_none()) {
+                gaps.push(format!("{}-{} has no leader", topic.name, partition.index));
+            }
+        }
+        self.partial.check("the queue may have more records", &gaps)
     }
 
     /// Explains why no record was received.

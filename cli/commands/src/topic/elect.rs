@@ -2,7 +2,8 @@
 
 use crate::dry_run::{DryRun, would};
 use crate::output::Table;
-use crate::partitions::{self, PartitionSelector, parse_selector};
+use crate::partial::Partial;
+use crate::partitions::{self, PartitionSelector, hidden, parse_selector};
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
@@ -20,6 +21,8 @@ pub struct Elect {
     unclean: bool,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 /// Describes the election result for one partition.
@@ -56,6 +59,7 @@ impl Elect {
         } else {
             Election::Preferred
         };
+        hidden::check(admin, &self.of, self.partial).await?;
         let partitions: Vec<_> = partitions::find(admin, &self.of)
             .await?
             .into_iter()

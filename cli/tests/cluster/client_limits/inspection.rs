@@ -170,7 +170,12 @@ async fn plant_secrets(site: &Site, ann: &Login) -> Result<Vec<String>> {
 /// Returns the text of all files.
 fn check_bundle(site: &Site, brokers: &[i32], secrets: &[String]) -> Result<String> {
     let path = site.dir.path().join(format!("{}.tar.gz", brokers.len()));
-    let command = format!("debug bundle {} --json", path.display());
+    let partial = if brokers.len() < 3 {
+        " --allow-partial"
+    } else {
+        ""
+    };
+    let command = format!("debug bundle {} --json{partial}", path.display());
     same(
         &objects(&site.run(&command)?)?[0]["brokers"],
         &json!(brokers),

@@ -5,7 +5,8 @@ mod resize;
 use crate::broker::{is_cordoned, is_decommissioning};
 use crate::cluster::check::warnings;
 use crate::output::{Table, ids};
-use crate::partitions::{self, PartitionSelector, parse_selector};
+use crate::partial::Partial;
+use crate::partitions::{self, PartitionSelector, hidden, parse_selector};
 use crate::progress::ProgressLine;
 use crate::units;
 use anyhow::{Result, bail};
@@ -47,6 +48,8 @@ pub struct Move {
     /// Wait up to this many seconds for the reassignments to complete
     #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
     wait: Option<u64>,
+    #[command(flatten)]
+    partial: Partial,
 }
 
 /// The reassignments in progress for some or all partitions; empty if the cluster does not support
@@ -66,6 +69,7 @@ type Plan = BTreeMap<TopicPartition, (Vec<i32>, Vec<i32>)>;
 
 impl Move {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        hidden::check(admin, &self.of, self.partial).await?;
         let partitions = partitions::find(admin, &self.of).await?;
         let requested: Vec<_> = partitions.iter().cloned().collect();
         let in_progress = admin.list_reassignments(Some(&requested)).await?;
