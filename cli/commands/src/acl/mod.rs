@@ -9,6 +9,7 @@ pub use tidelog_ops::acl::format::quoted;
 use crate::color::plain;
 use crate::dry_run::{DryRun, would};
 use crate::output::{Table, Target};
+use crate::partial::Partial;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use options::{OperationSets, Operations, Resources, permissions};
@@ -107,6 +108,8 @@ struct Remove {
     deny: bool,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    partial: Partial,
     #[command(flatten)]
     resources: Resources,
     #[command(flatten)]
@@ -241,7 +244,7 @@ fn print(acls: &[AclBinding], json: bool) -> Result<()> {
 
 impl Add {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let permissions = permissions(&self.resources.all()?, &self.actions, &self.sets)?;
+        let permissions = permissions(&self.resources.for_new_acls()?, &self.actions, &self.sets)?;
         let mut acls = Vec::new();
         for name in &self.user {
             for ((kind, pattern), operation) in &permissions {
@@ -307,26 +310,42 @@ impl Remove {
         Ok(filters)
     }
 
-    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let mut removed = Vec::new();
-        if self.dry_run.is_on() {
-            for filter in self.filters()? {
-                removed.extend(admin.describe_acls(&filter).await?);
+    /// The named users and resources that none of the `matching` ACLs has. A mistyped name would leave
+    /// a permission in place.
+    fn unmatched(&self, matching: &[AclBinding]) -> Result<Vec<String>> {
+        let mut gaps = Vec::new();
+        for name in &self.user {
+            if !matching.iter().any(|acl| acl.principal == principal(name)) {
+                gaps.push(format!("user {name:?} has no matching ACL"));
             }
-            removed.sort();
-            removed.dedup();
-        } else {
-            removed = admin.delete_acls(&self.filters()?).await?;
         }
-        if removed.is_empty() {
+        for (kind, names) in self.resources.all()? {
+            if !(matching.iter()).any(|acl| acl.kind == kind && acl.names == names) {
+                let resource = format::resource_text(kind, &names);
+                gaps.push(format!("no ACL matches for {resource}"));
+            }
+        }
+        Ok(gaps)
+    }
+
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let (filters, mut matching) = (self.filters()?, Vec::new());
+        for filter in &filters {
+            matching.extend(admin.describe_acls(filter).await?);
+        }
+        matching.sort();
+        matching.dedup();
+        if matching.is_empty() {
             bail!("no matching ACL found; `tidelog acl list` shows the existing ACLs");
         }
+        let gaps = self.unmatched(&matching)?;
+        self.partial.check("the command would skip a name", &gaps)?;
         if self.dry_run.is_on() {
-            return removed
+            return matching
                 .iter()
                 .try_for_each(|acl| would(json, &format!("remove: {}", sentence(acl))));
         }
-        print_changes(&removed, "removed", json)
+        print_changes(&admin.delete_acls(&filters).await?, "removed", json)
     }
 }
 

@@ -3,7 +3,9 @@
 use anyhow::{Result, bail};
 use clap::Args;
 use tidelog_client::{NamePattern, Operation, ResourceType};
-use tidelog_ops::acl::format::{OPERATIONS, operations, option, pattern, resource_text, word};
+use tidelog_ops::acl::format::{
+    OPERATIONS, names, operations, option, pattern, resource_text, word,
+};
 
 /// Options that select resources.
 #[derive(Debug, Clone, Default, Args)]
@@ -117,6 +119,21 @@ impl Resources {
         if self.cluster {
             let name = NamePattern::Literal("kafka-cluster".to_owned());
             resources.push((ResourceType::Cluster, name));
+        }
+        Ok(resources)
+    }
+
+    /// # Errors
+    /// Also fails for a `*` within a name, which brokers compare like any other character.
+    pub(super) fn for_new_acls(&self) -> Result<Vec<Resource>> {
+        let resources = self.all()?;
+        for (_, pattern) in &resources {
+            let typed = names(pattern);
+            if typed.strip_suffix('*').unwrap_or(&typed).contains('*') {
+                bail!(
+                    "{typed:?} would not match as a pattern; an ACL supports a * only at the end"
+                );
+            }
         }
         Ok(resources)
     }

@@ -7,6 +7,7 @@ mod password;
 use crate::color::plain;
 use crate::dry_run::{DryRun, would};
 use crate::output::{Table, Target};
+use crate::partial::Partial;
 use crate::paused_forwarders;
 use crate::topic::names::similar;
 use anyhow::{Result, bail};
@@ -47,7 +48,13 @@ enum Command {
     /// The password is read as for `user add`. Existing connections stay open.
     #[command(after_help = "Examples:\n  tidelog user password ann\n  \
                             tidelog user password ann --generate")]
-    Password(Set),
+    #[command(name = "password")]
+    ChangePassword {
+        #[command(flatten)]
+        set: Set,
+        #[command(flatten)]
+        partial: Partial,
+    },
     /// Remove users and their access keys; their ACLs and quotas are kept
     ///
     /// The users' connections are closed and their MQTT sessions are deleted. Their webhooks, push
@@ -114,7 +121,7 @@ impl User {
             .administer(async |admin, json| match self.command {
                 Command::List { users } => list(admin, &users, json).await,
                 Command::Add(set) => set.add(admin, json).await,
-                Command::Password(set) => set.change(admin, json).await,
+                Command::ChangePassword { set, partial } => set.change(admin, partial, json).await,
                 Command::Remove { users, dry_run } => remove(admin, &users, dry_run, json).await,
                 Command::Key(command) => command.run(admin, json).await,
             })
@@ -205,7 +212,7 @@ impl Set {
         self.set(admin, json, "added", |_| hashes.clone()).await
     }
 
-    async fn change(self, admin: &Admin, json: bool) -> Result<()> {
+    async fn change(self, admin: &Admin, partial: Partial, json: bool) -> Result<()> {
         let existing = find(admin, &self.users).await?;
         let selected = (!self.mechanism.is_empty()).then(|| self.hashes());
         let hashes = |name: &str| {
@@ -214,18 +221,18 @@ impl Set {
             let own = || own.map(|credential| credential.hash).collect();
             selected.clone().unwrap_or_else(own)
         };
-        self.set(admin, json, "changed", hashes).await?;
+        let mut gaps = Vec::new();
         for user in &existing {
             let mut kept = user.credentials.iter();
             if let Some(kept) = kept.find(|own| !hashes(&user.name).contains(&own.hash)) {
-                eprintln!(
-                    "tidelog: the old password of {} is still valid for {}",
-                    plain(&user.name),
-                    mechanism(kept.hash)
-                );
+                let (name, kept) = (&user.name, mechanism(kept.hash));
+                gaps.push(format!(
+                    "the old password of {name} stays valid unless you add --mechanism {kept}"
+                ));
             }
         }
-        Ok(())
+        partial.check("the password would change only in part", &gaps)?;
+        self.set(admin, json, "changed", hashes).await
     }
 
     /// The selected mechanisms, or both if none is selected.
