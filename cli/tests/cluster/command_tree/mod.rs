@@ -1,5 +1,12 @@
 //! Rules for every command. The tests find the commands in the help, so they cover a new one too.
 
+#[cfg(all(
+    feature = "amqp",
+    feature = "link",
+    feature = "mqtt",
+    feature = "registry"
+))]
+mod complete_results;
 mod dry_runs;
 #[cfg(all(feature = "amqp", feature = "registry", feature = "rest"))]
 mod lost_majority;
