@@ -123,7 +123,7 @@ async fn other_empty_files_are_named_with_a_remedy() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the release of version 9; run by .ci/run upgrade"]
+#[ignore = "needs the release of version 9; run by .ci/full upgrades"]
 async fn the_copy_of_the_identity_lasts_through_a_rollback() -> Result<()> {
     const LAST_WITHOUT_COPY: u32 = 9;
     let mut cluster = stopped_broker(Some(LAST_WITHOUT_COPY)).await?;
