@@ -14,6 +14,7 @@ use tidelog_broker_metadata::acl::{AclIndex, AclMatch, Acls};
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::catalog::SourceTopics;
 use tidelog_proto_link::SavedTopic;
 
 /// An authorization decision and its reason.
@@ -66,6 +67,7 @@ struct AclSnapshot {
     /// The stored routes of MQTT, from which `topics_with_subtrees` is derived.
     mqtt_layout: Bytes,
     topics_with_subtrees: BTreeSet<String>,
+    source_topics: SourceTopics,
 }
 
 impl AclSnapshot {
@@ -106,7 +108,9 @@ impl Authorizer {
         let is_loaded = !image.cluster_id.is_empty();
         let layout = image.catalog.document(subtrees::LAYOUT_DOCUMENT);
         let mqtt_layout = layout.map(|it| it.value.clone()).unwrap_or_default();
+        let source_topics = image.catalog.source_topics();
         if snapshot.is_loaded != is_loaded
+            || !source_topics.is_unchanged_since(&snapshot.source_topics)
             || !Arc::ptr_eq(&snapshot.acls, &image.access.acls)
             || snapshot.mqtt_layout != mqtt_layout
         {
@@ -120,6 +124,7 @@ impl Authorizer {
                 user_rules: OnceLock::new(),
                 topics_with_subtrees: subtrees::topics(&self.mqtt_routes, &mqtt_layout),
                 mqtt_layout,
+                source_topics: source_topics.clone(),
                 last_indexed: indexed.or_else(|| snapshot.last_indexed.clone()),
             }));
         }
@@ -132,16 +137,72 @@ impl Authorizer {
 
     /// Decides whether `principal`, connected from `address`, may perform `operation` on the
     /// resource `name`.
-    ///
+    pub fn authorize(
+        &self,
+        caller: (&Principal, IpAddr),
+        operation: Operation,
+        resource: (ResourceType, &str),
+    ) -> Decision {
+        let decision = self.decide_whole(caller, operation, resource);
+        self.with_source_topics(decision, caller, operation, resource)
+    }
+
+    /// Like [`Authorizer::authorize`], but for MQTT, which itself confines the user to its subtree.
+    pub fn authorize_subtree(
+        &self,
+        caller: (&Principal, IpAddr),
+        operation: Operation,
+        resource: (ResourceType, &str),
+    ) -> Decision {
+        let decision = self.decide(caller, operation, resource);
+        self.with_source_topics(decision, caller, operation, resource)
+    }
+
+    /// No user has chosen the name of a default dead-letter queue. Unless an ACL has exactly that
+    /// name, its topic therefore also needs the same permission on the topic of its source.
+    fn with_source_topics(
+        &self,
+        mut decision: Decision,
+        caller: (&Principal, IpAddr),
+        operation: Operation,
+        (resource, name): (ResourceType, &str),
+    ) -> Decision {
+        if resource != ResourceType::Topic || self.bypass_reason(caller.0).is_some() {
+            return decision;
+        }
+        let (snapshot, mut name) = (self.snapshot.load(), name);
+        for source in snapshot.source_topics.of(name) {
+            let mut allowing = snapshot.index().of_principal(caller.0, resource, false);
+            if allowing.any(|acl| {
+                matches!(&acl.pattern, Pattern::Literal(own) if own == name)
+                    && acl.matches_client(caller.0, caller.1.to_canonical())
+                    && acl.matches_operation(operation)
+            }) {
+                break;
+            }
+            let of_source = self.decide_whole(caller, operation, (resource, source));
+            // A queue that is closed to producers must still pass on its dead letters.
+            let is_denied = matches!(&of_source.reason, Reason::Acl(acl) if acl.denies);
+            if is_denied && operation != Operation::Write {
+                return of_source;
+            }
+            if decision.is_allowed && !of_source.is_allowed {
+                decision = Decision::denied(Reason::NotAllowed);
+            }
+            name = source;
+        }
+        decision
+    }
+
     /// On the topic of an MQTT route with `{user}`, an ACL for all users grants only the user's
     /// subtree. Reading or writing the whole topic needs an ACL that names the user, or Alter.
-    pub fn authorize(
+    fn decide_whole(
         &self,
         caller: (&Principal, IpAddr),
         operation: Operation,
         (resource, name): (ResourceType, &str),
     ) -> Decision {
-        let decision = self.authorize_subtree(caller, operation, (resource, name));
+        let decision = self.decide(caller, operation, (resource, name));
         let is_for_everyone = |acl: &AclBinding| acl.principal == EVERYONE;
         let may_be_confined = decision.is_allowed
             && resource == ResourceType::Topic
@@ -166,15 +227,15 @@ impl Authorizer {
         if let Some(acl) = own {
             return Decision::allowed(Reason::Acl(acl.clone()));
         }
-        let alter = self.authorize_subtree(caller, Operation::Alter, (resource, name));
+        let alter = self.decide(caller, Operation::Alter, (resource, name));
         match alter.is_allowed {
             true => alter,
             false => Decision::denied(Reason::OnlySubtree),
         }
     }
 
-    /// Like [`Authorizer::authorize`], but for MQTT, which itself confines the user to its subtree.
-    pub fn authorize_subtree(
+    /// Decides by the ACLs of the resource alone.
+    fn decide(
         &self,
         (principal, address): (&Principal, IpAddr),
         operation: Operation,

@@ -112,9 +112,10 @@ impl<'a> Subject<'a> {
                 !is_kafka_topic(image, &self.resource) && reserved.find(&self.resource).is_none()
             }
         };
-        let reads_kafka_topic = self
-            .subscribed
-            .is_some_and(|topic| is_kafka_topic(image, topic));
+        let topic = self.subscribed.unwrap_or(&self.resource);
+        let sources = image.catalog.source_topics().of(topic);
+        let mut read = self.subscribed.into_iter().chain(sources);
+        let reads_kafka_topic = read.any(|topic| is_kafka_topic(image, topic));
         (is_own && !reads_kafka_topic).then_some((namespace, self.permission_name))
     }
 }

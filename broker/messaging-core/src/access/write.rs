@@ -241,6 +241,7 @@ impl Gate<'_> {
         if self.is_open() {
             return Ok(self.permits(route.queues));
         }
+        self.authorize_default_target(source)?;
         let named = self.named_queues(source, &route, keys);
         if source.definition.dead_letter_owner.is_some() {
             self.authorize_owner(source, &named)?;
@@ -251,6 +252,38 @@ impl Gate<'_> {
             self.authorize_detours(source, &named)?;
         }
         Ok(self.permits(route.queues))
+    }
+
+    /// Returns whether the default target of `source` was created for these dead letters.
+    fn has_own_default_target(&self, source: &Queue) -> bool {
+        let catalog = &self.image.catalog;
+        catalog.default_target(source).is_some_and(|target| {
+            // An earlier queue of the same name may have read another topic.
+            let recorded = catalog.source_topics().of(&target.resource).next();
+            catalog.source_of_default_target(target).is_some()
+                && recorded.is_none_or(|topic| topic == source.topic())
+        })
+    }
+
+    /// Keeps a user from getting the messages of `source` by taking the name of its default target.
+    fn authorize_default_target(&self, source: &Queue) -> Result<()> {
+        let target = self.image.catalog.default_target(source);
+        let Some(creator) = target
+            .filter(|_| !self.has_own_default_target(source))
+            .and_then(|target| target.creator.as_deref())
+        else {
+            return Ok(());
+        };
+        self.decide_for_creator(creator, |gate| {
+            gate.authorize(Operation::Read, &Subject::of(source))
+        })
+        .map_err(|error| {
+            Error::Invalid(format!(
+                "{error} for User:{creator}, who has created the default target; name a target \
+                 with `tidelog queue alter {} --dead-letter-queue`",
+                source.resource
+            ))
+        })
     }
 
     /// Authorizes the recorded publisher of a due message for the queues that its keys name.
@@ -345,9 +378,7 @@ impl Gate<'_> {
         for key in named.iter().filter(|key| Some(**key) != settled) {
             let target = Subject::routed_queue(catalog, namespace, key);
             // The queue that was created for these dead letters is a part of their source.
-            let is_own = (catalog.default_target(source))
-                .is_some_and(|target| catalog.source_of_default_target(target).is_some());
-            match is_own
+            match self.has_own_default_target(source)
                 || (is_direct && self.reaches_all_queues(namespace))
                 || (!has_owner && parking == Some(key))
             {

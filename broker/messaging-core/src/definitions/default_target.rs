@@ -2,17 +2,18 @@
 //!
 //! The new queue only stores what its source has accepted, so no permission is needed. It counts
 //! towards the catalog limit of the source's creator. It never adopts a topic, whose readers could
-//! be others.
+//! be others. It records the topic of its source, whose ACLs protect it too.
 
 use super::{limits, reserved};
 use crate::Core;
 use tidelog_broker_cluster::controller::catalog::{Proposed, change, change_as, storage};
+use tidelog_broker_metadata::metadata::catalog::SOURCE_TOPIC;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
-use tidelog_messaging::Result;
 use tidelog_messaging::catalog::{
     Kind, Parent, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings, Storage,
 };
+use tidelog_messaging::{Result, Value};
 
 /// Creates the default dead-letter queue of `source`, if it has one that does not exist. After a
 /// concurrent change it may still be missing, and the next attempt of the dead letters creates it.
@@ -42,6 +43,7 @@ pub async fn provide(core: &Core, source: &Queue) -> Result<()> {
             parent: Some(Parent::Queue(source.definition.name.clone())),
             dead_letter_owner: source.definition.dead_letter_owner.clone(),
             partitions: 1,
+            attributes: vec![(SOURCE_TOPIC.to_owned(), Value::text(source.topic()))],
             ..QueueDefinition::default()
         },
         settings: QueueSettings::default(),

@@ -104,6 +104,7 @@ impl Catalog {
         }
         if definition.kind != QueueKind::Retired {
             self.by_resource.insert(queue.resource.as_str().into(), id);
+            self.source_topics.put(&queue);
         }
         self.usage.add(&Cost::of_queue(&queue));
         let retaining = queue
@@ -244,6 +245,7 @@ impl Catalog {
         self.usage.subtract(&Cost::of_queue(queue));
         if queue.definition.kind != QueueKind::Retired {
             self.by_resource.remove(&*queue.resource);
+            self.source_topics.remove(queue);
         }
         if let Some(owner) = queue.definition.owner {
             self.by_owner.remove(&(owner, queue.id));

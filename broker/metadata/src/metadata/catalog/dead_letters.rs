@@ -8,11 +8,46 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{
     ExchangeKind, Parent, Queue, QueueKind, QueueSettings, Role, dead_letter_queue,
 };
+use tidelog_messaging::persistent::PersistentMap;
 use tidelog_messaging::routing::{Origin, Target};
 use tidelog_messaging::{Message, Table, Value};
 
 /// Marks a queue whose dead letters wait for a named exchange while `metadata.version` is 10.
 const AWAITS_TARGET: &str = "awaits-target";
+/// The attribute of a default dead-letter queue that names the topic which its messages come from.
+pub const SOURCE_TOPIC: &str = "source-topic";
+
+/// The [`SOURCE_TOPIC`] of each default dead-letter queue, by the name of that queue's own topic.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SourceTopics(PersistentMap<Arc<str>, Arc<str>>);
+
+impl SourceTopics {
+    /// Returns the topic from which the messages of `topic` come, then the source of that, and so on.
+    pub fn of<'a>(&'a self, topic: &str) -> impl Iterator<Item = &'a str> {
+        let sources = std::iter::successors(self.0.get(topic), |source| self.0.get(&***source));
+        // Queues that were deleted and created again can form a ring.
+        sources.take(self.0.len()).map(|source| &**source)
+    }
+
+    /// Compares in a time that depends only on the changes between both versions.
+    pub fn is_unchanged_since(&self, earlier: &SourceTopics) -> bool {
+        self.0.len() == earlier.0.len() && self.0.unshared(&earlier.0).is_empty()
+    }
+
+    pub(super) fn put(&mut self, queue: &Queue) {
+        let source = queue.definition.attribute(SOURCE_TOPIC);
+        match source.and_then(Value::as_str) {
+            Some(source) => drop(self.0.insert(queue.resource.as_str().into(), source.into())),
+            None => self.remove(queue),
+        }
+    }
+
+    pub(super) fn remove(&mut self, queue: &Queue) {
+        if self.0.contains_key(&*queue.resource) {
+            self.0.remove(&*queue.resource);
+        }
+    }
+}
 
 impl MetadataImage {
     /// Returns a queue's attributes after Tidelog's own tools have set the target in `settings`.
@@ -71,6 +106,10 @@ struct Reach {
 }
 
 impl Catalog {
+    pub fn source_topics(&self) -> &SourceTopics {
+        &self.source_topics
+    }
+
     /// Returns the default dead-letter queue of `source`, if that exists.
     pub fn default_target(&self, source: &Queue) -> Option<&Arc<Queue>> {
         self.queue(

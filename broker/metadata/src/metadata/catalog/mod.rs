@@ -29,6 +29,7 @@ mod tests;
 mod usage;
 
 pub use apply::{add_planned_topic, alter};
+pub use dead_letters::{SOURCE_TOPIC, SourceTopics};
 pub use growth::check_growth;
 pub use policy::check_pattern;
 pub use snapshot::CatalogRecord;
@@ -57,6 +58,7 @@ pub struct Catalog {
     by_owner: PersistentMap<(ConnectionId, QueueId), ()>,
     /// The subscriptions, by the ids of their topics.
     by_topic: PersistentMap<([u8; 16], QueueId), ()>,
+    source_topics: SourceTopics,
     /// The borrowed partitions of the pool. Every partition of the pool is in either this map or
     /// the next.
     borrowed: PersistentMap<i32, QueueId>,
@@ -86,6 +88,7 @@ impl Default for Catalog {
             by_resource: PersistentMap::default(),
             by_owner: PersistentMap::default(),
             by_topic: PersistentMap::default(),
+            source_topics: SourceTopics::default(),
             borrowed: PersistentMap::default(),
             free: PersistentMap::default(),
             broker_sessions: PersistentMap::default(),

@@ -1,6 +1,7 @@
 //! No message is discarded as a side effect, and no command shows or stores another value than its
 //! user expects.
 
+mod dead_letter_access;
 mod dead_letters;
 mod decimals;
 mod retention;
