@@ -52,3 +52,18 @@ pub fn without_limit(name: &str, value: &str) -> Option<&'static str> {
         _ => None,
     }
 }
+
+/// The value that the copy of a queue's topic must set, if its source inherits `value`, and the copy
+/// would inherit `default`. Returns `None` if that default keeps all that the source keeps.
+pub fn for_queue_topic<'a>(name: &str, value: &'a str, default: &str) -> Option<&'a str> {
+    let Some(unlimited) = without_limit(name, value) else {
+        return Some(value);
+    };
+    // A negative limit is unlimited.
+    let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
+    let deletes_more = match name {
+        CLEANUP_POLICY => default.contains("delete") && !value.contains("delete"),
+        _ => limit(default) < limit(value),
+    };
+    deletes_more.then_some(unlimited)
+}

@@ -133,10 +133,16 @@ fn names(pattern: &str) -> NamePattern {
 /// another cluster has other defaults.
 fn add_inherited(entry: &mut Entry, has_queue: bool) {
     for (name, value) in std::mem::take(&mut entry.effective) {
-        let is_configured = record_lifetime::find(&name).is_some_and(|it| it.built_in != value);
-        if is_configured && !(has_queue && record_lifetime::without_limit(&name, &value).is_some())
-        {
-            entry.set(&format!("{}.{name}", table_of(entry.kind)), value);
+        let Some(setting) = record_lifetime::find(&name).filter(|it| it.built_in != value) else {
+            continue;
+        };
+        let declared = match has_queue {
+            true => record_lifetime::for_queue_topic(&name, &value, setting.built_in),
+            false => Some(&*value),
+        };
+        if let Some(value) = declared {
+            let path = format!("{}.{name}", table_of(entry.kind));
+            entry.set(&path, value.to_owned());
         }
     }
 }

@@ -124,6 +124,8 @@ enum Command {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
+        skip: SkipAcls,
+        #[command(flatten)]
         partial: Partial,
     },
     /// Make this cluster, a former source, mirror the cluster that took over
@@ -212,8 +214,10 @@ impl Link {
                 switch,
                 lift_seal,
                 force,
+                skip,
                 ..
             } => LinkRequest {
+                skips_acls: skip.skip_acls,
                 is_forced: *force,
                 lifts_seal: *lift_seal,
                 ..switch.request(Action::Failover)

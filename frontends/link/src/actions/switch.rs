@@ -320,6 +320,11 @@ pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
             link.name
         );
     }
+    if !call.request.skips_acls
+        && let Some(missing) = Box::pin(access::unenforced_copies(call.context, &link)).await?
+    {
+        return Err(Error::new(missing.to_string()));
+    }
     if link.is_paused && !link.has_ended && call.request.topics.is_empty() {
         plan.missing.push(paused());
         selected.coverage.missing.push(paused());

@@ -7,7 +7,7 @@ use crate::pattern::bounds;
 use crate::peer::Peer;
 use tidelog_client::{AclBindingFilter, ErrorCode};
 use tidelog_ops::acl::visibility;
-use tidelog_proto_link::{Link, Missing, Scope};
+use tidelog_proto_link::{Definition, DefinitionKind, Link, Missing, Scope};
 
 /// The kind of the entry that [`hidden`] returns.
 pub const HIDDEN: &str = "permissions";
@@ -34,10 +34,30 @@ async fn has_authorizer(cluster: &Peer) -> Result<bool> {
 
 /// Reports if the link copies ACLs that only its source enforces.
 pub async fn unenforced(context: &Context, link: &Link, source: &Peer) -> Result<Option<Missing>> {
-    const REASON: &str = "unlike its source, this cluster has none, so every client could use every topic; set authorizer.class.name and super.users on the brokers, or pass --skip-acls";
     let is_unenforced = (link.copies_everything || link.copies_acls)
         && !link.has_ended
         && !has_authorizer(&context.peer(None).await?).await?
         && has_authorizer(source).await?;
-    Ok(is_unenforced.then(|| Missing::new(Scope::Acls, "authorizer", "", REASON)))
+    Ok(is_unenforced.then(missing_authorizer))
+}
+
+/// Like [`unenforced`], but for a source that is lost. A standby judges by the ACLs that it has stored.
+pub async fn unenforced_copies(context: &Context, link: &Link) -> Result<Option<Missing>> {
+    let is_copy = link.is_standby() || link.copies_acls;
+    if !is_copy || link.has_ended || has_authorizer(&context.peer(None).await?).await? {
+        return Ok(None);
+    }
+    let is_acl = |it: &Definition| {
+        matches!(
+            it.kind(),
+            DefinitionKind::Denial | DefinitionKind::Permission
+        )
+    };
+    let has_acls = !link.is_standby() || context.host.definitions().all.iter().any(is_acl);
+    Ok(has_acls.then(missing_authorizer))
+}
+
+fn missing_authorizer() -> Missing {
+    let reason = "unlike its source, this cluster has none, so every client could use every topic; set authorizer.class.name and super.users on the brokers, or pass --skip-acls";
+    Missing::new(Scope::Acls, "authorizer", "", reason)
 }

@@ -15,8 +15,8 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_broker_api::link::{Settings, TopicShape};
-use tidelog_client::{Destination, ErrorCode};
-use tidelog_ops::record_lifetime::without_limit;
+use tidelog_client::{ConfigResource, Destination, ErrorCode};
+use tidelog_ops::record_lifetime::{for_queue_topic, without_limit};
 use tidelog_proto_link::{Failure, Link, Mirror, MirrorState, Missing, Scope, is_local_setting};
 use tidelog_values::clock::now_ms;
 use tokio::time::Instant;
@@ -292,6 +292,18 @@ pub fn shapes<'a>(
     })
 }
 
+/// The values that a local topic has unless it sets its own.
+async fn local_defaults(context: &Context, topic: &str) -> Result<Settings> {
+    let (local, resource) = (
+        context.peer(None).await?,
+        ConfigResource::Topic(topic.to_owned()),
+    );
+    let configs = local.0.explain_configs(&resource).await?.into_iter();
+    Ok(Settings::from_iter(
+        configs.filter_map(|it| Some((it.entry.name, it.inherited?.0))),
+    ))
+}
+
 /// Reads effective values, because the defaults of the two clusters may differ.
 async fn read_settings(
     context: &Context,
@@ -308,6 +320,7 @@ async fn read_settings(
     let request =
         DescribeConfigsRequest::default().with_resources(mirrors.iter().map(resource).collect());
     let (mut described, mut checked) = (BTreeMap::new(), BTreeMap::new());
+    let mut defaults = Settings::new();
     for result in source
         .0
         .send_raw(Destination::Any, i16::MAX, &request)
@@ -337,14 +350,21 @@ async fn read_settings(
             .into_iter()
             .filter(|c| !is_local_setting(&c.name))
         {
-            let (name, Some(value)) = (config.name, config.value) else {
+            let (name, Some(mut value)) = (config.name, config.value) else {
                 continue;
             };
             if has_queue
                 && config.config_source != TOPIC_CONFIG
                 && without_limit(&name, &value).is_some()
             {
-                continue;
+                if defaults.is_empty() {
+                    defaults = Box::pin(local_defaults(context, &topic)).await?;
+                }
+                let default = defaults.get(&*name).map_or("", String::as_str);
+                let Some(own) = for_queue_topic(&name, &value, default) else {
+                    continue;
+                };
+                value = text(own);
             }
             let check = || context.host.check_setting(&name, &value);
             match checked

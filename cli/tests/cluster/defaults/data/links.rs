@@ -1,7 +1,7 @@
 //! Links and standbys.
 
 use super::*;
-use tidelog_client::TopicPartition;
+use tidelog_client::{ConfigResource, ConfigSource, TopicPartition};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
@@ -96,4 +96,53 @@ async fn a_failover_is_refused_until_the_source_has_lost_its_majority() -> Resul
     )
     .await?;
     run(&target, "produce orders b").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_failover_does_not_drop_the_acls_unasked() -> Result<()> {
+    let [mut source, standby] =
+        Cluster::start_linked([brokers(1, &AUTHORIZER), brokers(1, &[])]).await?;
+    run(&source, "topic create orders")?;
+    run(&source, "acl add --user * --topic orders --all")?;
+    run(
+        &standby,
+        "link create l --source c0 --everything --skip-acls",
+    )?;
+    run(&standby, "link check l --skip-acls")?;
+    source.broker_mut(1).kill()?;
+    refuses(&standby, "link failover l --allow-partial", "--skip-acls")?;
+    run(&standby, "link failover l --allow-partial --skip-acls").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn the_copy_of_a_queues_topic_gets_no_shorter_retention() -> Result<()> {
+    let [source, standby] = Cluster::start_linked([
+        brokers(1, &[("log.retention.hours", "2160")]),
+        brokers(1, &[]),
+    ])
+    .await?;
+    run(&source, "topic create jobs -p 1")?;
+    run(&source, "queue create jobs")?;
+    run(&standby, "link create l --source c0 --everything")?;
+    let (admin, topic) = (admin(&standby).await?, ConfigResource::Topic("jobs".into()));
+    let until_retention = async |expected: (&str, ConfigSource)| {
+        tidelog_tests::wait::until("the retention", crate::RECOVERY_TIMEOUT, async || {
+            let configs = admin.describe_configs(&topic).await?;
+            let found = configs.iter().find(|it| it.name == "retention.ms");
+            let found = found.and_then(|it| Some((it.value.as_deref()?, it.source)));
+            ensure!(found == Some(expected), "{found:?}");
+            Ok(Some(()))
+        })
+        .await
+    };
+    until_retention(("-1", ConfigSource::Topic)).await?;
+    let exported = run(&source, "export jobs --only topic,queue")?;
+    ensure!(exported.contains("-1"), "{exported}");
+    run(
+        &source,
+        "broker alter all --config log.retention.ms=3600000",
+    )?;
+    until_retention(("604800000", ConfigSource::Default)).await
 }
