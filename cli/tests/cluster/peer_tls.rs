@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tidelog_test_certificates::{CertifiedKeyPem, TestCa};
 use tidelog_tests::broker::{Broker, http_status};
 use tidelog_tests::load::Load;
-use tidelog_tests::{BrokerId, Cluster, dev, topics};
+use tidelog_tests::{BrokerId, Cluster, ClusterOptions, dev, topics};
 
 use super::{RECOVERY_TIMEOUT, verify_topic_history};
 
@@ -85,6 +85,31 @@ async fn brokers_migrate_to_tls_one_by_one_under_load() -> Result<()> {
     load.wait_for_acks(300, RECOVERY_TIMEOUT).await?;
     let written = load.finish().await?;
     verify_topic_history(&cluster, TOPIC, PARTITIONS, written.history).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_formation_is_requested_with_the_certificate_of_the_called_broker() -> Result<()> {
+    let options = ClusterOptions {
+        brokers: 1,
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start_with(options).await?;
+    let (ca, broker) = (TestCa::new("CA")?, cluster.broker_mut(1));
+    broker.kill()?;
+    fs::write(keystore(broker), ca.certify("broker")?.keystore())?;
+    let base_config = fs::read_to_string(&broker.config_path)?;
+    write_tls_config(broker, &base_config, "require", &ca)?;
+    let config = broker.config_path.to_string_lossy().into_owned();
+    cluster.restart(1).await?;
+    let form = || dev::run(&["cluster", "form", "--wait", "0", "--config", &config]);
+    let output = form()?;
+    ensure!(output.status.success(), "{output:?}");
+
+    let client = ca.certify_hosts("ann", 2020..2090, &[])?;
+    fs::write(keystore(cluster.broker(1)), client.keystore())?;
+    let errors = String::from_utf8(form()?.stderr)?;
+    ensure!(errors.contains("names no host"), "{errors}");
     Ok(())
 }
 

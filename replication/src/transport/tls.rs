@@ -317,7 +317,9 @@ impl Transport {
             let mut addresses = peer.addresses().into_iter().chain(former);
             !is_unregistered && addresses.any(|address| hosts.include(host_of(&address)))
         });
+        // `tidelog cluster form` may have the certificate of the broker that it calls.
         is_known
+            || hosts.include(host_of(&self.identity.address))
             || self
                 .security
                 .joining_hosts
