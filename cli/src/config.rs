@@ -1,6 +1,7 @@
 //! `tidelog config`: shows a broker's effective settings and their sources, and validates
 //! configuration files.
 
+use crate::frontends;
 use crate::start::Settings;
 use crate::start::refusals::refusals;
 use anyhow::{Result, bail};
@@ -86,7 +87,11 @@ fn check(files: &[PathBuf], reads_environment: bool) -> Result<()> {
         for warning in warnings(&config) {
             eprintln!("tidelog: warning: {shown}: {warning}");
         }
-        let refused = refusals(&config).into_iter();
+        // The files that the settings name may be on another machine.
+        let invalid = frontends::check(&config).err();
+        let invalid = invalid.filter(|error| !error.chain().any(|it| it.is::<std::io::Error>()));
+        let invalid = invalid.map(|error| format!("{error:#}"));
+        let refused = invalid.into_iter().chain(refusals(&config));
         problems.extend(refused.map(|refusal| format!("{shown}: {refusal}")));
         brokers.push((shown, config));
     }

@@ -95,6 +95,21 @@ fn the_hosts_files_are_three_brokers_of_one_cluster() -> Result<()> {
 }
 
 #[test]
+fn the_service_checks_the_settings_that_its_broker_reads() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("broker.toml");
+    let settings = "listeners = 'SASL_PLAINTEXT://:9092'\npeer.listener = ':9192'\n";
+    std::fs::write(&file, settings)?;
+    let unit = std::fs::read_to_string(deploy().join("systemd/tidelog.service"))?;
+    let check = unit.lines().find(|line| line.starts_with("ExecStartPre="));
+    let mut args = Vec::from_iter(check.context("a check")?.split(' ').skip(1));
+    *args.last_mut().context("a file")? = file.to_str().context("path")?;
+    let variables = [("TIDELOG_LOG", "info"), ("TIDELOG_PEER_TLS", "off")];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    succeeded(&run(&args, &variables.into())?).map(drop)
+}
+
+#[test]
 fn an_invalid_config_file_fails_the_check() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("broker.toml");

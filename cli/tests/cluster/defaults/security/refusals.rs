@@ -84,6 +84,25 @@ fn config_check_refuses_each_unsafe_choice_until_it_is_named() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn config_check_validates_the_front_ends_without_their_files() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("broker.toml");
+    fs::write(&file, "mqtt.routes = 'd/{usr}/#=devices'")?;
+    let errors = check(&file)?.unwrap_or_default();
+    ensure!(errors.contains("mqtt.routes"), "{errors}");
+    let missing = dir.path().join("missing.pem");
+    let link = "link.source.old.bootstrap.servers = '127.0.0.1:1'\n\
+                link.source.old.security.protocol = 'SSL'\n\
+                link.source.old.ssl.truststore.type = 'PEM'\n\
+                link.source.old.ssl.truststore.location";
+    for setting in ["sns.signing.location", link] {
+        fs::write(&file, format!("{setting} = '{}'", missing.display()))?;
+        assert_eq!(check(&file)?, None, "{setting}");
+    }
+    Ok(())
+}
+
 fn contents(dir: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir)? {
