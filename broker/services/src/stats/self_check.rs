@@ -43,10 +43,8 @@ pub fn run(collector: &Collector) -> BrokerCheck {
     // Slow with thousands of partitions.
     let journal = blocking(|| cluster.node.metrics()).journal;
     let mut findings = exposed_ports(&cluster.config);
-    findings.extend(few_default_replicas(
-        &cluster.config,
-        cluster.metadata.load().brokers.len(),
-    ));
+    let brokers = cluster.metadata.load().brokers.len();
+    findings.extend(few_default_replicas(&cluster.config, brokers));
     findings.extend(
         collector
             .tls
@@ -63,6 +61,7 @@ pub fn run(collector: &Collector) -> BrokerCheck {
     findings.extend(missing_signing_keys(cluster));
     findings.extend(outdated_seeds(cluster));
     findings.extend(enabled_formation(&cluster.config));
+    findings.extend(missing_seeds(&cluster.config, brokers));
     findings.extend(many_producers(&collector.producers));
     findings.extend(slow_syncs(&journal));
     findings.extend(limiting_disks(&journal));
@@ -218,6 +217,22 @@ fn enabled_formation(config: &BrokerConfig) -> Option<BrokerFinding> {
     })
 }
 
+/// The first broker of a grown cluster may still have the settings of a lone one.
+fn missing_seeds(config: &BrokerConfig, brokers: usize) -> Option<BrokerFinding> {
+    let listener = config.fixed.peer_listener.parse::<Address>();
+    let is_exposed = listener.is_ok_and(|address| !address.is_loopback());
+    let is_automatic = Formation::of(config) == Formation::Automatic;
+    (brokers > 1 && config.seeds().is_empty() && is_exposed && is_automatic).then(|| {
+        finding(
+            "seeds",
+            "seed.brokers is not set, so this broker would form a second, empty cluster if its \
+             volume were lost or not mounted."
+                .to_owned(),
+            "Give it the seed.brokers of the other brokers, and restart it.",
+        )
+    })
+}
+
 fn many_producers(states: &ProducerStates) -> Option<BrokerFinding> {
     let (count, limit) = (states.count(), states.limit);
     let consequence = match states.full_partitions() {
@@ -355,6 +370,20 @@ mod tests {
         assert!(is_reported("cluster.formation.enable=true"));
         assert!(!is_reported("cluster.formation.enable=false"));
         assert!(!is_reported("broker.id=1"), "the default");
+    }
+
+    #[test]
+    fn a_member_without_seed_brokers_is_reported() {
+        let exposed = "peer.listener=0.0.0.0:9192";
+        for (set, brokers, expected) in [
+            (&[exposed][..], 3, true),
+            (&[exposed], 1, false),
+            (&[exposed, "seed.brokers=1@10.0.0.1:9192"], 3, false),
+            (&[], 3, false),
+        ] {
+            let found = missing_seeds(&config_of(set), brokers);
+            assert_eq!(found.is_some(), expected, "{set:?} {brokers}");
+        }
     }
 
     fn checks_of(set: &[&str]) -> Vec<String> {
