@@ -28,6 +28,8 @@ pub fn print(queue: &DeclaredQueue, out: &mut impl Write) -> Result<()> {
         writeln!(out, "policy        {}", plain(policy))?;
     }
     if let Some(target) = &queue.default_dead_letter_queue {
+        // The queue has another name if a plain topic has taken the usual one.
+        let target = queue.dead_letter_topics.first().unwrap_or(target);
         writeln!(out, "failures to   {}", plain(target))?;
     }
     for (name, value) in &queue.settings {

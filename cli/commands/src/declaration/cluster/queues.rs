@@ -61,6 +61,11 @@ fn is_default_target(queue: &DeclaredQueue) -> bool {
     queue.role.is_none() && origin.is_some() && origin == queue.parent.as_deref()
 }
 
+/// Whether no user has declared the queue or given it a setting.
+fn is_untouched(queue: &Entry, wanted: &Declaration) -> bool {
+    queue.settings("settings").is_empty() && !wanted.entries.contains_key(&queue.key())
+}
+
 impl Snapshot {
     /// Without the catalog, only its name and the settings of a stream identify the dead-letter
     /// topic of a webhook.
@@ -158,8 +163,8 @@ impl Cluster<'_> {
         let default_targets: HashSet<&String> = default_targets.map(|queue| &queue.name).collect();
         for queue in &catalog.queues {
             let mut entry = of_catalog(queue);
-            entry.is_managed |= default_targets.contains(&queue.resource)
-                && !wanted.entries.contains_key(&entry.key());
+            entry.is_managed |=
+                default_targets.contains(&queue.resource) && is_untouched(&entry, wanted);
             if foreign.contains(&queue.resource)
                 || queue.role.as_ref().is_some_and(|role| role.number != 0)
             {
@@ -203,8 +208,6 @@ impl Cluster<'_> {
             });
             let mut entry = Entry::new(kind, &fields);
             entry.group = Some(queue.name.clone());
-            entry.is_managed =
-                is_default_target(queue) && !wanted.entries.contains_key(&entry.key());
             let mut owns_topic = kind == Kind::Queue
                 && !wanted
                     .entries
@@ -229,6 +232,7 @@ impl Cluster<'_> {
                 }
                 owns_topic = owns_topic && self.deletes_consumed(&queue.name).await?;
             }
+            entry.is_managed |= is_default_target(queue) && is_untouched(&entry, wanted);
             if queue.role.is_none() && wanted.concerns(&entry) {
                 let omission = format!(
                     "any arguments of {entry}, which only a user with DescribeConfigs on the cluster can find"

@@ -173,3 +173,29 @@ async fn a_backup_and_an_export_carry_the_choice_and_the_dead_letters() -> Resul
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn an_export_has_the_settings_of_a_default_dead_letter_queue() -> Result<()> {
+    let site = Site::single(&[], &[]).await?;
+    site.run("queue create jobs; queue send jobs a; queue take jobs --reject")?;
+    site.until_counts("jobs.dlq", 1, 0).await?;
+    let exported = site.run("queue alter jobs.dlq --ttl 30d; export --only queue")?;
+    ensure!(exported.contains("message.ttl.ms"), "{exported}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_description_names_the_queue_that_has_the_dead_letters() -> Result<()> {
+    let site = Site::single(&[], &[]).await?;
+    site.run(
+        "topic create jobs.dlq; queue create jobs; queue send jobs a; queue take jobs --reject",
+    )?;
+    site.until_counts("jobs", 0, 0).await?;
+    let described = site.run("queue describe jobs")?;
+    let mut lines = described.lines();
+    let target = lines.find_map(|line| line.strip_prefix("failures to"));
+    let target = target.context("no target")?;
+    same(site.run(&format!("queue peek {target}"))?, "a\n")
+}
