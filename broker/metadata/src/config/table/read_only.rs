@@ -510,7 +510,7 @@ settings! {
     /// them
     offsets_topic_num_partitions: i32 = 16, Kind::Int(1, 10_000), "offsets.topic.num.partitions";
 
-    /// replication factor of __consumer_offsets when it is created, capped at the number of brokers
+    /// replication factor of __consumer_offsets, which grows to it as brokers join
     offsets_topic_replication_factor: usize = 3, Kind::Int(1, i16::MAX as i64),
         "offsets.topic.replication.factor";
 
@@ -914,8 +914,7 @@ settings! {
     transaction_state_log_num_partitions: i32 = 16, Kind::Int(1, 10_000),
         "transaction.state.log.num.partitions";
 
-    /// replication factor of __transaction_state when it is created, capped at the number of
-    /// brokers
+    /// replication factor of __transaction_state, which grows to it as brokers join
     transaction_state_log_replication_factor: usize = 3, Kind::Int(1, i16::MAX as i64),
         "transaction.state.log.replication.factor";
 
