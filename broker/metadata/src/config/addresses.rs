@@ -155,6 +155,14 @@ impl BrokerConfig {
         }
     }
 
+    /// Whether other machines can join this broker, although it would form a cluster of its own on an
+    /// empty data directory, and its configuration does not say so.
+    pub fn lacks_seeds(&self) -> bool {
+        self.seeds().is_empty()
+            && self.peer_listener().is_some_and(|it| !it.is_loopback())
+            && self.configured("cluster.formation.enable").is_none()
+    }
+
     fn peer_listener(&self) -> Option<Address> {
         self.fixed.peer_listener.parse().ok()
     }

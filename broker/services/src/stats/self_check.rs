@@ -219,10 +219,7 @@ fn enabled_formation(config: &BrokerConfig) -> Option<BrokerFinding> {
 
 /// The first broker of a grown cluster may still have the settings of a lone one.
 fn missing_seeds(config: &BrokerConfig, brokers: usize) -> Option<BrokerFinding> {
-    let listener = config.fixed.peer_listener.parse::<Address>();
-    let is_exposed = listener.is_ok_and(|address| !address.is_loopback());
-    let is_automatic = Formation::of(config) == Formation::Automatic;
-    (brokers > 1 && config.seeds().is_empty() && is_exposed && is_automatic).then(|| {
+    (brokers > 1 && config.lacks_seeds()).then(|| {
         finding(
             "seeds",
             "seed.brokers is not set, so this broker would form a second, empty cluster if its \

@@ -192,3 +192,26 @@ async fn the_only_seed_broker_is_rebuilt_from_the_brokers_that_have_joined_it() 
     ensure!(topics::leaders(&cluster, 1, "orders").await?.len() == 1);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_broker_that_would_form_a_cluster_by_itself_admits_no_other() -> Result<()> {
+    let mut cluster = start(1).await?;
+    cluster.broker_mut(1).kill()?;
+    let (path, peer) = (
+        cluster.broker(1).config_path.clone(),
+        cluster.broker(1).peer,
+    );
+    let with_seeds = fs::read_to_string(&path)?;
+    // The resolver takes this name for 127.0.0.1, and the broker for another host.
+    let lone = with_seeds
+        .replace(&format!("1@{peer}"), "")
+        .replace(&peer.to_string(), &format!("127.1:{}", peer.port()));
+    fs::write(&path, lone)?;
+    cluster.restart(1).await?;
+    cluster.start_joining(2)?;
+    await_reason(&cluster, 2, "broker 1 has no seed.brokers").await?;
+    cluster.broker_mut(1).kill()?;
+    fs::write(&path, with_seeds)?;
+    cluster.start_all().await
+}

@@ -71,6 +71,13 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         {
             return Admission::Wait(Hold::REASON.to_owned());
         }
+        Decision::Register if cluster.config.lacks_seeds() => {
+            return Admission::Wait(format!(
+                "broker {me} has no seed.brokers, so it would form a second cluster if its volume \
+                 were not mounted: give it seed.brokers = \"{me}@{}\", and restart it",
+                cluster.config.peer_address()
+            ));
+        }
         Decision::Register => (Command::RegisterBroker(registration), 0),
         Decision::Replace(_) if cluster.is_recovering(&image) => {
             return Admission::Wait("a forced recovery is in progress".to_owned());
