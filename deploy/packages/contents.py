@@ -20,6 +20,7 @@ COMPLETIONS = {"bash": "tidelog.bash", "zsh": "_tidelog", "fish": "tidelog.fish"
 # The manual and the files that it refers to. They keep their paths, so that its links work.
 DOCS = (
     "README.md",
+    "CHANGELOG.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
     "docs/*.*",
