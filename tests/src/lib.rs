@@ -16,6 +16,7 @@
 //! - [`produce`]: sends one Produce request to one broker, without retries.
 //! - [`segments`]: reads the segment files of a partition, batch by batch.
 //! - [`small_disk`]: a file system that can be filled completely.
+//! - [`faulty_disk`]: a file system that fails, rots, hangs or fills on request.
 //! - [`txn`]: a transactional producer and a `read_committed` reader built on raw requests.
 //! - [`txn_offsets`]: transactional offset commits.
 //! - [`client_suite`]: tests the Rust client's guarantees against any cluster.
@@ -46,3 +47,4 @@ pub mod wire;
 
 pub use broker::{Broker, BrokerId};
 pub use cluster::{Cluster, ClusterOptions};
+pub use tidelog_faulty_disk as faulty_disk;
