@@ -43,7 +43,7 @@ fn build_response(logs: &[PartitionLog]) -> EncodedResponse {
     let partitions = logs.iter().enumerate().map(|(index, log)| {
         let end = log.log_end_offset();
         let read = log
-            .read(0, end, MAX_PARTITION_BYTES, true)
+            .read_as(0, end, MAX_PARTITION_BYTES, true)
             .expect("batches");
         PartitionResult {
             index: index as i32,

@@ -7,8 +7,8 @@ use tidelog_storage::log::PartitionLog;
 
 /// Reads the uploaded records of partitions.
 pub trait RemoteReader: Send + Sync + 'static {
-    /// The batches that hold the offsets `[from, until)` of `log`, which is the partition with the
-    /// given topic id and index.
+    /// The first batches that hold the offsets `[from, until)` of `log`, which is the partition with
+    /// the given topic id and index.
     fn read(
         &self,
         partition: ([u8; 16], i32),

@@ -16,13 +16,14 @@ pub const PARTITIONS: &str = "partitions";
 pub const RECOVERY_ORDER: &str = "force-recover.json";
 pub const RECOVERIES: &str = "recoveries.json";
 pub const TIMELINES: &str = "timelines";
+pub const SCRUB: &str = "scrub.json";
 pub const PEERS: &str = "peers.json";
 pub const IDENTITY_COPY: &str = "broker.json.copy";
 pub const IDENTITY: &str = "broker.json";
 
 /// The state of a broker, without files such as certificates and the audit log. The identity is last,
 /// because it shows whose files are left.
-pub const ALL: [&str; 11] = [
+pub const ALL: [&str; 12] = [
     JOURNAL,
     CHECKPOINTS,
     OTHER_JOURNAL,
@@ -31,6 +32,7 @@ pub const ALL: [&str; 11] = [
     RECOVERY_ORDER,
     RECOVERIES,
     TIMELINES,
+    SCRUB,
     PEERS,
     IDENTITY_COPY,
     IDENTITY,
@@ -41,7 +43,7 @@ pub const ALL: [&str; 11] = [
 /// # Errors
 /// Fails if the file cannot be read or is corrupt.
 pub fn read_json<T: DeserializeOwned>(data_dir: &Path, name: &str) -> io::Result<Option<T>> {
-    match std::fs::read(data_dir.join(name)) {
+    match tidelog_storage::bad_block::read(&data_dir.join(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         bytes => Ok(Some(serde_json::from_slice(&bytes?)?)),
     }

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 pub enum StorageError {
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// The disk is full or the process has too many open files. Nothing visible was written, and
-    /// the call may be retried.
+    /// The disk is full or has rejected a write, or the process has too many open files. Nothing
+    /// visible was written, and the call may be retried.
     #[error("{}: {cause}", path.display())]
     DiskFull { path: PathBuf, cause: Shortage },
     /// `offset` is not within `[start, end)`.
@@ -39,13 +39,16 @@ pub enum StorageError {
     Closed { path: PathBuf },
 }
 
-/// The resource that has run out.
+/// Why a write must be repeated later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Shortage {
     #[error("no space left on the disk")]
     DiskSpace,
     #[error("too many open files")]
     OpenFiles,
+    /// Unlike a failed sync, this leaves all earlier data as it was.
+    #[error("a write has failed: {}", io::Error::from_raw_os_error(*.0))]
+    WriteError(i32),
 }
 
 impl Shortage {
@@ -69,6 +72,9 @@ pub(crate) fn is_resource_shortage(error: &io::Error) -> bool {
 impl StorageError {
     /// Wraps an I/O error with its path. A resource shortage becomes [`StorageError::DiskFull`].
     pub fn from_io(path: &Path, source: io::Error) -> StorageError {
+        if crate::bad_block::is_bad_block(&source) {
+            return StorageError::corrupt(path, source.to_string());
+        }
         let path = path.to_owned();
         match Shortage::of(&source) {
             Some(cause) => StorageError::DiskFull { path, cause },
@@ -78,6 +84,20 @@ impl StorageError {
 
     pub(crate) fn io(path: &Path, source: io::Error) -> StorageError {
         StorageError::from_io(path, source)
+    }
+
+    /// Wraps the error of a write, which must not be that of a sync.
+    pub(crate) fn write(path: &Path, source: io::Error) -> StorageError {
+        match (Shortage::of(&source), source.raw_os_error()) {
+            // A missing file does not come back.
+            (None, Some(code)) if source.kind() != io::ErrorKind::NotFound => {
+                StorageError::DiskFull {
+                    path: path.to_owned(),
+                    cause: Shortage::WriteError(code),
+                }
+            }
+            _ => StorageError::from_io(path, source),
+        }
     }
 
     pub(crate) fn newer(path: &Path, what: impl Into<String>) -> StorageError {

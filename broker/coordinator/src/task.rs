@@ -131,7 +131,6 @@ async fn load<S: Shard>(
                 offset,
                 "cannot read the coordinator's log: {error}"
             );
-            partition.repair(offset);
             tokio::time::sleep(RELOAD_DELAY * 20).await;
             None
         }

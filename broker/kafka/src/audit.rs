@@ -3,7 +3,7 @@
 
 use super::api::context::RequestContext;
 use super::wire::response::{EncodedResponse, Head, ResponseFuture, codec_version};
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
@@ -109,12 +109,9 @@ fn audit_changes<R: Auditable>(
 }
 
 fn read<M: Decodable + Message + HeaderVersion>(head: Head, reply: &EncodedResponse) -> Option<M> {
-    let mut bytes = BytesMut::with_capacity(reply.len());
-    let pieces = reply.slices.iter();
-    pieces.for_each(|piece| bytes.extend_from_slice(piece.bytes()));
+    let mut bytes = reply.to_bytes().ok()?;
     // Skip the length prefix.
     bytes.try_get_i32().ok()?;
-    let mut bytes = bytes.freeze();
     ResponseHeader::decode(&mut bytes, M::header_version(head.version)).ok()?;
     M::decode(&mut bytes, codec_version::<M>(head.version)).ok()
 }

@@ -179,7 +179,7 @@ impl LogSource {
         })
     }
 
-    fn report(&mut self, from: i64, failure: &ReadFailure) {
+    fn report(&mut self, failure: &ReadFailure) {
         let is_expected = matches!(
             failure,
             ReadFailure::Remote { .. }
@@ -190,9 +190,6 @@ impl LogSource {
         if !is_expected && !std::mem::replace(&mut self.is_failing, true) {
             let topic = &self.partition.spec().topic;
             tracing::error!("cannot read the messages of a queue in topic {topic}: {failure}");
-        }
-        if matches!(failure, ReadFailure::Storage(StorageError::Corrupt { .. })) {
-            self.partition.repair(from);
         }
     }
 }
@@ -229,7 +226,7 @@ impl Source for LogSource {
             Some(position) => self.chunks.make_contiguous()[..=position].rotate_right(1),
             None => {
                 let chunk = self.load(from).map_err(|failure| {
-                    self.report(from, &failure);
+                    self.report(&failure);
                     Unreadable
                 })?;
                 if !has_offset(&chunk) {

@@ -10,7 +10,7 @@ use tidelog_broker::metadata::MetadataImage;
 use tidelog_broker::metadata::state_machine::{Hooks, StateMachine};
 use tidelog_replication::forced::StoredReplicas;
 use tidelog_replication::state_files::{IDENTITY, PARTITIONS};
-use tidelog_replication::{BrokerId, ReplicationError};
+use tidelog_replication::{BrokerId, ReplicationError, replica_dir};
 use tidelog_storage::error::StorageError;
 use tokio::sync::watch;
 
@@ -52,7 +52,7 @@ fn compare(data: &Path, journal: &Path) -> Result<BTreeSet<ShortReplica>> {
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             let name = MetadataImage::partition_dir_name(&topic.name, index);
-            let dir = data.join(PARTITIONS).join(name);
+            let dir = replica_dir::locate(&data.join(PARTITIONS).join(name))?;
             // A replica's files can be deleted before its removal is in the journal.
             if !partition.replicas.contains(&broker) || !dir.is_dir() {
                 continue;

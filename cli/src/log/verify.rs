@@ -20,20 +20,17 @@ use tidelog_storage::log::inspect::{
     remote_ranges, segments, time_index,
 };
 
-const REMEDY_REPAIR: &str = "start the broker: reads at this position get a retriable error while the records are \
-     copied from another replica. Without another replica they are lost";
+const REMEDY_REPAIR: &str = "start the broker: it copies these records from another replica once it meets them, and \
+     `tidelog cluster scrub` makes it look. Without another replica they are lost";
 const REMEDY_REPLAY: &str = "nothing to do: this was an incomplete write; on startup the broker returns to the last \
      checkpoint and replays the journal";
 const REMEDY_INDEX: &str =
     "stop the broker and delete this file; it is rebuilt from the segment on startup";
 const REMEDY_TXN_INDEX: &str =
     "start the broker: it rebuilds this file from the segments; do not delete it";
-const REMEDY_MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
-     whole directory from a backup or see docs/runbooks/damaged-files.md";
-const REMEDY_NOT_OPENED: &str = "the broker will not open this partition but serves the others; keep the other replicas \
-     running and see docs/runbooks/damaged-files.md";
-const REMEDY_SHORT: &str = "if synced bytes are missing, the broker will not open this partition; if they are only \
-     corrupt, it repairs them from another replica. Keep the other replicas running and see \
+const REMEDY_COMPACTION: &str =
+    "start the broker: it replaces this file, and compacts the partition again";
+const REMEDY_REMOTE: &str = "start the broker: it restores this file from its copy. If it cannot open the replica, see \
      docs/runbooks/damaged-files.md";
 const REMEDY_JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
      brokers, which must be up. A single-broker cluster will not start; see docs/runbooks/damaged-files.md";
@@ -219,13 +216,13 @@ impl Report {
             Ok(offset) => offset,
             Err(error) => {
                 let location = dir.join("compaction").display().to_string();
-                self.add(true, location, error.to_string(), REMEDY_NOT_OPENED);
+                self.add(true, location, error.to_string(), REMEDY_COMPACTION);
                 i64::MAX
             }
         };
         if let Err(error) = remote_ranges(dir) {
             let location = dir.join("*.remote").display().to_string();
-            self.add(true, location, error.to_string(), REMEDY_NOT_OPENED);
+            self.add(true, location, error.to_string(), REMEDY_REMOTE);
         }
         let segments = segments(dir)?;
         let mut next = None;
@@ -297,7 +294,7 @@ impl Report {
                             location,
                             format!("offsets [{from}, {to}) are missing"),
                             if is_lost {
-                                REMEDY_MISSING
+                                REMEDY_REPAIR
                             } else {
                                 REMEDY_REPLAY
                             },
@@ -365,11 +362,11 @@ impl Report {
             // The journal cannot replay what its checkpoint covers.
             for finding in &mut self.findings {
                 if !finding.is_corrupt && Path::new(&finding.location).starts_with(&replica.dir) {
-                    finding.remedy = REMEDY_SHORT;
+                    finding.remedy = REMEDY_REPAIR;
                 }
             }
             let location = replica.dir.display().to_string();
-            self.add(true, location, replica.reason, REMEDY_SHORT);
+            self.add(true, location, replica.reason, REMEDY_REPAIR);
         }
     }
 

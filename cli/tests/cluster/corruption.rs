@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tidelog_jepsen::History;
 use tidelog_jepsen::history::ProcessId;
 use tidelog_tests::broker::http_get;
@@ -351,7 +351,7 @@ async fn a_corrupt_segment_is_neither_replicated_nor_served_and_is_repaired() ->
     // The leader offers a snapshot, but its data fails the checksum.
     let copied = read::read_replica(cluster.broker(lagging).kafka, topic, 0, end).await?;
     history.assign(1, &["damaged-segment-0"]);
-    history.poll_ok(1, "damaged-segment-0", copied);
+    history.poll_ok(1, "damaged-segment-0", copied.clone());
     let report = tidelog_jepsen::check::all(&history);
     ensure!(report.is_valid(), "{report}");
     let same = segments::compare(
@@ -372,10 +372,8 @@ async fn a_corrupt_segment_is_neither_replicated_nor_served_and_is_repaired() ->
     // The same for a consumer.
     corrupt_segment(&cluster, third, topic)?;
     let third_at = cluster.broker(third).kafka;
-    match read::read_replica_once(third_at, topic, 0, end).await {
-        Ok(_) => bail!("the corrupt segment was served without an error"),
-        Err(error) => println!("reading the corrupt segment: {error:#}"),
-    }
+    let served = read::read_replica(third_at, topic, 0, end).await?;
+    ensure!(served == copied, "the consumer has got other records");
     wait_until_repaired(&cluster, third, topic, 1).await?;
     read::read_replica_once(third_at, topic, 0, end).await?;
     for other in [leader, lagging] {

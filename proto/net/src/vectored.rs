@@ -3,9 +3,8 @@
 use crate::WriteHalf;
 use crate::platform;
 use std::io::{self, IoSlice};
-use std::ops::Deref;
 use std::os::fd::{AsFd as _, BorrowedFd};
-use tokio::io::{AsyncWriteExt, Interest};
+use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 
 /// Maximum number of slices in one vectored write.
@@ -17,7 +16,11 @@ const TLS_BYTES_MAX: usize = 64 * 1024;
 const SEND_FILE_BYTES_MIN: usize = 16 * 1024;
 
 /// Bytes to send. They may be mapped from a file, which then allows `sendfile`.
-pub trait SendBuffer: Deref<Target = [u8]> {
+pub trait SendBuffer {
+    /// The bytes. Only the kernel may read those of a file, because a page that cannot be read would kill
+    /// this process with SIGBUS.
+    fn io_slice(&self) -> IoSlice<'_>;
+
     /// The file that holds the bytes, and their position in it.
     fn file_position(&self) -> Option<(BorrowedFd<'_>, u64)>;
 
@@ -27,7 +30,7 @@ pub trait SendBuffer: Deref<Target = [u8]> {
 
 impl WriteHalf {
     /// Writes all slices with as few system calls as possible. On plain TCP, slices that are in a
-    /// file are sent with `sendfile`. TLS encrypts each slice from memory.
+    /// file are sent with `sendfile`. For TLS, they are read into memory first.
     ///
     /// # Errors
     /// Returns the connection's error. Part of the data may have been sent.
@@ -44,27 +47,20 @@ impl WriteHalf {
                         .take_while(|&p| !is_sent_from_file(p));
                     let slices: Vec<IoSlice<'_>> = in_memory
                         .take(SLICES_MAX)
-                        .map(|p| IoSlice::new(p))
+                        .map(SendBuffer::io_slice)
                         .collect();
                     write.write_vectored(&slices).await?
                 }
-                (_, WriteHalf::Tls(write)) => {
-                    let mut bytes = 0;
-                    let fit = pieces[first..].iter().take(SLICES_MAX).take_while(|piece| {
-                        let fits = bytes < TLS_BYTES_MAX;
-                        bytes += piece.len();
-                        fits
-                    });
-                    let slices: Vec<IoSlice<'_>> = fit.map(|p| IoSlice::new(p)).collect();
-                    write.write_vectored(&slices).await?
+                (_, WriteHalf::Tls(write)) => write_from_memory(write, &pieces[first..]).await?,
+                (_, WriteHalf::Simulated(write)) => {
+                    write_from_memory(write, &pieces[first..=first]).await?
                 }
-                (piece, WriteHalf::Simulated(write)) => write.write(piece).await?,
             };
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
-            while first < pieces.len() && written >= pieces[first].len() {
-                written -= pieces[first].len();
+            while first < pieces.len() && written >= pieces[first].io_slice().len() {
+                written -= pieces[first].io_slice().len();
                 first += 1;
             }
             if written > 0 {
@@ -79,8 +75,44 @@ impl WriteHalf {
     }
 }
 
+/// Writes the start of `pieces` to a stream that reads them in this process. Returns the number of bytes
+/// written.
+async fn write_from_memory(
+    write: &mut (impl AsyncWrite + Unpin),
+    pieces: &[impl SendBuffer],
+) -> io::Result<usize> {
+    let mut bytes = 0;
+    let fit = pieces.iter().take(SLICES_MAX).take_while(|piece| {
+        let fits = bytes < TLS_BYTES_MAX;
+        bytes += piece.io_slice().len();
+        fits
+    });
+    let pieces = &pieces[..fit.count()];
+    if pieces.iter().all(|piece| piece.file_position().is_none()) {
+        let slices = Vec::from_iter(pieces.iter().map(SendBuffer::io_slice));
+        return write.write_vectored(&slices).await;
+    }
+    let mut copy = Vec::with_capacity(bytes.min(TLS_BYTES_MAX));
+    for piece in pieces {
+        let from = copy.len();
+        let count = piece.io_slice().len().min(TLS_BYTES_MAX - from);
+        let Some((file, position)) = piece.file_position() else {
+            copy.extend_from_slice(&piece.io_slice()[..count]);
+            continue;
+        };
+        copy.resize(from + count, 0);
+        let read = rustix::io::pread(file, &mut copy[from..], position)?;
+        if read < count {
+            // The next call reports why the file ends here.
+            copy.truncate(from + read);
+            break;
+        }
+    }
+    write.write_all(&copy).await.map(|()| copy.len())
+}
+
 fn is_sent_from_file(piece: &impl SendBuffer) -> bool {
-    piece.len() >= SEND_FILE_BYTES_MIN && piece.file_position().is_some()
+    piece.io_slice().len() >= SEND_FILE_BYTES_MIN && piece.file_position().is_some()
 }
 
 /// Sends as much as the socket accepts, without copying it through this process. Returns the number
@@ -89,7 +121,7 @@ async fn send_file(socket: &TcpStream, piece: &impl SendBuffer) -> io::Result<us
     let Some((file, position)) = piece.file_position() else {
         return Ok(0);
     };
-    let send = || platform::send_file(socket.as_fd(), file, position, piece);
+    let send = || platform::send_file(socket.as_fd(), file, position, &piece.io_slice());
     socket.async_io(Interest::WRITABLE, send).await
 }
 
@@ -99,6 +131,7 @@ pub(crate) mod tests {
     use bytes::Bytes;
     use std::fs::File;
     use std::io::Write as _;
+    use std::ops::Deref;
     use std::sync::Arc;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpSocket;
@@ -125,6 +158,10 @@ pub(crate) mod tests {
     }
 
     impl SendBuffer for TestBuffer {
+        fn io_slice(&self) -> IoSlice<'_> {
+            IoSlice::new(&self.0)
+        }
+
         fn file_position(&self) -> Option<(BorrowedFd<'_>, u64)> {
             let (file, position) = self.1.as_ref()?;
             Some((file.as_fd(), *position))
@@ -136,6 +173,18 @@ pub(crate) mod tests {
                 *position += count as u64;
             }
         }
+    }
+
+    #[tokio::test]
+    async fn the_bytes_of_a_file_are_read_from_it_instead_of_its_mapping() {
+        let mut file = tempfile::tempfile().expect("a file");
+        file.write_all(b"..file").expect("written");
+        let cut_short = TestBuffer(Bytes::from("mapping"), Some((Arc::new(file), 2)));
+        let (pieces, mut sent) = ([TestBuffer::repeat(b'>', 1), cut_short], Vec::new());
+        write_from_memory(&mut sent, &pieces)
+            .await
+            .expect("written");
+        assert_eq!(sent, b">file");
     }
 
     /// Includes partial writes.

@@ -372,6 +372,12 @@ pub struct Heartbeat {
     /// Voters of the sender are copying their logs, so leadership should not return to it yet.
     #[prost(bool, tag = "6")]
     pub catching_up: bool,
+    #[prost(bool, tag = "7")]
+    pub is_disk_full: bool,
+    #[prost(bool, tag = "8")]
+    pub disk_hangs: bool,
+    #[prost(bool, tag = "9")]
+    pub is_disk_failing: bool,
 }
 /// Asks for a `Receipt` on the same connection. The builds of metadata.version 10 and later respond.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -772,6 +778,9 @@ pub struct ReadLogReply {
     /// Older builds send none, and ignore the fields of ReadLog from `continues` on.
     #[prost(message, optional, tag = "9")]
     pub extent: ::core::option::Option<ReadExtent>,
+    /// With an error: the sender's batch at `from_offset` is corrupt. Older builds never set it.
+    #[prost(bool, tag = "10")]
+    pub is_corrupt: bool,
 }
 /// A request from one broker to another that the replication layer only transports. The payload
 /// is opaque to that layer.

@@ -3,11 +3,13 @@
 use crate::ids::BrokerId;
 use crate::transport::{Peer, RequestError, Transport};
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::ids::GroupId;
+use tidelog_storage::log::RemoteBatches;
 use tokio::sync::oneshot;
 
 /// The most bytes that one request asks for. A reply has at least one batch.
@@ -27,6 +29,19 @@ pub enum Absent {
 impl Absent {
     pub fn of(error: &io::Error) -> Option<Absent> {
         error.get_ref()?.downcast_ref().copied()
+    }
+}
+
+/// The source has the requested batch, but it is corrupt.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct CorruptSource(String);
+
+impl CorruptSource {
+    pub fn is_cause_of(error: &io::Error) -> bool {
+        error
+            .get_ref()
+            .is_some_and(|cause| cause.is::<CorruptSource>())
     }
 }
 
@@ -65,6 +80,8 @@ impl Request {
             Err(io::Error::other(Absent::Deleted(reply.log_start_offset)))
         } else if reply.local_start_offset > from_offset {
             Err(io::Error::other(Absent::Uploaded(reply.local_start_offset)))
+        } else if reply.is_corrupt {
+            Err(io::Error::other(CorruptSource(reply.error)))
         } else {
             Err(io::Error::other(reply.error))
         }
@@ -86,41 +103,26 @@ pub fn end_of(reply: &wire::ReadLogReply, from: i64) -> io::Result<i64> {
     }
 }
 
-/// One replica's batches for an offset range, possibly including some outside the range.
-pub(crate) struct RangeCopy {
-    pub batches: Vec<u8>,
-    pub sparse: bool,
-    pub gone_below: i64,
-}
-
-/// Reads from `source` until offset `until` is reached or `target_bytes` have been read. A consumer
-/// waits for such a repair, so it does not wait for the scheduler.
-pub(crate) async fn read_range(
+/// Reads the first batches of `offsets` from `source`. A consumer waits for such a repair, so it does not
+/// wait for the scheduler.
+pub(crate) async fn read_batches(
     transport: &Weak<Transport>,
     source: BrokerId,
     group: GroupId,
-    (mut from, until): (i64, i64),
-    target_bytes: usize,
-) -> io::Result<RangeCopy> {
-    let mut copy = RangeCopy {
-        batches: Vec::new(),
-        sparse: false,
-        gone_below: 0,
+    offsets: Range<i64>,
+) -> io::Result<RemoteBatches> {
+    let read = wire::ReadLog {
+        from_offset: offsets.start,
+        end_offset: offsets.end,
+        max_bytes: READ_BYTES_MAX as u32,
+        ..Default::default()
     };
-    while from < until && (copy.sparse || copy.batches.len() < target_bytes) {
-        let read = wire::ReadLog {
-            from_offset: from,
-            end_offset: until,
-            max_bytes: READ_BYTES_MAX as u32,
-            ..Default::default()
-        };
-        let reply = Request::send(transport, source, group, read)?
-            .reply(from)
-            .await?;
-        from = end_of(&reply, from)?;
-        copy.batches.extend_from_slice(&reply.batches);
-        copy.sparse |= reply.sparse;
-        copy.gone_below = copy.gone_below.max(reply.gone_below);
-    }
-    Ok(copy)
+    let reply = Request::send(transport, source, group, read)?;
+    let reply = reply.reply(offsets.start).await?;
+    Ok(RemoteBatches {
+        until: end_of(&reply, offsets.start)?,
+        bytes: reply.batches.into(),
+        is_sparse: reply.sparse,
+        gone_below: reply.gone_below,
+    })
 }

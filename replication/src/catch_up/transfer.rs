@@ -2,11 +2,12 @@
 
 use super::disk::{blocking, retry_while_disk_full};
 use super::reader::{Reader, Recipient};
-use super::request::Absent;
+use super::request::{Absent, CorruptSource};
 use super::scheduler::Urgency;
 use crate::host::Host;
 use crate::ids::BrokerId;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,8 +79,24 @@ impl<'a> Transfer<'a> {
             to = end,
             "copying from peers"
         );
+        let replicas = self.sources.len();
+        // The offset at which each source has last been corrupt.
+        let mut corrupt = BTreeMap::new();
         while self.log.log_end_offset() < end {
             if let Err(error) = self.copy(end).await? {
+                let offset = self.log.log_end_offset();
+                if CorruptSource::is_cause_of(&error) {
+                    corrupt.insert(self.sources[0], offset);
+                }
+                if corrupt.values().filter(|at| **at == offset).count() >= replicas {
+                    let manifest = manifest.clone();
+                    if self
+                        .on_disk(move |log| log.append_former(&manifest))
+                        .await?
+                    {
+                        continue;
+                    }
+                }
                 match Absent::of(&error) {
                     // The deletion or upload is committed, so the copy does not need those records.
                     Some(absent) => self.skip(absent, end).await?,
@@ -234,13 +251,14 @@ impl<'a> Transfer<'a> {
         Ok(states.iter().all(|state| *state == last).then_some(last))
     }
 
-    /// Waits for free space if the disk is full.
+    /// Waits while the disk is full or rejects the write.
     async fn try_on_disk<T: Send + 'static>(
         &self,
         work: impl Fn(&PartitionLog) -> Result<T, StorageError> + Send + Sync + 'static,
     ) -> io::Result<Result<T, StorageError>> {
         let (recipient, log) = (self.recipient, self.log.clone());
-        let keep_waiting = || {
+        let keep_waiting = |error: &StorageError| {
+            recipient.journal.record_error(error);
             recipient.scheduler.backlogs.lock().disk_full_at = Some(Instant::now());
             recipient.transport.strong_count() > 0
         };

@@ -11,10 +11,11 @@
 use crate::state_files;
 use prost::Message as _;
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use tidelog_proto_peer::peer::Timeline;
+use tidelog_storage::bad_block;
 
 pub const FILE_NAME: &str = state_files::TIMELINES;
 const HEADER_BYTES: usize = 8;
@@ -83,7 +84,7 @@ impl TimelineFile {
             sequence: 0,
         };
         let path = data_dir.join(FILE_NAME);
-        let mut file = match File::options().read(true).write(true).open(&path) {
+        let file = match File::options().read(true).write(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok((opened, Vec::new()));
             }
@@ -91,13 +92,14 @@ impl TimelineFile {
         };
         // A killed process may have left its last update in the page cache.
         file.sync_data()?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
+        let mut bytes = vec![0; file.metadata()?.len() as usize];
+        let bad = bad_block::read_around(&file, &path, &mut bytes, 0).map_err(io::Error::other)?;
         let Some((slot, latest)) = latest_slot(&bytes) else {
             tracing::warn!("{} is corrupt, and is written again", path.display());
             return Ok((opened, Vec::new()));
         };
-        (opened.file, opened.slot_bytes) = (Some(file), bytes.len() / 2);
+        // A file with a bad block is replaced by the next write.
+        (opened.file, opened.slot_bytes) = (bad.is_none().then_some(file), bytes.len() / 2);
         (opened.slot, opened.sequence) = (1 - slot, latest.sequence);
         Ok((opened, latest.timelines))
     }

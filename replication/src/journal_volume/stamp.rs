@@ -8,9 +8,10 @@ use super::error::{JournalDirError, JournalId, at};
 use super::files;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use tidelog_storage::bad_block;
 use tidelog_storage::journal::Progress;
 
 pub const SLOT_BYTES: usize = 4096;
@@ -69,9 +70,9 @@ impl Stamp {
 }
 
 /// The latest intact stamp and its slot.
-fn latest(file: &File) -> io::Result<Option<(usize, Stamp)>> {
-    let mut bytes = Vec::new();
-    file.take(2 * SLOT_BYTES as u64).read_to_end(&mut bytes)?;
+fn latest(file: &File, path: &Path) -> io::Result<Option<(usize, Stamp)>> {
+    let mut bytes = vec![0; 2 * SLOT_BYTES];
+    bad_block::read_around(file, path, &mut bytes, 0).map_err(io::Error::other)?;
     let slots = bytes.chunks(SLOT_BYTES).enumerate();
     let intact = slots.filter_map(|(slot, bytes)| Some((slot, Stamp::decode(bytes)?)));
     Ok(intact.max_by_key(|(_, stamp)| stamp.sequence))
@@ -79,7 +80,7 @@ fn latest(file: &File) -> io::Result<Option<(usize, Stamp)>> {
 
 /// Reads a file's stamp; `None` if both slots are corrupt.
 pub fn read(path: &Path) -> Result<Option<Stamp>, JournalDirError> {
-    let found = File::open(path).and_then(|file| latest(&file));
+    let found = File::open(path).and_then(|file| latest(&file, path));
     Ok(found.map_err(at(path))?.map(|(_, stamp)| stamp))
 }
 
@@ -106,7 +107,7 @@ impl StampFile {
             // A killed process may have left its last update, or the file's name, in the page cache.
             file.sync_data()?;
             File::open(files::parent(path))?.sync_all()?;
-            let (slot, stamp) = latest(&file)?.ok_or(io::ErrorKind::InvalidData)?;
+            let (slot, stamp) = latest(&file, path)?.ok_or(io::ErrorKind::InvalidData)?;
             Ok(StampFile {
                 file,
                 path: path.to_owned(),

@@ -2,7 +2,8 @@
 //!
 //! `start` opens the journal and starts and stops the background tasks, whose shared state is in
 //! [`crate::registry`]. `replicas` opens and removes replicas, and `disk_space` reports free space.
-//! `write_faults` notices that the broker cannot write.
+//! `write_faults` notices the faults of the disk, of which `disk_errors` counts one. `intake` decides
+//! whether a follower takes records, and `deletions` frees the space of one that lags.
 //! `directory` checks the data directory at the start. A new one helps to form a cluster
 //! (`formation`) or is admitted to one (`admission`). `journal_progress` tracks a journal volume.
 //! `relocation` notices that the broker has another address.
@@ -17,11 +18,14 @@
 pub mod admission;
 mod confirm;
 mod conflicts;
+mod deletions;
 mod directory;
+mod disk_errors;
 pub mod disk_space;
 mod formation;
 pub mod in_sync;
 pub mod incoming;
+mod intake;
 mod journal_progress;
 pub mod leader_transfer;
 pub mod membership;
@@ -42,7 +46,6 @@ use crate::catch_up::{CopyOutlook, CopyProgress, SpaceCheck};
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
 use crate::registry::NodeShared;
-use crate::registry::disks::WriteFault;
 use crate::tasks::{CancelOnDrop, Tasks};
 pub use metrics::{NodeMetrics, RebuildProgress};
 pub(crate) use replicas::{malformed, start_group, take_recovered};
@@ -51,6 +54,7 @@ use crate::group::{GroupContext, RaftGroup};
 use crate::host::Host;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
+use crate::partition::repairs::{RepairSummary, Repairs};
 use crate::remote_reader::RemoteReader;
 use crate::transport::Handler;
 use disk_space::DiskSpace;
@@ -74,6 +78,7 @@ pub struct Node {
     /// Whether metadata committed during this process's lifetime has been applied locally.
     pub(crate) metadata_seen: AtomicBool,
     disk: Arc<DiskSpace>,
+    repairs: Arc<Repairs>,
 }
 
 impl Node {
@@ -168,6 +173,11 @@ impl Node {
         scheduler.receive_throttle.set_rate(bytes_per_second);
     }
 
+    /// The repairs of corrupt records on this broker.
+    pub fn repairs(&self) -> RepairSummary {
+        self.repairs.summary()
+    }
+
     /// The state of the copies to this broker.
     pub fn copy_progress(&self) -> CopyProgress {
         let mut progress = self
@@ -177,7 +187,7 @@ impl Node {
             .lock()
             .progress(tokio::time::Instant::now());
         // The sources are not to blame, and the disk is reported by itself.
-        if self.write_fault(self.broker()) == Some(WriteFault::SyncsHang) {
+        if self.disk_faults(self.broker()).hangs {
             progress.outlook = CopyOutlook::Unknown;
         }
         progress

@@ -15,20 +15,24 @@ use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::rebuild;
 use crate::registry::NodeShared;
+use crate::replica_dir;
 use crate::status::BrokerAction;
 use bytes::Bytes;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::RecoveredGroup;
-use tidelog_storage::log::PartitionLog;
+use tidelog_storage::log::{PartitionLog, former};
 
 /// A replica that is about to be opened, with its recovered state.
 struct PendingReplica {
     spec: PartitionSpec,
     recovered: Option<RecoveredGroup>,
     state: Option<MachineState>,
+    /// The replica has lost its journal, so its segments may have the last intact copy of a batch.
+    keeps_segments: bool,
 }
 
 impl PendingReplica {
@@ -36,7 +40,14 @@ impl PendingReplica {
     fn open_log(&self) -> Result<PartitionLog, StorageError> {
         let machine_state = self.state.as_ref().map(|(_, _, bytes)| &bytes[..]);
         let spec = &self.spec;
-        let log = PartitionLog::open(&spec.dir, spec.topic_id, spec.config.clone(), machine_state)?;
+        let open = |dir: &Path| {
+            if self.keeps_segments && dir.exists() {
+                former::keep_at_next_open(dir, 0)?;
+            }
+            PartitionLog::open(dir, spec.topic_id, spec.config.clone(), machine_state)
+        };
+        let log = replica_dir::open(&spec.dir, open);
+        let log = log.map_err(|e| StorageError::from_io(&spec.dir, e))??;
         if spec.begins_as_mirror {
             log.begin_as_mirror();
         }
@@ -111,7 +122,8 @@ impl Node {
         }
         let (recovered, state) = take_recovered(&self.shared, spec.group)?;
         let rebuilding = self.shared.rebuild.is_active();
-        if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && spec.dir.exists() {
+        let has_dir = || replica_dir::locate(&spec.dir).map_or(true, |dir| dir.exists());
+        if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && has_dir() {
             return Err(ReplicationError::Rejected(format!(
                 "the only replica of {}-{} was in the corrupt or missing journal: its records in \
                  {} cannot be trusted or rebuilt; raise metadata.version to 9, which marks the \
@@ -122,6 +134,7 @@ impl Node {
             )));
         }
         Ok(PendingReplica {
+            keeps_segments: rebuilding && recovered.is_none(),
             spec,
             recovered,
             state,
@@ -137,6 +150,7 @@ impl Node {
             spec,
             recovered,
             state,
+            ..
         } = pending;
         let log = Arc::new(log);
         let (applied, membership) =
@@ -162,7 +176,8 @@ impl Node {
             offset_prediction: OffsetPrediction::default(),
             append_clock: Default::default(),
             copy_cursors: Default::default(),
-            is_repairing: AtomicBool::new(false),
+            repairs: self.repairs.clone(),
+            repairing: Default::default(),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),
             end_check: Arc::default(),
@@ -172,6 +187,7 @@ impl Node {
             .write()
             .insert(group.id, partition.clone());
         partition.queue_in_sync_check();
+        self.repairs.watch(&partition);
         if group.guard.phase().needs_survey() {
             rebuild::start_replica(&self.shared, group);
         } else if is_first {

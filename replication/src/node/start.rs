@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::conflicts;
+use super::deletions;
 use super::directory::Directory;
 use super::disk_space::DiskSpace;
 use super::formation::form_cluster;
@@ -26,6 +27,7 @@ use crate::host::Host;
 use crate::ids::BrokerId;
 use crate::leadership::{balance, detector, elections, takeover};
 use crate::lineage::roster::Roster;
+use crate::partition::repairs::Repairs;
 use crate::rebuild;
 use crate::registry::NodeShared;
 use crate::registry::idle;
@@ -111,7 +113,8 @@ impl Node {
             })?,
             timers: Arc::default(),
         };
-        let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
+        let disk = Arc::new(DiskSpace::new(&config, &journal, &transport.host));
+        let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared, &disk));
         let tasks = CancelOnDrop(transport.tasks.clone());
         let serving = server::serve(listener, transport.clone(), handler.clone());
         let serve = |serving| transport.tasks.graceful("peer-listener", serving);
@@ -134,13 +137,14 @@ impl Node {
         conflicts::start(&shared, &metadata);
         journal.start_checkpoints(shared.clone());
         let node = Arc::new(Node {
-            disk: Arc::new(DiskSpace::new(&config, &journal, &transport.host)),
+            disk,
             config,
             shared,
             context,
             handler,
             metadata,
             quorum: Arc::default(),
+            repairs: Arc::default(),
             tasks,
             metadata_seen: AtomicBool::new(false),
         });
@@ -157,11 +161,7 @@ impl Node {
         if shared.rebuild.is_active() {
             rebuild::start(shared, &self.metadata);
         }
-        tasks.periodic(
-            "disk-monitor",
-            &Monitor::new(shared, &self.disk, &self.context.workers),
-            Monitor::run,
-        );
+        tasks.periodic("disk-monitor", &Monitor::new(self), Monitor::run);
         tasks.periodic("heartbeats", shared, detector::heartbeats);
         tasks.periodic("elections", shared, elections::elections);
         tasks.periodic("leader-takeover", shared, takeover::run);
@@ -171,6 +171,8 @@ impl Node {
             &self.context.copy_scheduler,
             Scheduler::run,
         );
+        tasks.periodic("deletions", shared, deletions::run);
+        tasks.periodic("repairs", &self.repairs, Repairs::run);
         tasks.periodic("log-purge", shared, log_purge::run_purger);
         let rebalance_after = config.rebalance_after_ms.map(Duration::from_millis);
         let balance = move |shared| balance::balance(shared, rebalance_after);

@@ -126,7 +126,7 @@ impl Partition {
             .spawn_blocking(move || partition.read_batches(&read, max_bytes));
         let reply = match reading.await {
             Ok(Ok(reply)) => reply,
-            Ok(Err(error)) => self.report_read_error(read.from_offset, error),
+            Ok(Err(error)) => self.report_read_error(error),
             Err(error) => failure(error),
         };
         throttle.inspect(|throttle| throttle.correct(max_bytes, reply.batches.len()));
@@ -144,7 +144,10 @@ impl Partition {
             .log
             .read(read.from_offset, read.end_offset, max_bytes, true)?;
         Ok(wire::ReadLogReply {
-            batches: batches.slices.concat().into(),
+            batches: match &batches.slices[..] {
+                [only] => only.bytes().clone(),
+                slices => slices.concat().into(),
+            },
             sparse: batches.sparse,
             next_offset: batches.next_offset,
             // Sampled after the read, so it may be too high but never too low.
@@ -158,6 +161,8 @@ impl Partition {
         let pause_ms = pause.min(PAUSE_MAX).as_nanos().div_ceil(1_000_000) as u32;
         wire::ReadLogReply {
             next_offset: read.from_offset,
+            log_start_offset: self.log.log_start_offset(),
+            local_start_offset: self.log.uploaded_offset(),
             extent: Some(wire::ReadExtent {
                 pause_ms,
                 ..self.extent(read, read.from_offset)
@@ -180,17 +185,13 @@ impl Partition {
         }
     }
 
-    fn report_read_error(
-        self: &Arc<Self>,
-        from_offset: i64,
-        error: StorageError,
-    ) -> wire::ReadLogReply {
+    fn report_read_error(&self, error: StorageError) -> wire::ReadLogReply {
         let mut reply = failure(&error);
         match error {
-            StorageError::Corrupt { .. } => self.repair(from_offset),
             StorageError::OffsetOutOfRange { offset, start, .. } if offset < start => {
                 reply.log_start_offset = start
             }
+            StorageError::Corrupt { .. } => reply.is_corrupt = true,
             StorageError::Remote { .. } => reply.local_start_offset = self.log.local_start_offset(),
             _ => {}
         }

@@ -1,23 +1,24 @@
 //! One replica of one partition.
 //!
 //! `in_sync` decides which followers are in sync, `log_end` whether the replica may report the end
-//! of its log to a consumer, and `repair` replaces corrupt records with data from another replica.
-//! `remote` has the operations of tiered storage, and `mirror` those of cluster links.
+//! of its log to a consumer, and `repair` replaces corrupt records with data from another replica,
+//! when `repairs` finds that due. `remote` has the operations of tiered storage, and `mirror` those of cluster links.
 //! `append_time` orders the times that the leader gives to batches.
 
 mod append_time;
 mod copy_source;
 pub(crate) mod in_sync;
 pub mod log_end;
+mod loose_offsets;
 mod mirror;
 mod remote;
-pub mod repair;
+mod repair;
+pub(crate) mod repairs;
 
 use crate::boxed;
 use crate::group::RaftGroup;
 use crate::group::offset_prediction::OffsetPrediction;
 use crate::status::BrokerAction;
-use crate::tasks;
 use in_sync::Tracker;
 
 use crate::group::checkpoint::checkpoint_durably;
@@ -30,7 +31,7 @@ use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{
@@ -47,6 +48,7 @@ pub struct PartitionSpec {
     pub topic: String,
     pub topic_id: [u8; 16],
     pub partition: i32,
+    /// The usual directory; see [`crate::replica_dir`].
     pub dir: PathBuf,
     pub replicas: Vec<BrokerId>,
     /// The group's initial voters, if this broker has had a replica ever since. Empty on a replica
@@ -101,8 +103,9 @@ pub struct Partition {
     /// Locked before `offset_prediction`.
     pub(crate) append_clock: Mutex<append_time::AppendClock>,
     pub(crate) copy_cursors: copy_source::Cursors,
-    /// A repair of corrupt records is in progress.
-    pub(crate) is_repairing: AtomicBool,
+    pub(crate) repairs: Arc<repairs::Repairs>,
+    /// Held during a repair.
+    pub(crate) repairing: tokio::sync::Mutex<()>,
     /// The followers' progress while this replica leads. Locked before the group's state.
     pub(crate) in_sync: Mutex<Tracker>,
     /// A check of the in-sync replicas is queued.
@@ -324,19 +327,6 @@ impl Partition {
             closed_before,
             ..*run
         })
-    }
-
-    /// Repairs the corrupt records that a read found at `offset` from another replica. Does nothing
-    /// while a repair is in progress.
-    pub fn repair(self: &Arc<Self>, offset: i64) {
-        if self.is_repairing.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let partition = self.clone();
-        tasks::spawn(async move {
-            repair::repair(&partition, offset).await;
-            partition.is_repairing.store(false, Ordering::Release);
-        });
     }
 
     /// For tests: makes this replica's Raft core panic.

@@ -1,127 +1,212 @@
-//! Repairs corrupt records with data from another replica, or from remote storage.
+//! Repairs corrupt records with the batches of the other replicas and of remote storage.
 
-use crate::boxed;
-use crate::catch_up::{RangeCopy, blocking, read_range};
+use crate::catch_up::{blocking, read_batches};
 use crate::group::checkpoint::checkpoint_durably;
+use crate::ids::BrokerId;
 use crate::partition::Partition;
-use std::io;
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{ByteRange, RemoteBatches};
+use tidelog_storage::log::{PartitionLog, RemoteBatches, Repair};
+use tokio::time::timeout;
 
-/// Replaces the corrupt range at `offset` of a partition with another replica's copy.
-#[boxed]
-pub async fn repair(partition: &Arc<Partition>, offset: i64) {
-    let (group, log) = (partition.spec.group, partition.log.clone());
-    // The files of a replica that is closed or removed may be gone, which is no corruption.
-    let is_closed = || partition.group.is_stopping();
-    let (host, searched) = (&partition.transport.host, log.clone());
-    let found = host.spawn_blocking(move || searched.byte_range_of(offset));
-    let Some(range) = found.await.ok().flatten().filter(|_| !is_closed()) else {
-        return;
-    };
-    let transport = Arc::downgrade(&partition.transport);
-    let me = partition.transport.identity.broker;
-    let replicas = partition.group.replicas();
-    let others = replicas.iter().filter(|r| **r != me);
-    let name = format!("{}-{}", partition.spec.topic, partition.spec.partition);
-    for other in others.clone() {
-        let repaired = async {
-            let bounds = (range.from.max(log.log_start_offset()), range.until);
-            let copy = read_range(&transport, *other, group, bounds, range.bytes).await?;
-            replace(partition, offset, range.clone(), copy).await
-        };
-        match repaired.await {
-            Ok(()) => {
-                tracing::warn!(
-                    "{name}: corrupt records at offset {offset} repaired from broker {other}"
-                );
-                return;
-            }
-            Err(error) => {
-                tracing::warn!("{name}: cannot repair corrupt records from broker {other}: {error}")
-            }
-        }
-    }
-    if range.from < log.remote_summary().end {
-        let repaired = async {
-            let copy = read_remote(partition, &range).await?;
-            replace(partition, offset, range.clone(), copy).await
-        };
-        match repaired.await {
-            Ok(()) => {
-                tracing::warn!(
-                    "{name}: corrupt records at offset {offset} repaired from remote storage"
-                );
-                return;
-            }
-            Err(error) => {
-                tracing::warn!("{name}: cannot repair corrupt records from remote storage: {error}")
-            }
-        }
-    }
-    if is_closed() {
-        return;
-    }
-    tracing::error!(
-        "{name}: the records at offset {offset} are corrupt on this disk and no other replica \
-         could provide them; the repair is retried on the next read"
-    );
+/// A consumer may be waiting, so the next source is asked after this long. The sources then get a second
+/// turn without a limit.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Replica(BrokerId),
+    RemoteStorage,
 }
 
-/// Reads the uploaded part of `range` from remote storage, and the rest from another replica.
-async fn read_remote(partition: &Partition, range: &ByteRange) -> io::Result<RangeCopy> {
-    let reader = partition.transport.remote_reader.get();
-    let reader = reader.ok_or_else(|| io::Error::other("this broker has no remote storage"))?;
-    let (spec, log) = (&partition.spec, partition.log.clone());
-    let uploaded = range.until.min(log.remote_summary().end);
-    let id = (spec.topic_id, spec.partition);
-    let mut batches = reader.read(id, log, range.from, uploaded).await?;
-    let transport = Arc::downgrade(&partition.transport);
-    for &other in partition.group.replicas().iter() {
-        let missing = range.bytes.saturating_sub(batches.len());
-        if missing == 0 || other == partition.transport.identity.broker {
-            continue;
-        }
-        let rest = (uploaded, range.until);
-        if let Ok(copy) = read_range(&transport, other, spec.group, rest, missing).await {
-            batches.extend(copy.batches);
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Source::Replica(broker) => write!(f, "broker {broker}"),
+            Source::RemoteStorage => f.write_str("remote storage"),
         }
     }
-    Ok(RangeCopy {
-        batches,
-        sparse: false,
-        gone_below: 0,
-    })
 }
 
-/// Repairs in place if both replicas store identical bytes; otherwise rewrites the segment.
-async fn replace(
-    partition: &Arc<Partition>,
-    offset: i64,
-    range: ByteRange,
-    mut copy: RangeCopy,
-) -> io::Result<()> {
-    let log = partition.log.clone();
-    let host = partition.transport.host.clone();
-    if !copy.sparse && !range.sparse {
-        // The last response may extend beyond the corrupt range, up to the range's last offset.
-        copy.batches.truncate(range.bytes);
-        return blocking(&host, move || log.repair(&range, &copy.batches)).await;
+/// What is known to be corrupt on the disk, although the page cache may hide it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Known {
+    Nothing,
+    Batch,
+    Indexes,
+}
+
+impl Partition {
+    /// Repairs the corrupt batches that hold `offset`. If they read as intact, their blocks are written
+    /// again. Returns false if that has failed; it is then retried in the background.
+    pub async fn repair(self: &Arc<Self>, offset: i64) -> bool {
+        self.repairs.attempt(self, offset, Known::Batch).await
     }
-    let partition = partition.clone();
-    blocking(&host, move || {
-        log.close_segment_of(offset);
-        let closed_before = log.active_base_offset();
-        log.release_closed_segments(|| {
-            checkpoint_durably(&partition.group.log, &partition.group.machine)
-                .map_err(|e| StorageError::from_io(log.dir(), e))
-        })?;
-        let batches = RemoteBatches {
-            bytes: &copy.batches,
-            gone_below: copy.gone_below,
+
+    /// Like [`Partition::repair`], for the indexes of the segment that holds `offset`.
+    pub async fn repair_indexes(self: &Arc<Self>, offset: i64) -> bool {
+        self.repairs.attempt(self, offset, Known::Indexes).await
+    }
+}
+
+/// One attempt to repair everything at an offset.
+pub(super) struct Attempt<'a> {
+    partition: &'a Arc<Partition>,
+    /// The one that has last supplied batches comes first.
+    sources: Vec<Source>,
+    used: BTreeSet<Source>,
+    /// Counts the replies that were written.
+    steps: usize,
+}
+
+impl<'a> Attempt<'a> {
+    /// Each of the earlier `failures` lets another source come first.
+    pub fn new(partition: &'a Arc<Partition>, failures: u32) -> Attempt<'a> {
+        let transport = &partition.transport;
+        let mut others = partition.group.replicas().to_vec();
+        others.retain(|id| *id != transport.identity.broker);
+        let turn = failures as usize % others.len().max(1);
+        others.rotate_left(turn);
+        others.sort_by_key(|id| !transport.is_alive(*id));
+        let mut sources = Vec::from_iter(others.into_iter().map(Source::Replica));
+        if partition.log.remote_summary().count > 0 {
+            sources.push(Source::RemoteStorage);
+        }
+        Attempt {
+            partition,
+            sources,
+            used: BTreeSet::new(),
+            steps: 0,
+        }
+    }
+
+    /// Returns whether anything had to be repaired.
+    pub async fn run(mut self, offset: i64, known: Known) -> io::Result<bool> {
+        let has_replaced = self.replace_batches(offset).await?;
+        let spec = &self.partition.spec;
+        let name = format!("{}-{}", spec.topic, spec.partition);
+        if !self.used.is_empty() {
+            let sources = Vec::from_iter(self.used.iter().map(Source::to_string)).join(" and ");
+            tracing::warn!("{name}: corrupt records at offset {offset} repaired from {sources}");
+        }
+        let is_forced = known == Known::Batch && !has_replaced;
+        if self
+            .on_disk(move |log| log.restore_batch(offset, is_forced))
+            .await?
+        {
+            tracing::warn!("{name}: the corrupt batch at offset {offset} was written again");
+            self.steps += 1;
+        }
+        let restore = move |log: &PartitionLog| match known {
+            Known::Indexes => log.rebuild_indexes(offset).map(|()| true),
+            _ => log.restore_indexes(offset),
         };
-        log.splice(&range, closed_before, batches)
-    })
-    .await
+        Ok(self.on_disk(restore).await? || self.steps > 0)
+    }
+
+    async fn replace_batches(&mut self, offset: i64) -> io::Result<bool> {
+        let mut last: Option<(Range<i64>, io::Result<()>)> = None;
+        while let Some(repair) = self.on_disk(move |log| log.begin_repair(offset)).await? {
+            let missing = repair.missing();
+            // Even an attempt that has failed may have reached intact batches within the range.
+            if let Some((_, result)) = last.take_if(|(before, _)| *before == missing) {
+                result?;
+                return Err(io::Error::other("the disk does not keep what is written"));
+            }
+            last = Some((missing, self.complete(repair).await));
+        }
+        Ok(self.steps > 0)
+    }
+
+    async fn complete(&mut self, repair: Repair) -> io::Result<()> {
+        let mut next = Some(repair);
+        while let Some(repair) = next {
+            let missing = repair.missing();
+            let from = missing.start.max(self.partition.log.log_start_offset());
+            let batches = match from < missing.end {
+                true => self.fetch(from..missing.end).await?,
+                false => RemoteBatches {
+                    until: missing.end,
+                    ..RemoteBatches::default()
+                },
+            };
+            let group = self.partition.group.clone();
+            let write = move |log: &PartitionLog| {
+                let checkpoint = || {
+                    checkpoint_durably(&group.log, &group.machine)
+                        .map_err(|e| StorageError::from_io(log.dir(), e))
+                };
+                log.continue_repair(repair, batches, checkpoint)
+            };
+            next = self.on_disk(write).await?;
+            self.steps += 1;
+        }
+        Ok(())
+    }
+
+    /// The first batches of `offsets`, from any source.
+    async fn fetch(&mut self, offsets: Range<i64>) -> io::Result<RemoteBatches> {
+        let mut errors = Vec::new();
+        let mut turns = Vec::from_iter(self.sources.iter().map(|source| (*source, PATIENCE)));
+        while !turns.is_empty() {
+            let (source, limit) = turns.remove(0);
+            match timeout(limit, self.fetch_from(source, offsets.clone())).await {
+                Ok(Ok(batches)) => {
+                    self.sources.sort_by_key(|other| *other != source);
+                    self.used.insert(source);
+                    return Ok(batches);
+                }
+                Ok(Err(error)) => errors.push(format!("; {source}: {error}")),
+                Err(_) => turns.push((source, Duration::MAX)),
+            }
+        }
+        let (offset, errors) = (offsets.start, errors.concat());
+        Err(io::Error::other(format!(
+            "no other replica provides offset {offset}{errors}"
+        )))
+    }
+
+    async fn fetch_from(&self, source: Source, offsets: Range<i64>) -> io::Result<RemoteBatches> {
+        let Partition {
+            spec,
+            transport,
+            log,
+            ..
+        } = &**self.partition;
+        if let Source::Replica(broker) = source {
+            return read_batches(&Arc::downgrade(transport), broker, spec.group, offsets).await;
+        }
+        let reader = transport.remote_reader.get();
+        let reader = reader.ok_or_else(|| io::Error::other("this broker has no remote storage"))?;
+        let id = (spec.topic_id, spec.partition);
+        let bytes = reader
+            .read(id, log.clone(), offsets.start, offsets.end)
+            .await?;
+        let (mut rest, mut until) = (&bytes[..], offsets.start);
+        while let Ok(header) = BatchHeader::parse(rest) {
+            until = header.last_offset() + 1;
+            rest = rest.get(header.size_in_bytes()..).unwrap_or_default();
+        }
+        match until > offsets.start {
+            true => Ok(RemoteBatches {
+                bytes,
+                until,
+                ..RemoteBatches::default()
+            }),
+            false => Err(io::Error::other("the records have not been uploaded")),
+        }
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&PartitionLog) -> Result<T, StorageError> + Send + 'static,
+    ) -> io::Result<T> {
+        let log = self.partition.log.clone();
+        blocking(&self.partition.transport.host, move || work(&log)).await
+    }
 }

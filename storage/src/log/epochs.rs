@@ -1,5 +1,7 @@
 //! The start offset of each leader epoch (KIP-101, KIP-320).
 
+use super::PartitionLog;
+use crate::batch::BatchHeader;
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
 use std::fmt::Write as _;
@@ -7,6 +9,68 @@ use std::ops::Range;
 use std::path::Path;
 
 const FILE: &str = "leader-epoch-checkpoint";
+/// Where the leader epoch lies in a batch. The batch's checksum does not cover it.
+pub const EPOCH_FIELD: Range<usize> = 12..16;
+
+/// Compares the leader epochs in batches with those of the log, which the journal protects.
+pub struct EpochCheck<'a> {
+    log: &'a PartitionLog,
+    /// The offsets that are known to have `epoch`.
+    offsets: Range<Offset>,
+    epoch: LeaderEpoch,
+    /// Batches below this offset may come from another cluster, whose epochs can decrease.
+    mirrored_end: Offset,
+}
+
+impl PartitionLog {
+    pub fn epoch_check(&self) -> EpochCheck<'_> {
+        EpochCheck {
+            log: self,
+            offsets: 0..0,
+            epoch: 0,
+            mirrored_end: 0,
+        }
+    }
+}
+
+impl EpochCheck<'_> {
+    /// `header` must belong to a batch with a valid checksum and offset.
+    pub fn is_wrong(&mut self, header: &BatchHeader) -> bool {
+        let offset = header.last_offset();
+        if !self.offsets.contains(&offset) {
+            self.look_up(offset);
+        }
+        let is_exempt = header.is_filler()
+            || header.base_offset < self.mirrored_end && header.leader_epoch < self.epoch;
+        self.offsets.contains(&offset) && header.leader_epoch != self.epoch && !is_exempt
+    }
+
+    /// Gives `batch` and its `header` the right epoch. Returns whether they had another.
+    pub(super) fn correct(&mut self, header: &mut BatchHeader, batch: &mut [u8]) -> bool {
+        let is_wrong = self.is_wrong(header);
+        if is_wrong {
+            header.leader_epoch = self.epoch;
+            batch[EPOCH_FIELD].copy_from_slice(&self.epoch.to_be_bytes());
+        }
+        is_wrong
+    }
+
+    fn look_up(&mut self, offset: Offset) {
+        let end = self.log.log_end_offset();
+        let writer = self.log.writer.read();
+        let entries = &writer.epochs.entries;
+        let after = entries.partition_point(|(_, start)| *start <= offset);
+        // A catch-up gets its epochs only at its end.
+        if let Some(at) = after
+            .checked_sub(1)
+            .filter(|_| writer.before_catch_up.is_none())
+        {
+            let next = entries.get(after).map_or(end, |(_, start)| *start);
+            (self.epoch, self.offsets) = (entries[at].0, entries[at].1..next);
+            self.mirrored_end = writer.mirror.copied_end;
+        }
+    }
+}
 
 /// Epochs with their start offsets, both ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -34,13 +34,11 @@ fn replace_after(
     written: impl Fn(&File) -> std::io::Result<()>,
 ) -> Result<(), StorageError> {
     let temporary = path.with_extension("tmp");
-    let write = || -> std::io::Result<()> {
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        written(&file)?;
-        std::fs::rename(&temporary, path)
-    };
-    write().map_err(|e| StorageError::io(path, e))
+    let failed = |error| StorageError::write(path, error);
+    let mut file = File::create(&temporary).map_err(failed)?;
+    file.write_all(bytes).map_err(failed)?;
+    written(&file).map_err(|e| StorageError::io(path, e))?;
+    std::fs::rename(&temporary, path).map_err(failed)
 }
 
 /// Creates the directory of a partition. Returns false if it already existed.
@@ -66,6 +64,15 @@ pub fn write_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), St
     std::fs::write(&path, text).map_err(|e| StorageError::io(&path, e))
 }
 
+/// Whether the directory's `partition.metadata` is valid, and names another topic than `topic_id`.
+pub fn names_other_topic(dir: &Path, topic_id: [u8; 16]) -> bool {
+    let text = std::fs::read_to_string(dir.join(PARTITION_METADATA)).unwrap_or_default();
+    let id = text
+        .rsplit_once("topic_id: ")
+        .map(|(_, id)| URL_SAFE_NO_PAD.decode(id));
+    id.is_some_and(|id| id.is_ok_and(|id| id.len() == topic_id.len() && id != topic_id))
+}
+
 /// Corrects an existing `partition.metadata`, which may be torn or belong to an earlier topic.
 pub fn correct_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), StorageError> {
     if dir.join(PARTITION_METADATA).exists() {
@@ -80,6 +87,8 @@ pub fn correct_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), 
 pub enum Mark {
     LogStart,
     LocalStart,
+    /// The first offset of a copy that no checkpoint covers yet.
+    Copy,
 }
 
 impl Mark {
@@ -87,6 +96,7 @@ impl Mark {
         match self {
             Mark::LogStart => "start",
             Mark::LocalStart => "local",
+            Mark::Copy => "copy",
         }
     }
 }
@@ -94,10 +104,18 @@ impl Mark {
 /// Durably records `offset`. Call it before removing the segments below, which the journal's
 /// checkpoint may still reference.
 pub fn mark(dir: &Path, mark: Mark, offset: Offset) -> Result<(), StorageError> {
-    let path = dir.join(super::segment::file_name(offset, mark.suffix()));
-    File::create(&path).map_err(|e| StorageError::io(&path, e))?;
+    mark_unsynced(dir, mark, offset)?;
     sync_dir(dir)?;
     remove_marks(dir, mark, |older| older < offset)
+}
+
+/// Records `offset` without waiting for the disk.
+pub fn mark_unsynced(dir: &Path, mark: Mark, offset: Offset) -> Result<(), StorageError> {
+    let path = dir.join(super::segment::file_name(offset, mark.suffix()));
+    match path.exists() {
+        true => Ok(()),
+        false => (File::create(&path).map(drop)).map_err(|e| StorageError::write(&path, e)),
+    }
 }
 
 /// Moves a recorded offset back to `offset`.
@@ -119,14 +137,15 @@ pub fn clear_marks(dir: &Path) -> Result<(), StorageError> {
     remove_marks(dir, Mark::LocalStart, |_| true)
 }
 
-fn remove_marks(
+/// Removes the marks whose offsets `which` selects.
+pub fn remove_marks(
     dir: &Path,
     mark: Mark,
     which: impl Fn(Offset) -> bool,
 ) -> Result<(), StorageError> {
     for (offset, path) in named_by_offset(dir, mark.suffix())? {
         if which(offset) {
-            std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
+            std::fs::remove_file(&path).map_err(|e| StorageError::write(&path, e))?;
         }
     }
     Ok(())

@@ -4,13 +4,14 @@
 use super::index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, be_u32, read_file};
 pub use super::txn_index::AbortedTransaction;
 use super::txn_index::ENTRY_BYTES as TXN_ENTRY_BYTES;
+use crate::bad_block;
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc, for_each_record};
 use crate::error::StorageError;
 use crate::ids::Offset;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Read size when searching for the next valid batch.
@@ -97,8 +98,13 @@ impl LogSummary {
             .producers
             .iter()
             .filter(|p| p.txn_first_offset.is_some());
+        // Records may have been deleted since the checkpoint.
+        let marked = dir
+            .exists()
+            .then(|| super::files::marked(dir, super::files::Mark::LogStart));
+        let marked = marked.transpose()?.flatten().unwrap_or(0);
         Ok(LogSummary {
-            start_offset: state.start_offset,
+            start_offset: state.start_offset.max(marked.min(state.end_offset)),
             end_offset: state.end_offset,
             last_timestamp_ms: last_timestamp(dir, state.end_offset),
             open_transactions: open.map(|producer| producer.id).collect(),
@@ -128,7 +134,7 @@ pub fn last_timestamp(dir: &Path, end: Offset) -> Option<i64> {
 }
 
 /// The last valid batch before the offset `end` in a segment.
-fn last_batch(path: &Path, end: Offset) -> Option<SegmentBatch> {
+pub(super) fn last_batch(path: &Path, end: Offset) -> Option<SegmentBatch> {
     let index = offset_index(&path.with_extension("index")).unwrap_or_default();
     let indexed = index.iter().rfind(|entry| entry.offset < end);
     let reader = SegmentReader::open(path).ok()?;
@@ -193,6 +199,8 @@ pub struct SegmentReader {
     base_offset: Offset,
     /// The lowest valid base offset of the next batch.
     next_offset: Offset,
+    /// The first bad block that was met since the last unreadable part.
+    bad_block: Cell<Option<u64>>,
 }
 
 impl SegmentReader {
@@ -213,6 +221,7 @@ impl SegmentReader {
             position: 0,
             base_offset,
             next_offset: base_offset,
+            bad_block: Cell::default(),
         })
     }
 
@@ -241,17 +250,22 @@ impl SegmentReader {
         let found = self.search(from + 1)?;
         let to = found.unwrap_or(self.length);
         self.position = to;
-        if found.is_none() && self.is_zero(from)? {
-            return Ok(Some(SegmentPart::Reserved { from, to }));
-        }
+        let reason = match self.bad_block.take().filter(|at| (from..to).contains(at)) {
+            Some(at) => format!("the disk cannot read the block at byte {at}"),
+            None if found.is_none() && self.is_zero(from)? => {
+                return Ok(Some(SegmentPart::Reserved { from, to }));
+            }
+            None => reason,
+        };
         Ok(Some(SegmentPart::Unreadable { from, to, reason }))
     }
 
+    /// Reads zeros for bad blocks.
     fn read(&self, position: u64, bytes: usize) -> Result<Vec<u8>, StorageError> {
         let left = usize::try_from(self.length - position).unwrap_or(usize::MAX);
         let mut buffer = vec![0; bytes.min(left)];
-        let read = self.file.read_exact_at(&mut buffer, position);
-        read.map_err(|e| StorageError::io(&self.path, e))?;
+        let bad = bad_block::read_around(&self.file, &self.path, &mut buffer, position)?;
+        self.bad_block.set(self.bad_block.get().or(bad));
         Ok(buffer)
     }
 

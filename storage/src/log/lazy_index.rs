@@ -3,6 +3,7 @@
 //! rebuild holds it.
 
 use super::index::{Lookup, OffsetEntry, SegmentIndex, TimeEntry};
+use super::scan::{Boundary, Found, Scan};
 use super::segment::Segment;
 use crate::error::StorageError;
 use crate::ids::Offset;
@@ -80,7 +81,15 @@ impl Segment {
         *self.index_use.is_detached.lock() = true;
     }
 
-    /// Rebuilds an incorrect index from the batches, up to the first corrupt one.
+    /// Rebuilds the index if its last entry is wrong.
+    pub fn correct_last_entry(&self) -> Result<(), StorageError> {
+        match self.has_wrong_index()? {
+            true => self.rebuild_index(&StorageError::corrupt(self.path(), "wrong index entry")),
+            false => Ok(()),
+        }
+    }
+
+    /// Rebuilds an incorrect index from the intact batches.
     ///
     /// # Errors
     /// Fails if the segment cannot be read.
@@ -99,15 +108,17 @@ impl Segment {
         }
         tracing::warn!("rebuilding the index: {error}");
         let mut rebuilt = self.index.read().emptied();
-        let position = self.index_from(0, &mut rebuilt, volume)?;
+        let (next, corrupt) = self.index_from(self.start(), &mut rebuilt, volume)?;
         let is_detached = self.index_use.is_detached.lock();
         if *is_detached {
             return Ok(());
         }
         let mut index = self.index.write();
-        let position = self.index_from(position, &mut rebuilt, volume)?;
-        // The scan misses the batches after a corrupt one, and one that is just being published.
-        if position < self.bytes() || !index.is_sealed() {
+        let corrupt = corrupt.or(self.index_from(next, &mut rebuilt, volume)?.1);
+        *self.unindexed_from.lock() = corrupt;
+        self.raise_max_timestamp(rebuilt.last_timestamp());
+        // The scan misses the corrupt batches, and one that is just being published.
+        if corrupt.is_some() || !index.is_sealed() {
             rebuilt.keep_latest_of(&index);
         }
         if index.is_sealed() {
@@ -122,19 +133,24 @@ impl Segment {
         Ok(())
     }
 
-    /// Adds the batches from `position` on to `index`. Returns the position of the first corrupt
-    /// batch, or the end.
+    /// Adds the batches after `from` to `index`. Returns their end, and the first corrupt offset.
     fn index_from(
         &self,
-        mut position: u64,
+        from: Boundary,
         index: &mut SegmentIndex,
         volume: Option<&'static Volume>,
-    ) -> Result<u64, StorageError> {
-        while position < self.bytes() {
+    ) -> Result<(Boundary, Option<Offset>), StorageError> {
+        let (mut scan, mut corrupt) = (Scan::new(self, from)?, None);
+        loop {
             let _pending = volume.map(|volume| volume.reads.begin());
-            let header = match self.verified_header_at(position) {
-                Err(StorageError::Corrupt { .. }) => break,
-                other => other?,
+            let next = scan.next;
+            let (position, header) = match scan.step(None)? {
+                Some(Found::Batch(position, header)) => (position, header),
+                Some(Found::Corrupt(range)) => {
+                    corrupt.get_or_insert(range.start.offset);
+                    continue;
+                }
+                None => return Ok((next, corrupt)),
             };
             let offset = OffsetEntry {
                 relative: self.relative(header.last_offset()),
@@ -147,8 +163,6 @@ impl Segment {
             });
             let bytes = header.size_in_bytes() as u64;
             index.add(offset, time, bytes, REBUILD_INTERVAL_BYTES);
-            position += bytes;
         }
-        Ok(position)
     }
 }

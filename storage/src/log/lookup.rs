@@ -2,6 +2,7 @@
 
 use super::PartitionLog;
 use super::index::Lookup;
+use super::scan::{Boundary, Found, Scan};
 use super::segment::Segment;
 use crate::batch::{BatchHeader, batch_crc, for_each_record};
 use crate::error::StorageError;
@@ -30,6 +31,7 @@ impl PartitionLog {
                 start.max(segment.base_offset + i64::from(relative))
             };
             let found = scan(
+                self,
                 &segment,
                 from,
                 |batch_max| batch_max >= timestamp,
@@ -50,7 +52,7 @@ impl PartitionLog {
         let mut max = None;
         for segment in segments.iter().filter(|s| s.bytes() > 0) {
             let segment_max = if segment.base_offset < start {
-                max_timestamp_from(segment, start)?
+                max_timestamp_from(self, segment, start)?
             } else {
                 Some(segment.max_timestamp())
             };
@@ -64,9 +66,14 @@ impl PartitionLog {
 }
 
 /// The largest timestamp at or after `start`, which lies within `segment`.
-fn max_timestamp_from(segment: &Segment, start: Offset) -> Result<Option<i64>, StorageError> {
+fn max_timestamp_from(
+    log: &PartitionLog,
+    segment: &Segment,
+    start: Offset,
+) -> Result<Option<i64>, StorageError> {
     let mut max = None;
     let visit = scan(
+        log,
         segment,
         start,
         |_| true,
@@ -83,25 +90,35 @@ fn max_timestamp_from(segment: &Segment, start: Offset) -> Result<Option<i64>, S
 /// Finds the first record at or after `from` for which `matches(timestamp, offset)` holds. Scans
 /// only batches whose maximum timestamp passes `batch_filter`.
 fn scan(
+    log: &PartitionLog,
     segment: &Segment,
     from: Offset,
     batch_filter: impl Fn(i64) -> bool,
     mut matches: impl FnMut(i64, Offset) -> bool,
 ) -> Result<Option<TimestampedOffset>, StorageError> {
-    let Some(mut position) = segment.position_of(from)? else {
-        return Ok(None);
-    };
-    while position < segment.bytes() {
-        let (header, _) = segment.header_at(position)?;
-        let end = position + header.size_in_bytes() as u64;
-        if batch_filter(header.max_timestamp) {
-            let batch = segment.view(position, end)?.slice(position, end);
-            let found = find_in_batch(&batch, &header, from, &mut matches)?;
-            if found.is_some() {
-                return Ok(found);
-            }
+    let start = segment.position_of(from).and_then(|position| {
+        let Some(position) = position else {
+            return Ok(Boundary {
+                offset: from,
+                ..segment.end()
+            });
+        };
+        let offset = segment.header_at(position)?.base_offset;
+        Ok(Boundary { position, offset })
+    });
+    let mut scan = Scan::new(segment, log.reporting(from, start)?)?;
+    let (mut batch, mut epochs) = (Vec::new(), log.epoch_check());
+    while let Some(found) = scan.step(Some(&mut batch))? {
+        let mut header = match found {
+            Found::Batch(_, header) => header,
+            Found::Corrupt(range) => return Err(log.report_range(segment, range.start)),
+        };
+        epochs.correct(&mut header, &mut batch);
+        if batch_filter(header.max_timestamp)
+            && let Some(found) = find_in_batch(&batch, &header, from, &mut matches)?
+        {
+            return Ok(Some(found));
         }
-        position = end;
     }
     Ok(None)
 }

@@ -12,8 +12,9 @@
 //!   the broker's `recent_cache`. `cold_read` loads what has left the page cache.
 //! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
 //!   `txn_index` aborted ones, `epochs` leader epochs and `shares` the progress of share groups.
-//! - Replication: `catch_up` copies the log from another replica and `repair` replaces corrupt
-//!   data.
+//! - Replication: `catch_up` copies the log from another replica.
+//! - Corruption: `scan` finds it, `corruption` reports it, and `repair` replaces it, using `overwrite`.
+//!   `opening` and `length_check` look for it at a start. `former` keeps the records of an unfinished copy.
 //! - Cluster linking: `mirror` restricts the batches that the log accepts.
 //! - Cleanup: `start` deletes old records and `compaction` removes superseded ones. `ages` measures
 //!   their age where timestamps cannot.
@@ -29,18 +30,23 @@ mod cold_read;
 mod compaction;
 mod config;
 mod copy_buffer;
+mod corruption;
 mod dir_guard;
 mod epochs;
 pub(crate) mod files;
 mod flush;
+pub mod former;
 mod idle_producers;
 mod index;
 pub mod inspect;
+mod last_copy;
 mod lazy_index;
 mod length_check;
 mod local_start;
 mod lookup;
 mod mirror;
+mod opening;
+mod overwrite;
 mod producers;
 mod read;
 mod read_activity;
@@ -50,6 +56,8 @@ mod release;
 mod remote;
 mod repair;
 mod roll;
+mod scan;
+pub mod scrub;
 mod seek;
 mod segment;
 mod segment_file;
@@ -72,10 +80,10 @@ pub use append::{AppendBatch, AppendOutcome};
 pub use batch_flush::with_batched_writeback;
 pub use cold_read::Residency;
 pub use compaction::{
-    CompactionNeed, CompactionReport, CompactionRun, OffsetSet, RemoteBatches, SegmentRefresh,
-    Throttle,
+    CompactionNeed, CompactionReport, CompactionRun, OffsetSet, SegmentRefresh, Throttle,
 };
 pub use config::LogConfig;
+pub use epochs::EpochCheck;
 pub use flush::{FlushTicket, LogOutline};
 pub use index::INDEX_STEP_MAX;
 pub use local_start::LocalSegment;
@@ -89,14 +97,14 @@ pub use remote::{
     ObjectError, ObjectWriter, RemoteChange, RemoteChunk, RemoteRange, RemoteSummary,
     TRAILER_BYTES, TransactionTrace,
 };
-pub use repair::ByteRange;
+pub use repair::{RemoteBatches, Repair};
 pub use shares::{
     ArchiveReason, ConsumerRecord, DISCARD_REASONS_MAX, DeadReason, DeletedRange, DeletedRecords,
     Deletion, LastDeleted, NamedRecord, QueueInfo, QueuedPhase, QueuedState, RemovalCall, Removals,
     SessionRecord, ShareChange, ShareProgress, ShareState, ShareStep, ShareTotals, ShareVersion,
     Span, Spans, StateBatch, StateCounts,
 };
-pub use slice::Slice;
+pub use slice::{Mapped, Outgoing, ReadForm, Slice};
 pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};
 pub use transactions::TxnStatus;
 pub use txn_index::AbortedTransaction;
@@ -109,6 +117,7 @@ use crate::volume::Volume;
 use ages::Ages;
 use checkpoint::LogState;
 use compaction::CompactionState;
+use corruption::Reports;
 use dir_guard::DirGuard;
 use epochs::LeaderEpochs;
 use files::{DirSync, Mark};
@@ -124,7 +133,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use transactions::{NONE_OPEN, OpenTransactions};
-use txn_index::TxnIndex;
 use writer_lock::{WriterGuard, WriterLock};
 
 /// Mutable state of the single writer.
@@ -142,6 +150,8 @@ struct Writer {
     before_catch_up: Option<LogState>,
     /// Set while compaction replaces segments. No files may be removed meanwhile.
     swapping: bool,
+    /// The new segment and the old ones, with their ends, of a swap that a failed write has interrupted.
+    interrupted_swap: Option<(Arc<Segment>, Vec<compaction::ClosedSegment>)>,
     speculative: SpeculativeState,
 }
 
@@ -191,6 +201,8 @@ pub struct PartitionLog {
     compacting: Mutex<()>,
     /// Held while segments are replaced or all are removed. Lock it before `writer`.
     swap_lock: Mutex<()>,
+    /// No lock of the log is taken while it is held.
+    reports: Mutex<Reports>,
 }
 
 /// Producer state, as shown by admin tools.
@@ -221,7 +233,8 @@ impl PartitionLog {
     /// starts empty.
     ///
     /// # Errors
-    /// Returns [`StorageError::Corrupt`] if synced bytes are missing, or an I/O error.
+    /// Returns [`StorageError::Corrupt`] if the files belong to another checkpoint, or an I/O error.
+    /// Corrupt and missing batches are [reported](PartitionLog::on_corruption) instead.
     pub fn open(
         dir: &Path,
         topic_id: [u8; 16],
@@ -234,21 +247,30 @@ impl PartitionLog {
             files::create_dir(dir)?
         };
         if !is_new {
+            if let Some(checkpoint) = checkpoint {
+                opening::check_owner(dir, topic_id, checkpoint)?;
+            }
             files::correct_partition_metadata(dir, topic_id)?;
         }
         let mut state = checkpoint
             .map(|bytes| LogState::read(bytes, dir))
             .transpose()?;
-        let (segments, compaction) = match &mut state {
+        let ((segments, corrupt_offsets), compaction) = match &mut state {
             Some(state) => {
                 compaction::recover(dir)?;
+                former::keep_before_opening(dir, state.end_offset)?;
                 apply_marked_log_start(dir, state)?;
                 local_start::apply_marked_local_start(dir, state)?;
-                let compaction = CompactionState::read(dir)?;
-                (open_segments(dir, &config, state, &compaction)?, compaction)
+                let active = state.segment_base..state.end_offset;
+                let compaction = CompactionState::read_or_replace(dir, active)?;
+                (
+                    opening::open_segments(dir, &config, state, &compaction)?,
+                    compaction,
+                )
             }
             None => {
                 if !is_new {
+                    former::keep_before_opening(dir, 0)?;
                     clear(dir)?;
                 }
                 Default::default()
@@ -280,6 +302,7 @@ impl PartitionLog {
                 epochs_dirty: Arc::new(AtomicBool::new(state.is_some())),
                 before_catch_up: None,
                 swapping: false,
+                interrupted_swap: None,
                 speculative: SpeculativeState::default(),
             }),
             dir_sync: Arc::new(DirSync::needed(dir)),
@@ -302,7 +325,9 @@ impl PartitionLog {
             saving_compaction: Mutex::new(()),
             compacting: Mutex::new(()),
             swap_lock: Mutex::new(()),
+            reports: Mutex::new(Reports::Kept(corrupt_offsets)),
         };
+        log.restore_lost_indexes()?;
         Ok(log)
     }
 
@@ -540,99 +565,6 @@ fn apply_marked_log_start(dir: &Path, state: &mut LogState) -> Result<(), Storag
         files::lower_mark(dir, Mark::LogStart, state.end_offset)?;
     }
     Ok(())
-}
-
-fn open_segments(
-    dir: &Path,
-    config: &LogConfig,
-    state: &LogState,
-    compaction: &CompactionState,
-) -> Result<Vec<Arc<Segment>>, StorageError> {
-    remove_segments(dir, |base| {
-        base > state.segment_base || (base == state.segment_base && state.segment_bytes == 0)
-    })?;
-    let bases = list_segments(dir)?;
-    let mut segments = Vec::with_capacity(bases.len() + 1);
-    let mut corrupt_indexes = Vec::new();
-    let local_start = state.start_offset.max(state.local_start);
-    for (i, base) in bases.iter().copied().enumerate() {
-        // The segment is entirely below the local start offset, so its removal was interrupted.
-        let empty_active = (base < state.segment_base).then_some(&state.segment_base);
-        if bases
-            .get(i + 1)
-            .or(empty_active)
-            .is_some_and(|next| *next <= local_start)
-        {
-            remove_segments(dir, |b| b == base)?;
-            continue;
-        }
-        let active = base == state.segment_base;
-        let bytes = if active {
-            state.segment_bytes
-        } else {
-            let path = dir.join(segment::file_name(base, "log"));
-            let metadata = std::fs::metadata(&path).map_err(|e| StorageError::io(&path, e))?;
-            state.valid_length(base).unwrap_or(metadata.len())
-        };
-        let capacity = if active { config.segment_bytes } else { bytes };
-        let end = bases.get(i + 1).copied().unwrap_or(state.end_offset);
-        let sparse = base < compaction.gaps_below;
-        let segment = Segment::open(
-            dir,
-            base,
-            bytes,
-            capacity,
-            config.index_interval_bytes,
-            !active,
-            sparse.then_some(end),
-        )?;
-        let expected = state.aborted_checksum(base, bytes);
-        let is_intact = |index: &TxnIndex| expected.is_none() || index.checksum() == expected;
-        match TxnIndex::load(dir, base, end, !active)?.filter(is_intact) {
-            Some(index) => *segment.txn_index.write() = index,
-            None => corrupt_indexes.push(segments.len()),
-        }
-        segments.push(Arc::new(segment));
-    }
-    if state.segment_bytes > 0
-        && segments
-            .last()
-            .is_none_or(|s| s.base_offset != state.segment_base)
-    {
-        return Err(StorageError::corrupt(
-            dir,
-            format!(
-                "the segment with base offset {} is missing",
-                state.segment_base
-            ),
-        ));
-    }
-    for which in corrupt_indexes {
-        tracing::warn!(
-            "{}: rebuilding the aborted transaction index",
-            dir.display()
-        );
-        transactions::rebuild_index(&segments, which)?;
-    }
-    transactions::restore_reach(&segments);
-    length_check::check(&segments, state.end_offset)?;
-    let start_found = local_start == state.end_offset
-        || segments
-            .first()
-            .is_some_and(|s| s.base_offset <= local_start);
-    if !start_found {
-        return Err(StorageError::corrupt(
-            dir,
-            format!("no segment contains the log start offset {local_start}"),
-        ));
-    }
-    // The active segment gets its file only with its first batch. Without an empty active segment,
-    // the next checkpoint would treat the preceding closed segment as active.
-    if state.segment_bytes == 0 && !segments.is_empty() {
-        let next = Segment::create(dir, state.end_offset, config.segment_bytes);
-        segments.push(Arc::new(next));
-    }
-    Ok(segments)
 }
 
 #[cfg(test)]

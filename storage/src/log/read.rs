@@ -1,19 +1,20 @@
-//! Reads committed batches without copying them.
+//! Reads and verifies committed batches.
 
 use super::PartitionLog;
 use super::copy_buffer::CopyBuffer;
 use super::segment::Segment;
-use super::slice::Slice;
+use super::slice::{ReadForm, Slice};
 use super::window::View;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The complete batches returned by one read.
-#[derive(Debug, Clone, Default)]
-pub struct LogRead {
-    /// Slices of the mapped segments, in order.
-    pub slices: Vec<Slice>,
+#[derive(Debug, Clone)]
+pub struct LogRead<S = Slice> {
+    /// The batches, in order.
+    pub slices: Vec<S>,
     /// Sum of the slices' lengths.
     pub bytes: usize,
     /// The slices hold every batch from `from` up to this offset.
@@ -24,11 +25,56 @@ pub struct LogRead {
     pub is_behind: bool,
 }
 
+impl<S> Default for LogRead<S> {
+    fn default() -> LogRead<S> {
+        LogRead {
+            slices: Vec::new(),
+            bytes: 0,
+            next_offset: 0,
+            sparse: false,
+            is_behind: false,
+        }
+    }
+}
+
 impl LogRead {
-    fn add(&mut self, view: &View, from: u64, to: u64) {
-        let slice = view.slice_in_file(from, to);
-        self.bytes += slice.len();
-        self.slices.push(slice);
+    /// The same batches in another form.
+    pub fn into_form<S: ReadForm>(self) -> LogRead<S> {
+        LogRead {
+            slices: self.slices.into_iter().map(S::from).collect(),
+            bytes: self.bytes,
+            next_offset: self.next_offset,
+            sparse: self.sparse,
+            is_behind: self.is_behind,
+        }
+    }
+}
+
+/// Consecutive batches within one mapping.
+struct Part {
+    view: View,
+    positions: Range<u64>,
+    /// The verified bytes if the read keeps them, perhaps followed by a corrupt batch.
+    copy: Vec<u8>,
+}
+
+impl<S: ReadForm> LogRead<S> {
+    fn add(
+        &mut self,
+        Part {
+            view,
+            positions,
+            mut copy,
+        }: Part,
+    ) {
+        let bytes = (positions.end - positions.start) as usize;
+        if bytes > 0 {
+            copy.truncate(bytes);
+            copy.shrink_to_fit();
+            self.bytes += bytes;
+            self.slices
+                .push(S::of(view.part(positions.start, positions.end), copy));
+        }
     }
 }
 
@@ -47,6 +93,20 @@ impl PartitionLog {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<LogRead, StorageError> {
+        self.read_as(from, upper, max_bytes, min_one_batch)
+    }
+
+    /// Like [`PartitionLog::read`], in any form.
+    ///
+    /// # Errors
+    /// See [`PartitionLog::read`].
+    pub fn read_as<S: ReadForm>(
+        &self,
+        from: Offset,
+        upper: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogRead<S>, StorageError> {
         self.check_open()?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         if from < start || from > end {
@@ -74,7 +134,15 @@ impl PartitionLog {
         for segment in segments {
             let left = max_bytes.saturating_sub(read.bytes);
             let allow_oversized = min_one_batch && read.bytes == 0;
-            match read_segment(&segment, upper, left, allow_oversized, &mut read) {
+            let mut part = None;
+            let limits = Limits {
+                upper,
+                max_bytes: left,
+                allow_oversized,
+            };
+            let continues = self.read_segment(&segment, limits, &mut read, &mut part);
+            part.into_iter().for_each(|part| read.add(part));
+            match self.reporting(read.next_offset, continues) {
                 Ok(true) => {}
                 Ok(false) => break,
                 // Serve the data before the corrupt batch. The next read reports the error.
@@ -116,72 +184,78 @@ impl PartitionLog {
     }
 }
 
-/// Adds a segment's batches to `read`. Returns true if the read may continue in the next segment.
-fn read_segment(
-    segment: &Segment,
+struct Limits {
     upper: Offset,
     max_bytes: usize,
-    mut allow_oversized: bool,
-    read: &mut LogRead,
-) -> Result<bool, StorageError> {
-    if segment.bytes() == 0 {
-        return Ok(true);
-    }
-    read.sparse |= segment.is_sparse();
-    let Some(position) = segment.position_of(read.next_offset)? else {
-        return Ok(true);
-    };
-    let end = segment.bytes();
-    let mut to = position;
-    let mut more = true;
-    // The mapping of the last batch, and the position of the first batch read from that mapping.
-    let mut part: Option<(View, u64)> = None;
-    let mut buffer = CopyBuffer::new(segment, position.saturating_add(max_bytes as u64))?;
-    while to < end {
-        let header = match buffer.header_at(to) {
-            Ok(header) => header,
-            Err(_) if to > position => {
-                more = false;
-                break;
+    /// Whether the first batch may exceed `max_bytes`.
+    allow_oversized: bool,
+}
+
+impl PartitionLog {
+    /// Adds a segment's batches to `read`, and leaves the last of them in `part`. Returns true if the read
+    /// may continue in the next segment.
+    fn read_segment<S: ReadForm>(
+        &self,
+        segment: &Segment,
+        Limits {
+            upper,
+            max_bytes,
+            allow_oversized,
+        }: Limits,
+        read: &mut LogRead<S>,
+        part: &mut Option<Part>,
+    ) -> Result<bool, StorageError> {
+        let end = segment.bytes();
+        if end == 0 {
+            return Ok(true);
+        }
+        read.sparse |= segment.is_sparse();
+        let first = segment.position_of(read.next_offset)?.unwrap_or(end);
+        let mut buffer = CopyBuffer::new(segment, first.saturating_add(max_bytes as u64))?;
+        let (mut position, mut epochs) = (first, self.epoch_check());
+        while position < end {
+            if read.next_offset >= upper {
+                return Ok(false);
             }
-            Err(error) => return Err(error),
-        };
-        let batch_end = to + header.size_in_bytes() as u64;
-        let within = (batch_end - position) as usize <= max_bytes;
-        if header.base_offset >= upper && segment.follows(&header, read.next_offset) {
-            // Offsets that compaction removed below `upper` count as read.
-            read.next_offset = read.next_offset.max(upper);
-        }
-        if header.base_offset >= upper || !(within || allow_oversized) {
-            more = false;
-            break;
-        }
-        let holds_first = to == position
-            && header.base_offset <= read.next_offset
-            && read.next_offset <= header.last_offset();
-        let in_place = holds_first || segment.follows(&header, read.next_offset);
-        // Never serve a corrupt batch, but do serve the batches before it.
-        match buffer.is_intact(&header, to) {
-            Ok(true) if in_place => {}
-            _ if to > position => {
-                more = false;
-                break;
+            let header = buffer.header_at(position)?;
+            let holds_first = position == first
+                && header.base_offset <= read.next_offset
+                && read.next_offset <= header.last_offset();
+            if !holds_first && !segment.follows(&header, read.next_offset) {
+                return Err(segment.corrupt_batch(position, "unexpected offset"));
             }
-            Ok(_) => return Err(segment.corrupt_batch(to, "invalid checksum or offset")),
-            Err(error) => return Err(error),
+            if header.base_offset >= upper {
+                buffer.verify(&header, position, None)?;
+                // Offsets that compaction removed below `upper` count as read.
+                read.next_offset = upper;
+                return Ok(false);
+            }
+            let batch_end = position + header.size_in_bytes() as u64;
+            let fits = (batch_end - first) as usize <= max_bytes;
+            if !(fits || allow_oversized && position == first) {
+                return Ok(false);
+            }
+            if let Some(full) = part.take_if(|part| batch_end > part.view.end()) {
+                read.add(full);
+            }
+            let part = match part {
+                Some(part) => part,
+                None => part.insert(Part {
+                    view: segment.view(position, batch_end)?,
+                    positions: position..position,
+                    copy: Vec::new(),
+                }),
+            };
+            buffer.verify(&header, position, S::KEEPS_BYTES.then_some(&mut part.copy))?;
+            if epochs.is_wrong(&header) {
+                return Err(segment.corrupt_batch(position, "unexpected leader epoch"));
+            }
+            (position, part.positions.end) = (batch_end, batch_end);
+            read.next_offset = header.last_offset() + 1;
         }
-        if let Some((last, from)) = part.take_if(|(last, _)| batch_end > last.end()) {
-            read.add(&last, from, to);
+        match read.next_offset < segment.end_offset().min(upper) {
+            true => Err(segment.corrupt_batch(end, "the file ends before this batch")),
+            false => Ok(true),
         }
-        if part.is_none() {
-            part = Some((segment.view(to, batch_end)?, to));
-        }
-        allow_oversized = false;
-        to = batch_end;
-        read.next_offset = header.last_offset() + 1;
     }
-    if let Some((view, from)) = part {
-        read.add(&view, from, to);
-    }
-    Ok(more)
 }

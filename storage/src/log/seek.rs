@@ -1,59 +1,41 @@
 //! Finds batches in a segment by its sparse index and a sequential scan from there. An incorrect
 //! index is rebuilt.
 
+use super::copy_buffer::CopyBuffer;
 use super::index::{Lookup, OffsetEntry};
+use super::scan::{Boundary, Found, Scan};
 use super::segment::Segment;
-use super::window::View;
-use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
+use crate::batch::BatchHeader;
 use crate::error::StorageError;
 use crate::ids::Offset;
 
+/// A reader searches this far for the end of a corrupt range, and otherwise waits for the repair.
+const SEARCH_BYTES_MAX: u64 = 4 << 20;
+
+/// The result of a scan that verifies every batch.
+struct Scanned {
+    position: Option<u64>,
+    has_met_corruption: bool,
+}
+
 impl Segment {
-    /// Iterates from the last indexed batch to the end of the segment or the first corrupt batch.
-    /// Yields each batch's position, its header and whether it is indexed.
-    pub fn tail(&self) -> impl Iterator<Item = Result<(u64, BatchHeader, bool), StorageError>> {
-        let last = self.index.read().last_entry();
-        let mut position = last.map_or(0, |entry| u64::from(entry.position));
-        let mut indexed = last.map(|entry| self.base_offset + i64::from(entry.relative));
-        let mut next = self.base_offset;
-        let mut failed = false;
-        std::iter::from_fn(move || {
-            if failed || position >= self.bytes() {
-                return None;
-            }
-            let header = match self.verified_header_at(position) {
-                Ok(header) => header,
-                Err(error) => {
-                    failed = true;
-                    return Some(Err(error));
-                }
-            };
-            let was_indexed = indexed.is_some();
-            let in_place = match indexed.take() {
-                Some(last) => header.last_offset() == last,
-                None => self.follows(&header, next),
-            };
-            if !in_place {
-                failed = true;
-                return Some(Err(self.corrupt_batch(position, "unexpected offset")));
-            }
-            let batch = (position, header, was_indexed);
-            next = header.last_offset() + 1;
-            position += header.size_in_bytes() as u64;
-            Some(Ok(batch))
-        })
+    /// Scans the batches from the last index entry on. The first of them is indexed if there is one.
+    pub fn tail(&self) -> Result<Scan<'_>, StorageError> {
+        let Some(entry) = self.index.read().last_entry() else {
+            return Scan::new(self, self.start());
+        };
+        let (position, offset) = (u64::from(entry.position), self.last_offset_of(entry));
+        let from = self.indexed_start(entry)?;
+        Scan::new(self, from.unwrap_or(Boundary { position, offset }))
     }
 
-    /// The header of the batch at `position`, and a view that covers at least the header.
-    pub fn header_at(&self, position: u64) -> Result<(BatchHeader, View), StorageError> {
-        let end = self.bytes();
-        let header_end = position + HEADER_BYTES as u64;
-        if header_end > end {
-            return Err(StorageError::corrupt(self.path(), "position past the end"));
-        }
-        let view = self.view(position, header_end)?;
-        let header = self.parse_header(position, &view.slice(position, header_end))?;
-        Ok((header, view))
+    fn last_offset_of(&self, entry: OffsetEntry) -> Offset {
+        self.base_offset + i64::from(entry.relative)
+    }
+
+    /// The header of the batch at `position`. Its checksum is not verified.
+    pub fn header_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
+        CopyBuffer::new(self, position)?.header_at(position)
     }
 
     /// Parses the header of the batch at `position` from the start of `bytes`.
@@ -69,18 +51,6 @@ impl Segment {
         Ok(header)
     }
 
-    /// The header of the batch at `position`, after verifying its checksum.
-    pub fn verified_header_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
-        let (header, _) = self.header_at(position)?;
-        let end = position + header.size_in_bytes() as u64;
-        let batch = self.view(position, end)?.slice(position, end);
-        if batch_crc(&batch) == header.crc {
-            Ok(header)
-        } else {
-            Err(self.corrupt_batch(position, "checksum mismatch"))
-        }
-    }
-
     /// Position of the batch that contains `offset` or, after compaction, of the first batch after
     /// it. In an uncompacted segment an offset gap means corruption, because no checksum covers
     /// base offsets. The index has no checksum either, and is rebuilt if it is wrong.
@@ -90,17 +60,41 @@ impl Segment {
             .loaded_index(Lookup::Offset(relative), None)?
             .entries_around(relative);
         let found = self.position_from(entry, offset);
-        let Err(error) = &found else {
+        let Err(error @ StorageError::Corrupt { .. }) = &found else {
             return found;
         };
-        if entry.is_some()
-            && let Ok(position) = self.position_from(None, offset)
+        let Some(scanned) = self.scan_for(offset)? else {
+            return self.position_from(self.closest_entries(relative).0, offset);
+        };
+        if let Some(entry) = entry.filter(|_| !scanned.has_met_corruption)
+            && self.indexed_start(entry)?.is_none()
         {
             self.rebuild_index(error)?;
-            return Ok(position);
         }
-        // The offset may lie beyond the corrupt batch.
-        self.position_from(self.closest_entries(relative).0, offset)
+        Ok(scanned.position)
+    }
+
+    /// Finds `offset` without relying on the nearest index entry. `None` if its batch is corrupt.
+    fn scan_for(&self, offset: Offset) -> Result<Option<Scanned>, StorageError> {
+        let mut scan = Scan::before(self, offset)?;
+        scan.search_bytes_max = SEARCH_BYTES_MAX;
+        let mut has_met_corruption = false;
+        loop {
+            let position = match scan.step(None)? {
+                Some(Found::Corrupt(range)) if range.end.offset > offset => return Ok(None),
+                Some(Found::Corrupt(_)) => {
+                    has_met_corruption = true;
+                    continue;
+                }
+                Some(Found::Batch(_, header)) if header.last_offset() < offset => continue,
+                Some(Found::Batch(position, _)) => Some(position),
+                None => None,
+            };
+            return Ok(Some(Scanned {
+                position,
+                has_met_corruption,
+            }));
+        }
     }
 
     /// The index entries around `relative`, including those that are only on disk.
@@ -128,45 +122,40 @@ impl Segment {
         offset: Offset,
     ) -> Result<Option<u64>, StorageError> {
         let mut position = entry.map_or(0, |e| u64::from(e.position));
-        let mut last = entry.map(|e| self.base_offset + i64::from(e.relative));
-        let mut next = self.base_offset;
-        let end = self.bytes();
+        let mut last = entry.map(|entry| self.last_offset_of(entry));
+        let (mut next, mut previous) = (self.base_offset, None);
+        let (mut buffer, end) = (CopyBuffer::for_headers(self)?, self.bytes());
         while position < end {
-            let (header, _) = self.header_at(position)?;
+            let header = buffer.header_at(position)?;
             let in_place = match last.take() {
-                Some(last) => header.last_offset() == last,
+                Some(last) => header.base_offset == last - i64::from(header.last_offset_delta),
                 None => self.follows(&header, next),
             };
             if !in_place {
                 return Err(self.corrupt_batch(position, "unexpected offset"));
             }
             if header.last_offset() >= offset {
+                // Only the checksum shows that the previous batch has not held the offset.
+                if let Some((skipped, at)) = previous.filter(|_| header.base_offset > offset) {
+                    buffer.verify(&skipped, at, None)?;
+                }
                 return Ok(Some(position));
             }
-            next = header.last_offset() + 1;
+            (next, previous) = (header.last_offset() + 1, Some((header, position)));
             position += header.size_in_bytes() as u64;
         }
         Ok(None)
     }
 
-    /// Whether the last index entry is wrong although all batches up to its position are intact.
-    pub fn has_wrong_index(&self) -> bool {
+    /// Whether the last index entry is wrong although the batches around it are intact.
+    pub fn has_wrong_index(&self) -> Result<bool, StorageError> {
         let Some(entry) = self.index.read().last_entry() else {
-            return false;
+            return Ok(false);
         };
-        let (mut position, mut next) = (0, self.base_offset);
-        while position < u64::from(entry.position) {
-            match self.verified_header_at(position) {
-                Ok(header) if self.follows(&header, next) => {
-                    next = header.last_offset() + 1;
-                    position += header.size_in_bytes() as u64;
-                }
-                _ => return false,
-            }
+        if self.indexed_start(entry)?.is_some() {
+            return Ok(false);
         }
-        let target = self.verified_header_at(position);
-        let misaligned = position > u64::from(entry.position);
-        let last = self.base_offset + i64::from(entry.relative);
-        misaligned || target.is_ok_and(|h| self.follows(&h, next) && h.last_offset() != last)
+        let scanned = self.scan_for(self.last_offset_of(entry))?;
+        Ok(scanned.is_some_and(|scanned| !scanned.has_met_corruption))
     }
 }

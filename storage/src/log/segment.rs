@@ -1,11 +1,13 @@
 //! One segment: a `.log` file of complete batches and its two sparse indexes.
 //!
-//! The file is written with `pwrite` and read through mapped windows ([`super::window`]). The
-//! readable length is published after the bytes are written, so readers never touch a page beyond
-//! the end of the file. [`super::seek`] finds the batches.
+//! The file is written with `pwrite`, verified with `pread` and sent from mapped windows
+//! ([`super::window`]). The readable length is published after the bytes are written. [`super::seek`]
+//! finds the batches.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
 use super::lazy_index::IndexUse;
+use super::overwrite::zero_bad_tail;
+use super::scan::Found;
 use super::segment_file::SegmentFile;
 use super::split_sync;
 use super::synced::SyncState;
@@ -56,8 +58,12 @@ pub struct Segment {
     capacity: u64,
     published: AtomicU64,
     file: Arc<SegmentFile>,
-    /// The segment's end offset if compaction may have left gaps between its batches, or else −1.
-    sparse_end: AtomicI64,
+    /// The offset after the last batch, even if that batch is corrupt or missing.
+    end_offset: AtomicI64,
+    /// Whether compaction may have left gaps between the batches.
+    is_sparse: bool,
+    /// The first offset of corrupt batches that the indexes lack.
+    pub unindexed_from: Mutex<Option<Offset>>,
     /// The bytes of finished batches that the last rewrite had to keep.
     pub residue_bytes: AtomicU64,
     pub index: RwLock<SegmentIndex>,
@@ -93,7 +99,9 @@ impl Segment {
             capacity,
             published: AtomicU64::new(0),
             file: Arc::default(),
-            sparse_end: AtomicI64::new(-1),
+            end_offset: AtomicI64::new(base_offset),
+            is_sparse: false,
+            unindexed_from: Mutex::default(),
             residue_bytes: AtomicU64::new(0),
             index: RwLock::new(SegmentIndex::empty(dir, base_offset)),
             index_use: IndexUse::default(),
@@ -110,22 +118,25 @@ impl Segment {
         }
     }
 
-    /// Opens an existing segment and truncates it to `bytes`. A `closed` segment is read-only and
-    /// has complete indexes; the indexes of the active one are brought up to date. Invalid indexes
-    /// are rebuilt, up to the first corrupt header. Offsets may be missing below `sparse_end`.
+    /// Opens a segment with a length of `bytes`. Missing bytes become zeros, and thus corrupt batches.
+    /// A `closed` segment is read-only and has complete indexes; the indexes of the active one are
+    /// brought up to date. Invalid indexes are rebuilt.
     pub fn open(
         dir: &Path,
-        base_offset: Offset,
+        offsets: Range<Offset>,
         bytes: u64,
         capacity: u64,
         interval: u32,
         closed: bool,
-        sparse_end: Option<Offset>,
+        is_sparse: bool,
     ) -> Result<Segment, StorageError> {
+        let base_offset = offsets.start;
         let path = dir.join(file_name(base_offset, "log"));
         let file = OpenOptions::new()
             .read(true)
             .write(true)
+            .create(true)
+            .truncate(false)
             .open(&path)
             .map_err(|e| StorageError::io(&path, e))?;
         let metadata = file.metadata().map_err(|e| StorageError::io(&path, e))?;
@@ -137,14 +148,18 @@ impl Segment {
         let born_ms = metadata.created().ok().filter(|_| is_written).map(ms_of);
         let created_ms = born_ms.into_iter().chain(first_timestamp).min();
         if length < bytes {
-            return Err(StorageError::corrupt(
-                &path,
-                format!("the file has {length} bytes, but {bytes} were synced"),
-            ));
+            let path = path.display();
+            tracing::error!(
+                "{path} is corrupt: it lacks synced bytes, and has {length} instead of {bytes}"
+            );
         }
-        if length > bytes {
-            preserving_mtime(&file, || file.set_len(bytes))
-                .map_err(|e| StorageError::io(&path, e))?;
+        if length != bytes {
+            let resize = || file.set_len(bytes);
+            let resize = || match resize() {
+                Err(_) if zero_bad_tail(&file, &path, length.min(bytes)) => resize(),
+                resized => resized,
+            };
+            preserving_mtime(&file, resize).map_err(|e| StorageError::io(&path, e))?;
         }
         let loaded = SegmentIndex::load(dir, base_offset, bytes, closed)?;
         let intact = loaded.is_some();
@@ -155,7 +170,9 @@ impl Segment {
             capacity: capacity.max(bytes),
             published: AtomicU64::new(bytes),
             file: Arc::new(SegmentFile::existing(closed)),
-            sparse_end: AtomicI64::new(sparse_end.unwrap_or(-1)),
+            end_offset: AtomicI64::new(offsets.end),
+            is_sparse,
+            unindexed_from: Mutex::default(),
             residue_bytes: AtomicU64::new(0),
             max_timestamp: AtomicI64::new(index.last_timestamp()),
             index: RwLock::new(index),
@@ -171,11 +188,11 @@ impl Segment {
             first_timestamp: AtomicI64::new(first_timestamp.unwrap_or(-1)),
             written_ms: AtomicI64::new(written_ms),
         };
-        // Opening a log checks the tail of each segment. Page faults would read one segment at a
-        // time, and of each the device's whole read-ahead window.
+        // Opening a log checks the tail of each segment, and should not wait for one at a time.
         let tail = segment.index.read().last_position();
         platform::read_ahead(&file, tail, bytes.saturating_sub(tail));
         if !closed || !intact {
+            segment.correct_last_entry()?;
             segment.reindex(interval)?;
         }
         if closed && !intact {
@@ -273,32 +290,55 @@ impl Segment {
 
     /// Whether offsets may be missing between two batches.
     pub fn is_sparse(&self) -> bool {
-        self.sparse_end.load(Ordering::Acquire) >= 0
+        self.is_sparse
     }
 
-    /// Allows offset gaps below `end`, the base offset of the next segment.
-    pub fn set_sparse(&self, end: Offset) {
-        self.sparse_end.store(end, Ordering::Release);
+    pub fn is_closed(&self) -> bool {
+        self.file.is_closed()
+    }
+
+    pub fn end_offset(&self) -> Offset {
+        self.end_offset.load(Ordering::Acquire)
+    }
+
+    pub fn end_at(&self, end: Offset) {
+        self.end_offset.store(end, Ordering::Release);
     }
 
     /// Whether the batch of `header` may follow a batch that ended just before `next`. No checksum
     /// covers base offsets, so they are validated against their neighbours.
     pub fn follows(&self, header: &BatchHeader, next: Offset) -> bool {
-        let sparse_end = self.sparse_end.load(Ordering::Acquire);
-        header.base_offset == next
-            || (header.base_offset > next && header.last_offset() < sparse_end)
+        let is_within = || {
+            let end = self.end_offset();
+            (next..end).contains(&header.base_offset) && header.last_offset() < end
+        };
+        header.base_offset == next || self.is_sparse && is_within()
     }
 
     /// Writes `slices` at the end without publishing them. After an error nothing is visible, and
     /// the next write overwrites the partial data.
     pub fn write(&self, slices: &[IoSlice<'_>]) -> Result<(), StorageError> {
-        let written = self.write_at(slices, self.bytes());
+        let mut written = self.write_at(slices, self.bytes());
+        // The kernel reads the last block before it adds to it.
+        if written.is_err()
+            && self.written_end() <= self.bytes()
+            && zero_bad_tail(&**self.file()?, &self.path, self.bytes())
+        {
+            written = self.write_at(slices, self.bytes());
+        }
         match written {
             Ok(end) => self.synced.lock().record_append(end),
             Err(_) if self.written_end() <= self.bytes() => {
                 // A partial write must not be mistaken for records once the segment is closed.
                 // Nothing beyond the published end has been read.
-                let _ = self.file()?.set_len(self.bytes());
+                let file = self.file.if_open();
+                if file.is_some_and(|file| file.set_len(self.bytes()).is_err()) && self.is_on_disk()
+                {
+                    // The log then rolls, and checkpoints record the length of this segment.
+                    self.tail_state
+                        .end
+                        .store(self.bytes() + 1, Ordering::Release);
+                }
             }
             Err(_) => {}
         }
@@ -311,10 +351,10 @@ impl Segment {
             at >= self.bytes(),
             "published batches are never overwritten"
         );
-        let file = self.file()?;
+        let failed = |error| StorageError::write(&self.path, error);
+        let file = self.file.get(false, || self.open_file()).map_err(failed)?;
         for chunk in slices.chunks(IOV_MAX) {
-            let written = write_all(&file, chunk, at);
-            at += written.map_err(|e| StorageError::io(&self.path, e))?;
+            at += write_all(&file, chunk, at).map_err(failed)?;
         }
         Ok(at)
     }
@@ -353,20 +393,11 @@ impl Segment {
     pub fn truncate_to_published(&self) -> Result<(), StorageError> {
         let file = self.file()?;
         preserving_mtime(&file, || file.set_len(self.bytes()))
-            .and_then(|()| file.sync_all())
+            .map_err(|e| StorageError::write(&self.path, e))?;
+        file.sync_all()
             .map_err(|e| StorageError::io(&self.path, e))?;
         self.tail_state.end.store(0, Ordering::Release);
         Ok(())
-    }
-
-    /// Overwrites corrupt published bytes with their original content, and syncs. Readers never
-    /// served the corrupt bytes, which failed their checksum.
-    pub fn overwrite(&self, position: u64, bytes: &[u8]) -> Result<(), StorageError> {
-        let file = self.file()?;
-        let write = || write_all(&file, &[IoSlice::new(bytes)], position);
-        preserving_mtime(&file, write)
-            .and_then(|_| file.sync_data())
-            .map_err(|e| StorageError::io(&self.path, e))
     }
 
     /// The error for a corrupt batch at `position`.
@@ -385,17 +416,19 @@ impl Segment {
         self.index_batch(header, position, interval);
         self.mark_written();
         self.written_ms.store(now_ms(), Ordering::Release);
+        self.end_at(header.last_offset() + 1);
         self.published.store(position + size, Ordering::Release);
     }
 
     /// Takes over `bytes` of already indexed batches in a file that will become this segment's.
-    pub fn adopt(&mut self, bytes: u64, end: Offset, written_ms: i64) {
+    pub fn adopt(&mut self, bytes: u64, end: Offset, written_ms: i64, is_sparse: bool) {
         self.index.get_mut().seal();
         self.published = AtomicU64::new(bytes);
         self.capacity = bytes;
         self.created_ms = written_ms;
         self.written_ms = AtomicI64::new(written_ms);
-        self.set_sparse(end);
+        self.end_at(end);
+        self.is_sparse = is_sparse;
         self.file.mark_closed();
     }
 
@@ -428,23 +461,29 @@ impl Segment {
 
     /// Indexes the batches after the last index entry.
     fn reindex(&self, interval: u32) -> Result<(), StorageError> {
-        for batch in self.tail() {
-            match batch {
-                Ok((position, header, indexed)) if !indexed => {
-                    self.index_batch(&header, position, interval);
+        let indexed = self
+            .index
+            .read()
+            .last_entry()
+            .map(|entry| u64::from(entry.position));
+        let mut tail = self.tail()?;
+        while let Some(found) = tail.step(None)? {
+            match found {
+                Found::Batch(position, _) if Some(position) == indexed => {}
+                Found::Batch(position, header) => self.index_batch(&header, position, interval),
+                Found::Corrupt(range) => {
+                    self.unindexed_from.lock().get_or_insert(range.start.offset);
+                    // The timestamps of those batches are unknown, and the segment must not appear
+                    // older than it is.
+                    self.raise_max_timestamp(self.written_ms());
                 }
-                Ok(_) => {}
-                Err(StorageError::Corrupt { .. }) => {
-                    // The timestamps beyond the corrupt batch are unknown, and the segment must not
-                    // appear older than it is.
-                    self.max_timestamp
-                        .fetch_max(self.written_ms(), Ordering::AcqRel);
-                    break;
-                }
-                Err(error) => return Err(error),
             }
         }
         Ok(())
+    }
+
+    pub fn raise_max_timestamp(&self, timestamp: i64) {
+        self.max_timestamp.fetch_max(timestamp, Ordering::AcqRel);
     }
 
     /// A view that covers `[from, to)`. Readers may access it up to `bytes()`.
@@ -617,7 +656,7 @@ pub fn remove_files(path: &Path, suffixes: &[&str]) -> io::Result<()> {
 
 /// Runs `change`, which adds no newer records, and preserves the file's modification time. That
 /// time is the age of records without timestamps, also after a restart.
-fn preserving_mtime<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+pub fn preserving_mtime<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let modified = file.metadata()?.modified()?;
     let changed = change()?;
     file.set_modified(modified)?;

@@ -94,6 +94,10 @@ impl SegmentFile {
         Ok(file)
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
     /// Records that the segment gets no more batches.
     pub fn mark_closed(self: &Arc<Self>) {
         self.is_closed.store(true, Ordering::Release);

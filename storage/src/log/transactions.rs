@@ -2,8 +2,9 @@
 
 use super::PartitionLog;
 use super::producers::Producers;
-use super::segment::Segment;
-use super::txn_index::{AbortedTransaction, TxnIndex};
+use super::scan::{Found, Scan};
+use super::segment::{Segment, remove_files};
+use super::txn_index::AbortedTransaction;
 use crate::batch::{BatchHeader, EndTxnMarker};
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
@@ -164,8 +165,11 @@ impl PartitionLog {
         let segments = self.segments_with_markers(from, until);
         self.check_local(from)?;
         for segment in segments {
-            let index = segment.txn_index.read();
-            if index.collect_overlapping(from, until, &mut found)? {
+            let is_last = segment
+                .txn_index
+                .read()
+                .collect_overlapping(from, until, &mut found);
+            if self.reporting(segment.base_offset, is_last)? {
                 break;
             }
         }
@@ -222,30 +226,52 @@ pub(super) fn restore_reach(segments: &[Arc<Segment>]) {
     }
 }
 
-/// Rebuilds the corrupt aborted transaction index of `segments[which]` from the batches.
-pub(super) fn rebuild_index(segments: &[Arc<Segment>], which: usize) -> Result<(), StorageError> {
-    let mut producers = Producers::default();
-    let mut open = OpenTransactions::default();
-    for (i, segment) in segments[..=which].iter().enumerate() {
+impl PartitionLog {
+    /// Rebuilds the aborted transaction index of `segment` from the batches, and leaves it to the next
+    /// sync. No batch may be appended to the segment meanwhile.
+    pub(super) fn rebuild_aborted_index(&self, segment: &Segment) -> Result<(), StorageError> {
+        tracing::warn!(
+            "{}: rebuilding the aborted transaction index",
+            segment.path().display()
+        );
+        let mut producers = Producers::default();
+        let mut open = OpenTransactions::default();
+        let (segments, mut batch) = (self.segments.read().clone(), Vec::new());
         let mut entries = Vec::new();
-        let mut position = 0;
-        while position < segment.bytes() {
-            let (header, _) = segment.header_at(position)?;
-            let size = header.size_in_bytes() as u64;
-            let marker = if header.is_control() {
-                let batch = segment.view(position, position + size)?;
-                EndTxnMarker::parse(&batch.slice(position, position + size))?
-            } else {
-                None
-            };
-            let step = track_batch(&mut producers, &header, marker);
-            entries.extend(open.step(&header, step));
-            position += size;
+        let earlier = segments
+            .iter()
+            .take_while(|s| s.base_offset < segment.base_offset);
+        for scanned in earlier.map(|s| &**s).chain([segment]) {
+            entries.clear();
+            let mut scan = Scan::new(scanned, scanned.start())?;
+            while let Some(found) = scan.step(Some(&mut batch))? {
+                let header = match found {
+                    Found::Batch(_, header) => header,
+                    Found::Corrupt(range) => return Err(self.report_range(scanned, range.start)),
+                };
+                let marker = match header.is_control() {
+                    true => EndTxnMarker::parse(&batch)?,
+                    false => None,
+                };
+                entries.extend(open.step(&header, track_batch(&mut producers, &header, marker)));
+            }
         }
-        if i == which {
+        let _swap = self.swap_lock.lock();
+        if self
+            .segments
+            .read()
+            .iter()
+            .any(|s| std::ptr::eq(&**s, segment))
+        {
+            if entries.is_empty() {
+                let removed = remove_files(segment.path(), &["txnindex"]);
+                removed.map_err(|e| StorageError::io(segment.path(), e))?;
+            }
+            self.dir_sync.mark_dirty();
             segment.txn_index.write().replace(entries);
-            TxnIndex::sync(&segment.txn_index)?;
+            segment.mark_written();
+            restore_reach(&self.segments.read());
         }
+        Ok(())
     }
-    Ok(())
 }

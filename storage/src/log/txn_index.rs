@@ -8,7 +8,9 @@
 
 use super::files::sync_data;
 use super::index::append;
+use super::scan::unless_corrupt;
 use super::segment::file_name;
+use crate::bad_block;
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
 use parking_lot::RwLock;
@@ -23,6 +25,9 @@ use std::sync::Arc;
 pub(super) const ENTRY_BYTES: usize = 34;
 /// Entries per block, which then has about the size of a page. Stored checksums depend on it.
 const BLOCK_ENTRIES: usize = 120;
+/// The checksum and the file of an index whose entries are unknown. A start accepts neither.
+const LOST_CHECKSUM: u32 = u32::MAX;
+pub const LOST_FILE: &[u8] = &[0xff];
 
 /// One aborted transaction in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +112,8 @@ pub struct TxnIndex {
     closed: bool,
     /// Set when the entries can no longer be reloaded from the file.
     pinned: bool,
+    /// The entries are unknown until they are rebuilt from the batches.
+    is_lost: bool,
 }
 
 impl TxnIndex {
@@ -119,6 +126,7 @@ impl TxnIndex {
             persisted: 0,
             closed: false,
             pinned: false,
+            is_lost: false,
         }
     }
 
@@ -131,7 +139,8 @@ impl TxnIndex {
         closed: bool,
     ) -> Result<Option<TxnIndex>, StorageError> {
         let mut index = TxnIndex::empty(dir, base_offset);
-        let bytes = match std::fs::read(&index.path) {
+        let bytes = match bad_block::read(&index.path) {
+            Err(e) if bad_block::is_bad_block(&e) => return Ok(None),
             Err(e) if e.kind() == ErrorKind::NotFound => {
                 index.closed = closed;
                 return Ok(Some(index));
@@ -184,6 +193,7 @@ impl TxnIndex {
             persisted: entries.len(),
             closed: true,
             pinned: false,
+            is_lost: false,
             entries: entries.is_empty().then(Arc::default),
         };
         (index, bytes)
@@ -195,6 +205,22 @@ impl TxnIndex {
         self.count = entries.len();
         self.persisted = 0;
         self.entries = Some(Arc::new(entries));
+        self.is_lost = false;
+    }
+
+    /// Makes all lookups fail until [`TxnIndex::replace`] is called.
+    pub fn mark_lost(&mut self) {
+        self.replace(Vec::new());
+        self.is_lost = true;
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    fn corruption(&self) -> StorageError {
+        let reason = "the aborted transaction index is incomplete or corrupt";
+        StorageError::corrupt(&self.path, reason)
     }
 
     pub fn push(&mut self, entry: AbortedTransaction) {
@@ -209,10 +235,30 @@ impl TxnIndex {
 
     /// The checksum that a checkpoint stores, because Kafka's format has none. `None` without entries.
     pub fn checksum(&self) -> Option<u32> {
+        if self.is_lost {
+            return Some(LOST_CHECKSUM);
+        }
         self.blocks
             .iter()
             .map(|block| block.crc)
             .reduce(u32::wrapping_add)
+    }
+
+    /// The length of the file, as far as it has been written.
+    pub fn file_bytes(&self) -> usize {
+        self.persisted * ENTRY_BYTES
+    }
+
+    /// Whether `bytes` are the first entries, or all of them if they are not in memory.
+    pub fn begins_with(&self, bytes: &[u8]) -> bool {
+        let parsed = bytes
+            .chunks_exact(ENTRY_BYTES)
+            .map(AbortedTransaction::parse);
+        let parsed: Option<Vec<_>> = parsed.collect();
+        parsed.is_some_and(|parsed| match &self.entries {
+            Some(entries) => entries.starts_with(&parsed),
+            None => blocks_of(&parsed) == self.blocks,
+        })
     }
 
     pub fn is_in_memory(&self) -> bool {
@@ -221,6 +267,9 @@ impl TxnIndex {
 
     /// All entries, loaded from the file if they are not in memory.
     pub fn entries(&self) -> Result<Arc<Vec<AbortedTransaction>>, StorageError> {
+        if self.is_lost {
+            return Err(self.corruption());
+        }
         if let Some(entries) = &self.entries {
             return Ok(entries.clone());
         }
@@ -230,7 +279,8 @@ impl TxnIndex {
 
     /// The offset at which the earliest of the transactions began.
     pub fn first_offset(&self) -> Option<Offset> {
-        self.blocks.iter().map(|block| block.first_offset_min).min()
+        let known = self.blocks.iter().map(|block| block.first_offset_min);
+        known.chain(self.is_lost.then_some(0)).min()
     }
 
     /// Adds the transactions with batches in `[from, until)` to `found`. Returns true if later
@@ -241,6 +291,9 @@ impl TxnIndex {
         until: Offset,
         found: &mut Vec<AbortedTransaction>,
     ) -> Result<bool, StorageError> {
+        if self.is_lost {
+            return Err(self.corruption());
+        }
         let first = self.blocks.partition_point(|b| b.last_offset_max < from);
         for (number, block) in self.blocks.iter().enumerate().skip(first) {
             if block.first_offset_min < until {
@@ -266,29 +319,29 @@ impl TxnIndex {
         }
         let mut bytes = vec![0; range.len() * ENTRY_BYTES];
         let position = (range.start * ENTRY_BYTES) as u64;
-        let read = File::open(&self.path).and_then(|file| file.read_exact_at(&mut bytes, position));
+        let read = || File::open(&self.path)?.read_exact_at(&mut bytes, position);
+        let read = bad_block::checked(&self.path, position, read);
         let entries: Option<Vec<AbortedTransaction>> = match read {
             Ok(()) => bytes
                 .chunks_exact(ENTRY_BYTES)
                 .map(AbortedTransaction::parse)
                 .collect(),
-            Err(e) if e.kind() == ErrorKind::UnexpectedEof => None,
+            Err(e) if matches!(e.kind(), ErrorKind::UnexpectedEof | ErrorKind::NotFound) => None,
             Err(e) => return Err(StorageError::io(&self.path, e)),
         };
         let expected = &self.blocks[blocks];
         match entries {
             Some(entries) if blocks_of(&entries) == expected => Ok(Cow::Owned(entries)),
-            _ => Err(StorageError::corrupt(
-                &self.path,
-                "the aborted transaction index is incomplete or corrupt",
-            )),
+            _ => Err(self.corruption()),
         }
     }
 
     /// Keeps the entries in memory, because the file is about to be removed or replaced.
     pub fn pin(&mut self) -> Result<(), StorageError> {
-        let entries = self.entries()?;
-        self.entries = Some(entries);
+        match unless_corrupt(self.entries())? {
+            Some(entries) => self.entries = Some(entries),
+            None => self.mark_lost(),
+        }
         self.pinned = true;
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! Memory-mapped windows through which a segment's file is read.
+//! Memory-mapped windows from which the kernel sends a segment's batches.
 //!
 //! Windows are small, so that a broker's memory does not grow with the amount that consumers read.
 
-use super::slice::Slice;
+use super::slice::Mapped;
 use crate::deferred_delete::SharedFile;
 use crate::platform;
 use bytes::Bytes;
@@ -47,9 +47,10 @@ impl View {
         self.base + self.bytes.len() as u64
     }
 
-    /// Like [`View::slice`], together with the location in the file.
-    pub fn slice_in_file(&self, from: u64, to: u64) -> Slice {
-        Slice::in_file(self.slice(from, to), self.file.clone(), from)
+    /// Bytes `[from, to)` of the file. The range must lie within the view.
+    pub fn part(&self, from: u64, to: u64) -> Mapped {
+        let range = (from - self.base) as usize..(to - self.base) as usize;
+        Mapped::new(self.bytes.slice(range), self.file.clone(), from)
     }
 
     /// Reads `[from, to)` of the file from disk in a few large requests and maps the pages
@@ -67,12 +68,6 @@ impl View {
 
     fn covers(&self, from: u64, to: u64) -> bool {
         from >= self.base && to <= self.end()
-    }
-
-    /// Bytes `[from, to)` of the file. The range must lie within the view.
-    pub fn slice(&self, from: u64, to: u64) -> Bytes {
-        self.bytes
-            .slice((from - self.base) as usize..(to - self.base) as usize)
     }
 }
 
@@ -107,9 +102,8 @@ impl Windows {
             base = from - from % PAGE_BYTES;
             end = to;
         }
-        // SAFETY: the mapping is read-only, and every reader stays below the published length, to
-        // less than which the file is never truncated. Published bytes are never rewritten, so the
-        // returned slices do not change.
+        // SAFETY: the mapping is read-only, and only the kernel accesses it, so neither a repair nor a
+        // page that cannot be read affects this process.
         let map = unsafe {
             MmapOptions::new()
                 .offset(base)

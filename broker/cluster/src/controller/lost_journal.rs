@@ -14,6 +14,7 @@ use tidelog_broker_metadata::metadata::command::{Command, LoseReplicas};
 use tidelog_broker_metadata::metadata::version::FIRST_WITH_LOST_JOURNALS;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_replication::GroupId;
+use tidelog_replication::replica_dir;
 
 const PARTITIONS: &str = "partitions";
 
@@ -102,7 +103,8 @@ async fn orphans(
     }
     let dir = cluster.data_dir().join(PARTITIONS);
     let existing = move || {
-        found.retain(|(_, name)| dir.join(name).exists());
+        found
+            .retain(|(_, name)| replica_dir::locate(&dir.join(name)).is_ok_and(|dir| dir.exists()));
         found
     };
     cluster
@@ -120,7 +122,10 @@ fn move_durably(data_dir: &Path, name: &str) -> io::Result<PathBuf> {
     let parent = parents.find(|parent| !parent.join(name).exists());
     let parent = parent.expect("some number is unused");
     fs::create_dir_all(&parent)?;
-    fs::rename(partitions.join(name), parent.join(name))?;
+    fs::rename(
+        replica_dir::locate(&partitions.join(name))?,
+        parent.join(name),
+    )?;
     for changed in [&*parent, &lost, data_dir, &partitions] {
         File::open(changed)?.sync_all()?;
     }

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use tidelog_broker_metadata::metadata::command::{Command, ReplicaRemoved};
 use tidelog_broker_metadata::metadata::deleted::Deleted;
 use tidelog_broker_metadata::metadata::image::MetadataImage;
-use tidelog_replication::GroupId;
+use tidelog_replication::{GroupId, replica_dir};
 
 /// Concurrent removals share their syncs and their commits of the metadata.
 const CONCURRENT_REMOVALS: usize = 16;
@@ -73,7 +73,7 @@ async fn remove_dropped(cluster: &Cluster, group: GroupId, dir_name: &str) -> Re
         return not_removed(true);
     }
     let dir = cluster.data_dir().join("partitions").join(dir_name);
-    let delete = move || std::fs::remove_dir_all(dir);
+    let delete = move || std::fs::remove_dir_all(replica_dir::locate(&dir)?);
     let _ = cluster.node.host().spawn_blocking(delete).await;
     let is_reported = report(true).await.is_ok();
     if is_reported {
@@ -92,7 +92,7 @@ pub async fn list_replica_dirs(cluster: &Cluster) -> HashSet<String> {
     let list = move || {
         let entries = std::fs::read_dir(dir).into_iter().flatten();
         let names = entries.filter_map(|e| e.ok()?.file_name().into_string().ok());
-        names.collect()
+        names.map(|name| replica_dir::usual_name(&name)).collect()
     };
     cluster
         .node
@@ -141,7 +141,7 @@ pub async fn remove_replica_dir(cluster: &Cluster, dir_name: &str, image: &Metad
         .unwrap_or(false);
     if !taken {
         let dir = cluster.data_dir().join("partitions").join(dir_name);
-        let delete = move || std::fs::remove_dir_all(dir);
+        let delete = move || std::fs::remove_dir_all(replica_dir::locate(&dir)?);
         let _ = cluster.node.host().spawn_blocking(delete).await;
     }
 }

@@ -6,7 +6,6 @@
 
 use super::{DataDirError, io_error};
 use ring::digest::{SHA256, digest};
-use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::io::{self, ErrorKind};
@@ -14,6 +13,7 @@ use std::path::Path;
 use tidelog_broker_metadata::metadata::version::{FIRST, NEWEST};
 use tidelog_replication::journal_volume::JOURNAL;
 use tidelog_replication::{BrokerId, Roster, state_files, write_json};
+use tidelog_storage::bad_block;
 use uuid::Uuid;
 
 pub(super) const FILE_NAME: &str = state_files::IDENTITY;
@@ -88,10 +88,10 @@ fn decode(bytes: &[u8]) -> Result<Contents, Defect> {
 
 /// The outer errors are those that the other file must not hide.
 fn read_contents(file: &Path) -> Result<Result<Contents, Defect>, DataDirError> {
-    let bytes = match std::fs::read(file) {
+    let bytes = match bad_block::read(file) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Err(Defect::Missing)),
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
+        Err(error) if bad_block::is_bad_block(&error) => {
             return Ok(Err(Defect::Corrupt(error.to_string())));
         }
         Err(error) => return Err(io_error(file, error)),

@@ -21,7 +21,10 @@ use tidelog_replication::journal_volume::{
     DataDirIdentity, JOURNAL, JournalDirError, JournalVolume, Layout, OWNER,
 };
 use tidelog_replication::{BrokerId, FileLock};
+use tidelog_storage::probe;
 use uuid::Uuid;
+
+const LOCK: &str = "broker.lock";
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +73,13 @@ pub enum DataDirError {
         .0.display()
     )]
     JournalVolume(PathBuf),
+    #[error(
+        "data.dir {} cannot hold records, because {}: use a local file system, such as ext4 or XFS, \
+         or in a container a named volume",
+        .0.display(),
+        .1
+    )]
+    FileSystem(PathBuf, probe::Unsupported),
     #[error(transparent)]
     Journal(#[from] JournalDirError),
 }
@@ -99,6 +109,7 @@ impl DataDir {
         }
         std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         let lock = lock(path)?;
+        probe::check(&path.join(LOCK)).map_err(|e| DataDirError::FileSystem(path.to_owned(), e))?;
         match set_aside::is_ordered(path) {
             true => {
                 // After a crash, only `broker.json` shows whose files are left.
@@ -199,7 +210,7 @@ fn io_error(path: &Path, source: io::Error) -> DataDirError {
 }
 
 fn lock(path: &Path) -> Result<FileLock, DataDirError> {
-    let lock_path = path.join("broker.lock");
+    let lock_path = path.join(LOCK);
     let lock = File::options()
         .create(true)
         .truncate(false)

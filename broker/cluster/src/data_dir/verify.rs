@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use tidelog_replication::forced::{MetadataRecovery, RecoveryOrder};
 use tidelog_replication::journal_volume::JOURNAL;
 use tidelog_replication::{Roster, has_intact_timelines, state_files};
+use tidelog_storage::bad_block;
 
 /// A state file that the broker cannot use.
 #[derive(Debug)]
@@ -108,7 +109,11 @@ pub fn corrupt_files(dir: &Path) -> Result<Vec<CorruptFile>, DataDirError> {
     }
     for file in OPTIONAL_FILES {
         let path = dir.join(file.name);
-        let bytes = match std::fs::read(&path) {
+        let bytes = match bad_block::read(&path) {
+            Err(error) if bad_block::is_bad_block(&error) => {
+                report(file.name, Defect::Corrupt(error.to_string()), file.remedy);
+                continue;
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             read => read.map_err(|e| io_error(&path, e))?,
         };

@@ -9,7 +9,7 @@
 //! other partition.
 
 use super::find::{LocalReplica, PartitionError, find_partition, find_topic};
-use super::reader::{LogReader, ReadFailure, ReadRange};
+use super::reader::{LogReader, ReadFailure, ReadRange, Records};
 use super::segments;
 use crate::cluster::Cluster;
 use crate::remote::{Activity, Miss, ReaderKind, RemoteError};
@@ -17,9 +17,9 @@ use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
-use tidelog_replication::{BrokerId, Partition, WriteFault};
+use tidelog_replication::{BrokerId, Partition};
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{PartitionLog, Slice};
+use tidelog_storage::log::{Outgoing, PartitionLog};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -118,7 +118,7 @@ pub struct PartitionRead {
     pub leader: Option<(BrokerId, i32)>,
     /// The `(producer id, first offset)` of aborted transactions, for a read-committed consumer.
     pub aborted: Option<Vec<(i64, i64)>>,
-    pub records: Vec<Slice>,
+    pub records: Vec<Outgoing>,
     /// The number of offsets that the records span.
     pub offsets: u64,
     /// The size of the records if they come from memory, and otherwise 0.
@@ -438,11 +438,13 @@ impl Pass<'_> {
         let recent = tries_memory.then(|| reader.read_recent(range)).flatten();
         read.recent_bytes = recent.as_ref().map_or(0, |records| records.batches.bytes);
         let records = match recent {
-            Some(records) => Ok(records),
-            None if log.is_remote(range.from) => reader.read(range),
+            Some(records) => Ok(records.into_outgoing()),
+            None if log.is_remote(range.from) => reader.read(range).map(Records::into_outgoing),
             None => match segments::fetch(self.cluster.node.host(), log, range).await {
                 // The segments were dropped a moment ago.
-                Some(Err(StorageError::Remote { .. })) => reader.read(range),
+                Some(Err(StorageError::Remote { .. })) => {
+                    reader.read(range).map(Records::into_outgoing)
+                }
                 Some(result) => result.map_err(ReadFailure::from),
                 None => return self.failed(PartitionError::NotLeaderOrFollower.into()),
             },
@@ -495,9 +497,6 @@ impl Pass<'_> {
                     StorageError::OffsetOutOfRange { .. } => ReadError::OutOfRange,
                     error => {
                         tracing::error!("cannot read log for fetch: {error}");
-                        if matches!(error, StorageError::Corrupt { .. }) {
-                            found.partition.repair(requested.offset);
-                        }
                         ReadError::Storage
                     }
                 });
@@ -537,7 +536,7 @@ impl Pass<'_> {
 
     /// A follower whose data volume hangs applies no records, even if its journal keeps it in sync.
     fn disk_hangs(&self, broker: BrokerId) -> bool {
-        self.cluster.node.write_fault(broker) == Some(WriteFault::SyncsHang)
+        self.cluster.node.disk_faults(broker).hangs
     }
 
     fn leader_of(&self, topic: &Topic, index: i32) -> Option<(BrokerId, i32)> {

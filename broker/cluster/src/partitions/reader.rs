@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::Partition;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{AbortedTransaction, LogRead, PartitionLog, RemoteChunk};
+use tidelog_storage::log::{
+    AbortedTransaction, LogRead, Outgoing, PartitionLog, RemoteChunk, Slice,
+};
 
 /// Why a read returned no batches.
 #[derive(Debug, thiserror::Error)]
@@ -46,12 +48,22 @@ impl ReadRange {
 
 /// The result of a read.
 #[derive(Debug)]
-pub struct Records {
-    pub batches: LogRead,
+pub struct Records<S = Slice> {
+    pub batches: LogRead<S>,
     /// From the same source as the batches.
     pub aborted: Vec<AbortedTransaction>,
     /// The time that the read took, if the consumer is far behind and competes with producers.
     pub cold_time: Duration,
+}
+
+impl Records {
+    pub(super) fn into_outgoing(self) -> Records<Outgoing> {
+        Records {
+            batches: self.batches.into_form(),
+            aborted: self.aborted,
+            cold_time: self.cold_time,
+        }
+    }
 }
 
 /// A log, and the way to its remote records.
@@ -164,11 +176,11 @@ impl<'a> LogReader<'a> {
 }
 
 /// Adds the aborted transactions of the batches, if `range` asks for them.
-pub(super) fn with_aborted(
+pub(super) fn with_aborted<S>(
     log: &PartitionLog,
     range: ReadRange,
-    (batches, cold_time): (LogRead, Duration),
-) -> Result<Records, StorageError> {
+    (batches, cold_time): (LogRead<S>, Duration),
+) -> Result<Records<S>, StorageError> {
     let ReadRange { from, upper, .. } = range;
     let aborted = match range.committed {
         true => log.aborted_transactions(from, batches.next_offset.min(upper.max(from)))?,

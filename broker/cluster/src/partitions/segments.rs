@@ -9,7 +9,7 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_replication::host::Host;
 use tidelog_replication::tasks;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{INDEX_STEP_MAX, PartitionLog, Residency};
+use tidelog_storage::log::{INDEX_STEP_MAX, Outgoing, PartitionLog, ReadForm, Residency, Slice};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
@@ -23,11 +23,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Fetches leave most of the threads for disk work to others.
 static FETCH_THREADS: Semaphore = Semaphore::const_new(64);
 
-type ReadResult = Result<Records, StorageError>;
+type ReadResult<S> = Result<Records<S>, StorageError>;
 
 /// Reads on this thread, whose other tasks move away if the read needs the disk. Such a read fails
 /// while another one hangs.
-pub(super) fn read(log: &PartitionLog, range: ReadRange) -> ReadResult {
+pub(super) fn read(log: &PartitionLog, range: ReadRange) -> ReadResult<Slice> {
     let mut plan = ReadPlan::of(log, range);
     if !plan.needs_disk(log) {
         return plan.read(log);
@@ -44,7 +44,7 @@ pub(super) async fn fetch(
     host: &Host,
     log: &Arc<PartitionLog>,
     range: ReadRange,
-) -> Option<ReadResult> {
+) -> Option<ReadResult<Outgoing>> {
     let mut plan = ReadPlan::of(log, range);
     // The schedule of a simulation must not depend on the real page cache.
     if matches!(host, Host::Simulated(_)) || !plan.needs_disk(log) {
@@ -58,7 +58,7 @@ async fn fetch_from_disk(
     host: &Host,
     log: &Arc<PartitionLog>,
     plan: ReadPlan,
-) -> Option<ReadResult> {
+) -> Option<ReadResult<Outgoing>> {
     let hangs = async {
         while !log.has_hanging_read() {
             sleep(CHECK_INTERVAL).await;
@@ -128,7 +128,7 @@ impl ReadPlan {
         }
     }
 
-    fn read_from_disk(mut self, log: &PartitionLog) -> ReadResult {
+    fn read_from_disk<S: ReadForm>(mut self, log: &PartitionLog) -> ReadResult<S> {
         let loading = Instant::now();
         log.load_index(self.range.from);
         // Only the time for the batches decides how long a cold fetch is delayed.
@@ -156,9 +156,9 @@ impl ReadPlan {
         Ok(records)
     }
 
-    fn read(&self, log: &PartitionLog) -> ReadResult {
+    fn read<S: ReadForm>(&self, log: &PartitionLog) -> ReadResult<S> {
         let range = self.range;
-        let batches = log.read(range.from, range.upper, range.bytes_max, range.at_least_one)?;
+        let batches = log.read_as(range.from, range.upper, range.bytes_max, range.at_least_one)?;
         let uses_disk = self.residency != Some(Residency::Cached);
         let cold_time = match self.is_far_behind && log.read_delays_producers(uses_disk) {
             true => self.began.elapsed(),

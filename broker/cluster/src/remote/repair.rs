@@ -16,23 +16,18 @@ impl RemoteReader for RepairSource {
         &self,
         (topic, partition): ([u8; 16], i32),
         log: Arc<PartitionLog>,
-        mut from: i64,
+        from: i64,
         until: i64,
     ) -> BoxFuture<'static, io::Result<Vec<u8>>> {
         let cache = self.0.clone();
         let topic = Uuid::from_bytes(topic);
         Box::pin(async move {
             let key = PartitionKey { topic, partition };
-            let mut batches = Vec::new();
-            while from < until {
-                let chunk = cache.wait(key, &log, from, ReaderKind::Lookup).await;
-                let chunk = chunk.map_err(io::Error::other)?;
-                let read = chunk.read(from, until, usize::MAX, true);
-                let read = read.map_err(io::Error::other)?;
-                batches.extend(read.slices.concat());
-                from = read.next_offset;
-            }
-            Ok(batches)
+            let chunk = cache.wait(key, &log, from, ReaderKind::Lookup).await;
+            let read = chunk
+                .map_err(io::Error::other)?
+                .read(from, until, usize::MAX, true);
+            Ok(read.map_err(io::Error::other)?.slices.concat())
         })
     }
 }

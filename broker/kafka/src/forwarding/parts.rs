@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tidelog_storage::log::Outgoing;
 
 /// How long a response is kept without its next part being fetched.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -39,6 +40,9 @@ impl Part {
         let mut bytes = BytesMut::with_capacity(left.min(MESSAGE_BYTES_MAX));
         let mut skip = from;
         for piece in &reply.slices {
+            let Outgoing::Memory(piece) = piece else {
+                unreachable!("a fetch is never forwarded");
+            };
             let piece = piece.get(skip..).unwrap_or_else(|| {
                 skip -= piece.len();
                 &[]
@@ -103,11 +107,7 @@ mod tests {
     #[test]
     fn parts_reassemble_to_the_response() {
         let pieces = [4, MESSAGE_BYTES_MAX - 1, 0, 2 * MESSAGE_BYTES_MAX, 7];
-        let whole: Vec<u8> = reply(&pieces)
-            .slices
-            .iter()
-            .flat_map(|p| p.to_vec())
-            .collect();
+        let whole = reply(&pieces).to_bytes().expect("in memory");
         let pending = PendingResponses::default();
         let number = pending.keep(reply(&pieces));
         let mut fetched = Vec::new();

@@ -1,15 +1,15 @@
 //! The bytes of a response, ready for a vectored write.
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
 use std::future::Future;
-use std::ops::Deref;
+use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use tidelog_broker_cluster::connections::limits::{Exceeded, RESPONSE_BYTES_MAX};
 use tidelog_net::SendBuffer;
-use tidelog_storage::log::Slice;
+use tidelog_storage::log::Outgoing;
 
 /// Resolves to the encoded response, or to `None` if the client expects none.
 pub type ResponseFuture =
@@ -46,21 +46,17 @@ impl Head {
 /// A response as a list of slices. The first starts with the length prefix.
 #[derive(Debug, Default)]
 pub struct EncodedResponse {
-    pub slices: Vec<Slice>,
+    pub slices: Vec<Outgoing>,
 }
 
 /// A part of a response, as the network sends it.
-pub struct ResponseBuffer(Slice);
-
-impl Deref for ResponseBuffer {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.0
-    }
-}
+pub struct ResponseBuffer(Outgoing);
 
 impl SendBuffer for ResponseBuffer {
+    fn io_slice(&self) -> IoSlice<'_> {
+        self.0.for_kernel()
+    }
+
     fn file_position(&self) -> Option<(BorrowedFd<'_>, u64)> {
         let (file, position) = self.0.location()?;
         Some((file.as_fd(), position))
@@ -76,6 +72,15 @@ impl EncodedResponse {
         self.slices.into_iter().map(ResponseBuffer).collect()
     }
 
+    /// The whole response in one buffer.
+    ///
+    /// # Errors
+    /// Fails if fetched records cannot be read from their file.
+    pub fn to_bytes(&self) -> io::Result<Bytes> {
+        let pieces = self.slices.iter().map(Outgoing::to_bytes);
+        Ok(pieces.collect::<io::Result<Vec<_>>>()?.concat().into())
+    }
+
     pub fn len(&self) -> usize {
         self.slices.iter().map(|piece| piece.len()).sum()
     }
@@ -88,7 +93,7 @@ impl EncodedResponse {
         let mut lengths = self.slices.iter().map(|slice| slice.len());
         let first = lengths.next().unwrap_or(0);
         let copied: usize = lengths.filter(|bytes| *bytes <= COPIED_BYTES_MAX).sum();
-        first + copied + self.slices.len().saturating_sub(1) * size_of::<Slice>()
+        first + copied + self.slices.len().saturating_sub(1) * size_of::<Outgoing>()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -113,7 +118,7 @@ pub fn start<M: HeaderVersion>(head: Head) -> anyhow::Result<BytesMut> {
 }
 
 /// Sets the length, which covers `rest` as well.
-pub fn finish(mut first: BytesMut, rest: Vec<Slice>) -> EncodedResponse {
+pub fn finish(mut first: BytesMut, rest: Vec<Outgoing>) -> EncodedResponse {
     let total = first.len() - 4 + rest.iter().map(|piece| piece.len()).sum::<usize>();
     first[..4].copy_from_slice(&(total as u32).to_be_bytes());
     let mut pieces = Vec::with_capacity(rest.len() + 1);
@@ -128,12 +133,12 @@ mod tests {
 
     #[test]
     fn a_response_is_charged_for_its_slices_but_not_for_its_records() {
-        let slice = |length| Slice::from(bytes::Bytes::from(vec![0; length]));
+        let slice = |length| Outgoing::from(Bytes::from(vec![0; length]));
         let charged = |slices| finish(BytesMut::zeroed(40), slices).allocated_bytes();
         assert_eq!(charged(Vec::new()), 40);
-        assert_eq!(charged(vec![slice(1 << 20)]), 40 + size_of::<Slice>());
+        assert_eq!(charged(vec![slice(1 << 20)]), 40 + size_of::<Outgoing>());
         let batches = (0..500).flat_map(|_| [slice(61), slice(1000)]);
-        let expected = 40 + 500 * (61 + 2 * size_of::<Slice>());
+        let expected = 40 + 500 * (61 + 2 * size_of::<Outgoing>());
         assert_eq!(charged(batches.collect()), expected);
     }
 }

@@ -7,6 +7,7 @@ use super::response::EncodedResponse;
 use crate::api::table::Api;
 use bytes::BytesMut;
 use kafka_protocol::messages::ApiKey;
+use tidelog_storage::log::Outgoing;
 
 /// The length and correlation ID with which every response starts.
 const HEAD_BYTES: usize = 8;
@@ -95,7 +96,7 @@ pub fn has_throttle_time(api: &Api) -> bool {
 /// Sets the throttle time in a response. With versions that lack the field, the client notices only
 /// that its connection is not read.
 pub fn set_throttle_time(reply: &mut EncodedResponse, api: &Api, version: i16, throttle_ms: u64) {
-    let Some(first) = reply.slices.first_mut() else {
+    let Some(Outgoing::Memory(first)) = reply.slices.first_mut() else {
         return;
     };
     let Some(at) = field_position(first, api, version) else {
@@ -105,7 +106,7 @@ pub fn set_throttle_time(reply: &mut EncodedResponse, api: &Api, version: i16, t
     if let Some(field) = bytes.get_mut(at..at + 4) {
         let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX);
         field.copy_from_slice(&throttle_ms.to_be_bytes());
-        *first = bytes.freeze().into();
+        *first = bytes.freeze();
     }
 }
 
@@ -163,7 +164,7 @@ mod tests {
                     let mut patched = encode(0);
                     set_throttle_time(&mut patched, api, version, 16_909_060);
                     let expected = encode(16_909_060);
-                    assert_eq!(patched.slices, expected.slices, "{} v{version}", api.name());
+                    assert_eq!(patched.to_bytes().ok(), expected.to_bytes().ok(), "{} v{version}", api.name());
                 }
             }
         )*};

@@ -308,7 +308,7 @@ impl MetadataImage {
         ))
     }
 
-    /// The name of a partition's directory under `DATA/partitions`.
+    /// The usual name of a partition's directory under `DATA/partitions`.
     pub fn partition_dir_name(topic: &str, partition: usize) -> String {
         format!("{topic}-{partition}")
     }

@@ -368,12 +368,7 @@ fn batch_at(
     let read = match reader.read(ReadRange::one_batch(offset)) {
         Ok(records) => records.batches,
         Err(ReadFailure::Storage(StorageError::OffsetOutOfRange { .. })) => return Ok(None),
-        Err(error) => {
-            if matches!(error, ReadFailure::Storage(StorageError::Corrupt { .. })) {
-                partition.repair(offset);
-            }
-            return Err(error);
-        }
+        Err(error) => return Err(error),
     };
     let contains_offset = |batch: &Slice| {
         let header = BatchHeader::parse(batch);

@@ -350,9 +350,6 @@ impl Shared {
             Ok(report) => {
                 self.status.count(&report);
                 tracing::debug!("{name} compacted in {:?}: {report:?}", began.elapsed());
-                if let Some(offset) = report.corrupt_at {
-                    partition.repair(offset);
-                }
             }
             Err(error) => tracing::warn!("cannot compact {name}: {error}"),
         }

@@ -2,6 +2,7 @@
 //! the directory's own replica proves that, because the other survivors may not be intact.
 
 use super::participant::surviving_records;
+use super::set_aside;
 use anyhow::Result;
 use std::path::{Path, PathBuf};
 use tidelog_broker_metadata::metadata::MetadataImage;
@@ -13,6 +14,7 @@ use tidelog_proto_recovery::{
 };
 use tidelog_replication::forced::{Choice, RecoveryOrder, StoredReplicas};
 use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP};
+use tidelog_storage::log::former;
 
 /// An order, and the data directory of broker `me`.
 pub struct Outlook<'a> {
@@ -25,7 +27,9 @@ pub struct Outlook<'a> {
 /// The directory of a partition's replica.
 pub fn replica_dir(data_dir: &Path, topic: &str, partition: usize) -> PathBuf {
     let name = MetadataImage::partition_dir_name(topic, partition);
-    data_dir.join("partitions").join(name)
+    let usual = data_dir.join("partitions").join(name);
+    // The caller's own read then fails too.
+    tidelog_replication::replica_dir::locate(&usual).unwrap_or(usual)
 }
 
 impl Outlook<'_> {
@@ -130,6 +134,10 @@ impl Outlook<'_> {
         let dir = replica_dir(self.data_dir, &part.topic, part.partition as usize);
         let summary = self.stored.summary(meta.group, &dir)?;
         part.records = summary.map(|log| surviving_records(&log));
+        let log = self.stored.checkpointed_log(meta.group, &dir)?;
+        let unused = former::extent(&dir, log.map(|log| log.end_offset))?;
+        part.set_aside =
+            Vec::from_iter(unused.map(|offsets| set_aside::describe(self.me, offsets)));
         Ok(Some(part))
     }
 }

@@ -83,9 +83,6 @@ pub async fn fetch(cluster: &Cluster, request: StateFetch) -> StateReply {
         };
     }
     blocking(|| read(log, request.offset)).unwrap_or_else(|error| {
-        if matches!(error, StorageError::Corrupt { .. }) {
-            partition.repair(request.offset);
-        }
         unavailable(format!("cannot read offset {}: {error}", request.offset))
     })
 }

@@ -139,11 +139,7 @@ async fn send(
         let read = replica.blocking(move |partition| (source.next_part(partition), source));
         let (part, returned) = read.await?;
         source = returned;
-        let part = part.inspect_err(|error| {
-            if matches!(error, StorageError::Corrupt { .. }) {
-                replica.partition.repair(source.next);
-            }
-        })?;
+        let part = part?;
         let bytes: usize = part.iter().map(Bytes::len).sum();
         rate.acquire(bytes).await;
         let key = replica.key().object(&source.range);

@@ -173,7 +173,7 @@ fn finished_bytes(segment: &Segment, end: Offset, finished: &OffsetSet) -> u64 {
             return None;
         }
         let mut from = segment.position_of(range.start).ok()??;
-        let (first, _) = segment.header_at(from).ok()?;
+        let first = segment.header_at(from).ok()?;
         if first.base_offset < range.start {
             from += first.size_in_bytes() as u64;
         }

@@ -17,6 +17,7 @@ mod offset_map;
 mod offsets;
 mod reader;
 mod rewrite;
+mod segment_rewrite;
 mod splice;
 mod throttle;
 
@@ -25,7 +26,8 @@ mod swap;
 mod transactions;
 
 pub use offsets::OffsetSet;
-pub use splice::{RemoteBatches, SegmentRefresh};
+pub use segment_rewrite::SegmentRewrite;
+pub use splice::SegmentRefresh;
 pub use state::CompactionState;
 pub use swap::{recover, remove_temp_files};
 pub use throttle::Throttle;
@@ -89,7 +91,7 @@ pub struct CompactionNeed {
 }
 
 /// A closed segment and its end offset.
-type ClosedSegment = (Arc<Segment>, Offset);
+pub(super) type ClosedSegment = (Arc<Segment>, Offset);
 
 /// The scope of a compaction round.
 struct Plan {
@@ -362,7 +364,7 @@ impl PartitionLog {
         let aborted = aborted.iter().filter(|a| a.last_offset >= first);
         let mut transactions = Transactions::new(aborted.copied().collect());
         for (segment, _) in dirty {
-            let mut reader = BatchReader::new(segment, self.volume)?;
+            let mut reader = BatchReader::new(self, segment)?;
             loop {
                 let at = reader.next_offset();
                 let (header, batch) = match reader.next_batch() {
@@ -444,7 +446,7 @@ impl Plan {
         }
         let dirty = self.segments.iter().filter(|(_, end)| *end > self.from);
         dirty
-            .filter_map(|(segment, _)| Some((segment, segment.header_at(0).ok()?.0)))
+            .filter_map(|(segment, _)| Some((segment, segment.header_at(0).ok()?)))
             // The age of a batch without a timestamp is unknown.
             .filter(|(_, header)| header.max_timestamp >= 0)
             .any(|(segment, header)| {

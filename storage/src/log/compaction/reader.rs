@@ -1,14 +1,15 @@
 //! Reads the batches of a segment sequentially. Bypasses the memory mappings, so that compaction
 //! does not evict the data that consumers read.
 
+use crate::bad_block;
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::log::PartitionLog;
 use crate::log::cold_read::Residency;
 use crate::log::segment::Segment;
-use crate::volume::{Priority, StepSize, Volume};
-use std::os::unix::fs::FileExt;
+use crate::volume::{Priority, StepSize};
 use std::sync::Arc;
 
 /// The most bytes that are read ahead of the next batch.
@@ -17,7 +18,7 @@ const READ_BYTES_MAX: u64 = 1 << 20;
 /// Verifies each batch's checksum and that offsets increase.
 pub struct BatchReader<'a> {
     segment: &'a Segment,
-    volume: &'a Volume,
+    log: &'a PartitionLog,
     file: Arc<SharedFile>,
     /// File position of `buffer[at..]`; `end` is the end of the segment.
     position: u64,
@@ -28,7 +29,10 @@ pub struct BatchReader<'a> {
 }
 
 impl<'a> BatchReader<'a> {
-    pub fn new(segment: &'a Segment, volume: &'a Volume) -> Result<BatchReader<'a>, StorageError> {
+    pub fn new(
+        log: &'a PartitionLog,
+        segment: &'a Segment,
+    ) -> Result<BatchReader<'a>, StorageError> {
         Ok(BatchReader {
             file: segment.file()?,
             position: 0,
@@ -37,7 +41,7 @@ impl<'a> BatchReader<'a> {
             at: 0,
             next_offset: segment.base_offset,
             segment,
-            volume,
+            log,
         })
     }
 
@@ -47,24 +51,32 @@ impl<'a> BatchReader<'a> {
     /// Returns [`StorageError::Corrupt`] for a corrupt batch. [`BatchReader::next_offset`] gives
     /// its offset.
     pub fn next_batch(&mut self) -> Result<Option<(BatchHeader, &[u8])>, StorageError> {
-        if self.position >= self.end {
+        if self.position >= self.end && self.next_offset >= self.segment.end_offset() {
             return Ok(None);
         }
-        self.fill(HEADER_BYTES)?;
-        let header = BatchHeader::parse(&self.buffer[self.at..])
-            .map_err(|e| self.segment.corrupt_batch(self.position, &e.to_string()))?;
-        let size = header.size_in_bytes();
-        self.fill(size)?;
-        let batch = &self.buffer[self.at..self.at + size];
-        if batch_crc(batch) != header.crc || header.base_offset < self.next_offset {
-            return Err(self
-                .segment
-                .corrupt_batch(self.position, "invalid checksum or offset"));
-        }
+        let header = self.verify_next();
+        let header = self.log.reporting(self.next_offset, header)?;
+        let (at, size) = (self.at, header.size_in_bytes());
         self.at += size;
         self.position += size as u64;
         self.next_offset = header.last_offset() + 1;
-        Ok(Some((header, batch)))
+        Ok(Some((header, &self.buffer[at..at + size])))
+    }
+
+    fn verify_next(&mut self) -> Result<BatchHeader, StorageError> {
+        self.fill(HEADER_BYTES)?;
+        let header = self
+            .segment
+            .parse_header(self.position, &self.buffer[self.at..])?;
+        let size = header.size_in_bytes();
+        self.fill(size)?;
+        let batch = &self.buffer[self.at..self.at + size];
+        match batch_crc(batch) == header.crc && self.segment.follows(&header, self.next_offset) {
+            true => Ok(header),
+            false => Err(self
+                .segment
+                .corrupt_batch(self.position, "invalid checksum or offset")),
+        }
     }
 
     /// The first offset that has not been read.
@@ -84,19 +96,18 @@ impl<'a> BatchReader<'a> {
         }
         self.buffer.drain(..self.at);
         self.at = 0;
-        let ahead = self.volume.step_bytes().min(READ_BYTES_MAX);
+        let ahead = self.log.volume.step_bytes().min(READ_BYTES_MAX);
         let target_len = (bytes as u64).max(ahead).min(left);
         self.buffer.resize(target_len as usize, 0);
         let range = self.position + buffered as u64..self.position + target_len;
         let (from, size) = (range.start, StepSize::of_one_file(range.end - range.start));
         let (file, buffer) = (&self.file, &mut self.buffer[buffered..]);
-        let read = match Residency::of(file, range) {
-            Residency::Evicted => {
-                let read = || file.read_exact_at(buffer, from);
-                self.volume.step(Priority::Background, size, read)
-            }
-            _ => file.read_exact_at(buffer, from),
+        // A bad block reads as zeros, and thus fails only the batches in it.
+        let mut read = || bad_block::read_around(file, self.segment.path(), buffer, from);
+        match Residency::of(file, range) {
+            Residency::Evicted => self.log.volume.step(Priority::Background, size, read)?,
+            _ => read()?,
         };
-        read.map_err(|e| StorageError::io(self.segment.path(), e))
+        Ok(())
     }
 }

@@ -9,8 +9,9 @@ use crate::deferred_delete;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use crate::log::config::LogConfig;
+use crate::log::scan::unless_corrupt;
 use crate::log::segment::{Segment, file_name, remove_files};
-use crate::log::txn_index::TxnIndex;
+use crate::log::txn_index::{LOST_FILE, TxnIndex};
 use crate::log::write_back::{WriteBack, write_back_in_background};
 use crate::log::{PartitionLog, files};
 use crate::volume::Volume;
@@ -24,6 +25,8 @@ use std::time::{Duration, UNIX_EPOCH};
 pub const CLEANED: &str = "cleaned";
 /// Suffix of a segment being written from another replica's batches.
 pub const SPLICED: &str = "spliced";
+/// Suffix of a segment being written by a repair.
+pub const REPAIRED: &str = "repaired";
 /// Suffix of the aborted transaction index of a segment that is about to be swapped in.
 pub const TXN_SWAP: &str = "txnswap";
 const WRITE_BYTES: usize = 128 * 1024;
@@ -41,6 +44,8 @@ pub struct CleanedSegment {
     /// Offsets of the transaction markers written so far.
     markers: HashSet<Offset>,
     index_interval: u32,
+    /// Whether the batches may have gaps between them.
+    pub is_sparse: bool,
 }
 
 impl CleanedSegment {
@@ -63,6 +68,7 @@ impl CleanedSegment {
             next_offset: base_offset,
             markers: HashSet::new(),
             index_interval: interval,
+            is_sparse: true,
         })
     }
 
@@ -107,9 +113,11 @@ impl CleanedSegment {
             file.get_ref().sync_all()
         };
         finish(&mut self.file).map_err(|e| StorageError::io(&self.path, e))?;
-        let (mut any, mut aborted) = (false, Vec::new());
+        let (mut any, mut is_lost, mut aborted) = (false, false, Vec::new());
         for (segment, _) in old {
-            let entries = segment.txn_index.read().entries()?;
+            let entries = unless_corrupt(segment.txn_index.read().entries())?;
+            is_lost |= entries.is_none();
+            let entries = entries.unwrap_or_default();
             any |= !entries.is_empty();
             let left = entries
                 .iter()
@@ -118,13 +126,19 @@ impl CleanedSegment {
         }
         remove_files(self.segment.path(), &[TXN_SWAP])
             .map_err(|e| StorageError::io(&self.path, e))?;
-        if any {
+        if is_lost {
+            files::replace(&self.segment.path().with_extension(TXN_SWAP), LOST_FILE)?;
+            let index = self.segment.txn_index.get_mut();
+            index.mark_lost();
+            index.close();
+        } else if any {
             let path = self.segment.path().with_extension("txnindex");
             let (index, bytes) = TxnIndex::of_closed(path, aborted);
             files::replace(&self.segment.path().with_extension(TXN_SWAP), &bytes)?;
             *self.segment.txn_index.get_mut() = index;
         }
-        self.segment.adopt(self.bytes, end, written_ms);
+        self.segment
+            .adopt(self.bytes, end, written_ms, self.is_sparse);
         Ok(self.segment)
     }
 }
@@ -153,7 +167,7 @@ impl PartitionLog {
             changed: false,
             bytes_max: config.segment_bytes,
         };
-        let filtered = group.filter(&mut cleaned, filter, run, report);
+        let filtered = group.filter(self, &mut cleaned, filter, run, report);
         let group = &group;
         let taken = &segments[..group.taken];
         let replaced = match filtered {
@@ -198,6 +212,7 @@ impl SegmentGroup<'_> {
     /// Filters segments into `cleaned` until the next one might not fit. Returns false if aborted.
     fn filter(
         &mut self,
+        log: &PartitionLog,
         cleaned: &mut CleanedSegment,
         filter: &mut dyn BatchFilter,
         run: &CompactionRun<'_>,
@@ -205,7 +220,7 @@ impl SegmentGroup<'_> {
     ) -> Result<bool, StorageError> {
         while let Some((segment, end)) = self.segments.get(self.taken) {
             let mut joined = false;
-            let mut reader = BatchReader::new(segment, cleaned.volume)?;
+            let mut reader = BatchReader::new(log, segment)?;
             while (run.should_continue)() {
                 let at = reader.next_offset();
                 let (header, batch) = match reader.next_batch() {

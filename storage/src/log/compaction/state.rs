@@ -4,6 +4,7 @@ use crate::error::StorageError;
 use crate::ids::Offset;
 use crate::log::files;
 use prost::Message;
+use std::ops::Range;
 use std::path::Path;
 
 const NAME: &str = "compaction";
@@ -36,7 +37,7 @@ impl CompactionState {
     /// be distinguished from corruption.
     pub fn read(dir: &Path) -> Result<CompactionState, StorageError> {
         let path = dir.join(NAME);
-        let bytes = match std::fs::read(&path) {
+        let bytes = match crate::bad_block::read(&path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
                 return Ok(CompactionState::default());
             }
@@ -58,6 +59,25 @@ impl CompactionState {
             return Err(StorageError::newer(&path, what));
         }
         Ok(state)
+    }
+
+    /// Like [`CompactionState::read`], but replaces a corrupt file with a state that is safe for any
+    /// history of a log whose active segment holds the offsets `active`.
+    pub fn read_or_replace(
+        dir: &Path,
+        active: Range<Offset>,
+    ) -> Result<CompactionState, StorageError> {
+        let error = match CompactionState::read(dir) {
+            Err(error @ StorageError::Corrupt { .. }) => error,
+            read => return read,
+        };
+        tracing::warn!("the log will be compacted again from its start: {error}");
+        let state = CompactionState {
+            gaps_below: active.start,
+            gone_below: active.end,
+            ..CompactionState::default()
+        };
+        state.write(dir).map(|()| state)
     }
 
     /// Writes the state and makes it durable.

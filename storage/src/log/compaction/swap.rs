@@ -1,7 +1,7 @@
 //! Swaps a rewritten segment in for the segments it replaces. A crash at any point leaves either
 //! the old segments or enough to complete the swap at the next startup:
 //!
-//! 1. The complete and durable `N.cleaned` or `N.spliced` is renamed to `N.swap`. This is the
+//! 1. The complete and durable `N.cleaned`, `N.spliced` or `N.repaired` is renamed to `N.swap`. This is the
 //!    commit point.
 //! 2. The files of the old segments are removed, except `N.log`. `N.txnswap`, if present, is
 //!    renamed to `N.txnindex`.
@@ -12,17 +12,15 @@
 
 use super::ClosedSegment;
 use super::crash_point;
-use super::rewrite::{CLEANED, SPLICED, TXN_SWAP};
-use crate::batch::BatchHeader;
+use super::rewrite::{CLEANED, REPAIRED, SPLICED, TXN_SWAP};
 use crate::error::StorageError;
 use crate::ids::Offset;
 use crate::log::files::{named_by_offset, sync_dir};
 use crate::log::index::SegmentIndex;
+use crate::log::inspect::{SegmentPart, SegmentReader};
 use crate::log::segment::{Segment, file_name, remove_files};
 use crate::log::{PartitionLog, list_segments};
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,7 +38,7 @@ impl PartitionLog {
     ///
     /// # Errors
     /// Returns an I/O error. After an error past the commit point, nothing is compacted or removed
-    /// until the next startup completes the swap.
+    /// until [`PartitionLog::resume_swap`] or the next startup completes the swap.
     pub(super) fn swap(
         &self,
         new: Segment,
@@ -53,7 +51,9 @@ impl PartitionLog {
         };
         // From here on, gaps below this offset are legitimate, whether or not the swap completes.
         self.update_compaction_state(|state| {
-            state.gaps_below = state.gaps_below.max(*end);
+            if new.is_sparse() {
+                state.gaps_below = state.gaps_below.max(*end);
+            }
             state.gone_below = state.gone_below.max(gone_below);
         })?;
         let _swap = self.swap_lock.lock();
@@ -77,6 +77,39 @@ impl PartitionLog {
         }
         let new = Arc::new(new);
         let renamed = self.commit_swap(&new, written, old);
+        self.end_swap(new, old, renamed)
+    }
+
+    /// Completes a swap that a failed write has interrupted, if there is one. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Returns an I/O error. After [`StorageError::DiskFull`], the call may be repeated.
+    pub fn resume_swap(&self) -> Result<(), StorageError> {
+        if self.writer.read().interrupted_swap.is_none() {
+            return Ok(());
+        }
+        let _guard = self.dir_guard.hold()?;
+        let _swap = self.swap_lock.lock();
+        let Some((new, old)) = self.writer.lock().interrupted_swap.take() else {
+            return Ok(());
+        };
+        if self.index_of(&old).is_none() {
+            // A catch-up has discarded all segments meanwhile.
+            self.writer.lock().swapping = false;
+            return Ok(());
+        }
+        let bases = old.iter().skip(1).map(|(s, _)| s.base_offset);
+        let renamed = finish(&self.dir, new.base_offset, bases).map_err(SwapError::AfterCommit);
+        self.end_swap(new, &old, renamed).map(drop)
+    }
+
+    /// Makes the segments in memory match the files. Requires `swap_lock`.
+    fn end_swap(
+        &self,
+        new: Arc<Segment>,
+        old: &[ClosedSegment],
+        renamed: Result<(), SwapError>,
+    ) -> Result<bool, StorageError> {
         let mut writer = self.writer.lock();
         if renamed.is_ok()
             && let Some(index) = self.index_of(old)
@@ -109,7 +142,11 @@ impl PartitionLog {
                 writer.swapping = false;
                 Err(error)
             }
-            Err(SwapError::AfterCommit(error)) => Err(error),
+            Err(SwapError::AfterCommit(error)) => {
+                let is_retriable = matches!(error, StorageError::DiskFull { .. });
+                writer.interrupted_swap = is_retriable.then(|| (new, old.to_vec()));
+                Err(error)
+            }
         }
     }
 
@@ -158,7 +195,7 @@ fn finish(
     crash_point::passed();
     let log = dir.join(file_name(base, "log"));
     let swap = log.with_extension(SWAP);
-    let io = |e: io::Error| StorageError::io(&log, e);
+    let io = |e: io::Error| StorageError::write(&log, e);
     remove_files(&log, &REBUILDABLE).map_err(io)?;
     let aborted = log.with_extension(TXN_SWAP);
     match std::fs::rename(&aborted, log.with_extension("txnindex")) {
@@ -183,11 +220,11 @@ fn finish(
 /// Completes or discards a swap that a crash interrupted. Call it before opening any segment.
 ///
 /// # Errors
-/// Returns an I/O error, or [`StorageError::Corrupt`] if a committed swap file is incomplete.
+/// Returns an I/O error.
 pub fn recover(dir: &Path) -> Result<(), StorageError> {
-    remove_all(dir, &[CLEANED, SPLICED])?;
+    remove_all(dir, &[CLEANED, REPAIRED, SPLICED])?;
     for (base, path) in named_by_offset(dir, SWAP)? {
-        let end = end_of(&path)?;
+        let end = end_of(&path)?.unwrap_or(base);
         let replaced = list_segments(dir)?
             .into_iter()
             .filter(|b| base < *b && *b < end);
@@ -201,7 +238,7 @@ pub fn recover(dir: &Path) -> Result<(), StorageError> {
 /// # Errors
 /// Returns an I/O error.
 pub fn remove_temp_files(dir: &Path) -> Result<(), StorageError> {
-    remove_all(dir, &[CLEANED, SPLICED, SWAP, TXN_SWAP])
+    remove_all(dir, &[CLEANED, REPAIRED, SPLICED, SWAP, TXN_SWAP])
 }
 
 fn remove_all(dir: &Path, suffixes: &[&str]) -> Result<(), StorageError> {
@@ -213,19 +250,14 @@ fn remove_all(dir: &Path, suffixes: &[&str]) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// The offset after the last batch of a file that consists of complete batches.
-fn end_of(path: &Path) -> Result<Offset, StorageError> {
-    let io = |e| StorageError::io(path, e);
-    let file = File::open(path).map_err(io)?;
-    let length = file.metadata().map_err(io)?.len();
-    let (mut position, mut end) = (0, None);
-    let mut header = [0; crate::batch::HEADER_BYTES];
-    while position < length {
-        file.read_exact_at(&mut header, position).map_err(io)?;
-        let header = BatchHeader::parse(&header)?;
-        position += header.size_in_bytes() as u64;
-        end = Some(header.last_offset() + 1);
+/// The offset after the last intact batch of a file. If later ones are corrupt, the old segments that hold
+/// their offsets stay.
+fn end_of(path: &Path) -> Result<Option<Offset>, StorageError> {
+    let (mut reader, mut end) = (SegmentReader::open(path)?, None);
+    while let Some(part) = reader.next_part()? {
+        if let SegmentPart::Batch(batch) = part {
+            end = Some(batch.header.last_offset() + 1);
+        }
     }
-    end.filter(|_| position == length)
-        .ok_or_else(|| StorageError::corrupt(path, "the synced swap file is incomplete"))
+    Ok(end)
 }

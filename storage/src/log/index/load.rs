@@ -9,6 +9,7 @@ use super::{
 };
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::log::scan::unless_corrupt;
 use parking_lot::RwLock;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -36,7 +37,10 @@ impl SegmentIndex {
         bytes: u64,
         closed: bool,
     ) -> Result<Option<SegmentIndex>, StorageError> {
-        let load = |count| SegmentIndex::empty(dir, base_offset).load_last(count, bytes, closed);
+        let load = |count| {
+            let loaded = SegmentIndex::empty(dir, base_offset).load_last(count, bytes, closed);
+            unless_corrupt(loaded).map(Option::flatten)
+        };
         match load(TAIL_ENTRIES)? {
             // All of the last entries may lie beyond the checkpoint.
             None if !closed => load(usize::MAX),
@@ -226,7 +230,7 @@ fn read_last(
         file.read_exact_at(&mut bytes, (skipped * entry_bytes) as u64)?;
         Ok((skipped, bytes))
     };
-    match read() {
+    match crate::bad_block::checked(path, 0, read) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok((0, Vec::new())),
         other => other.map_err(|e| StorageError::io(path, e)),
     }

@@ -120,6 +120,11 @@ impl SegmentIndex {
         self.dropped_times += keep_last(&mut self.times, &mut self.persisted_times, bucket);
     }
 
+    /// The lengths of the offset index and the time index, as far as they have been written.
+    pub fn file_bytes(&self) -> [usize; 2] {
+        [self.offset_file_bytes(), self.time_file_bytes()]
+    }
+
     fn offset_file_bytes(&self) -> usize {
         (self.dropped_offsets + self.persisted_offsets) * OFFSET_ENTRY_BYTES
     }
@@ -391,7 +396,7 @@ pub(super) fn be_u32(bytes: &[u8]) -> u32 {
 }
 
 pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, StorageError> {
-    match std::fs::read(path) {
+    match crate::bad_block::read(path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         other => other.map_err(|e| StorageError::io(path, e)),
     }
@@ -408,5 +413,5 @@ pub(super) fn append(path: &Path, bytes: &[u8], at: usize) -> Result<File, Stora
         file.write_all_at(bytes, at as u64)?;
         Ok(file)
     };
-    write().map_err(|e| StorageError::io(path, e))
+    write().map_err(|e| StorageError::write(path, e))
 }

@@ -7,6 +7,7 @@ use crate::batch::{BatchHeader, HEADER_BYTES};
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::log::epochs::EPOCH_FIELD;
 use crate::log::lookup::{TimestampedOffset, find_in_batch};
 use crate::log::read::LogRead;
 use crate::log::slice::Slice;
@@ -15,14 +16,16 @@ use crate::log::window::Windows;
 use crate::platform;
 use bytes::Bytes;
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The least distance between two indexed batches.
 const INDEX_INTERVAL_BYTES: usize = 16 << 10;
-/// Where the leader epoch lies in a batch. The batch's checksum does not cover it.
-const EPOCH_FIELD: std::ops::Range<usize> = 12..16;
+/// Each part of a chunk's file with this size has a checksum in memory.
+const CHECKED_BYTES: usize = 16 << 10;
 
 /// The verified batches of one chunk.
 pub struct RemoteChunk {
@@ -33,12 +36,14 @@ pub struct RemoteChunk {
     index: Vec<(Offset, usize)>,
     aborted: Vec<AbortedTransaction>,
     data: Data,
+    has_failed: AtomicBool,
 }
 
 enum Data {
     Memory(Bytes),
-    /// A file without a name. Each read maps it anew, so an unused chunk has no resident pages.
-    File(Arc<SharedFile>),
+    /// A file without a name, and its checksums. Each read maps it anew, so an unused chunk has no
+    /// resident pages.
+    File(Arc<SharedFile>, Vec<u32>),
 }
 
 impl RemoteChunk {
@@ -91,6 +96,7 @@ impl RemoteChunk {
             index,
             aborted: footer.aborted_in(&info),
             data: Data::Memory(bytes),
+            has_failed: AtomicBool::new(false),
         })
     }
 
@@ -102,7 +108,8 @@ impl RemoteChunk {
         if let Data::Memory(bytes) = &self.data {
             let mut file = platform::unnamed_file(dir)?;
             file.write_all(bytes)?;
-            self.data = Data::File(Arc::new(file.into()));
+            let checksums = bytes.chunks(CHECKED_BYTES).map(crc32fast::hash).collect();
+            self.data = Data::File(Arc::new(file.into()), checksums);
         }
         Ok(())
     }
@@ -111,15 +118,50 @@ impl RemoteChunk {
         &self.info
     }
 
-    fn all(&self) -> Result<Slice, StorageError> {
-        let length = self.info.bytes;
-        match &self.data {
-            Data::Memory(bytes) => Ok(bytes.clone().into()),
-            Data::File(file) => Windows::default()
-                .map(file.clone(), 0, length, length)
-                .map(|view| view.slice_in_file(0, length))
-                .map_err(cache_error),
-        }
+    /// Whether the file has failed a read, so that the chunk must be downloaded again.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    fn all(&self) -> Result<Bytes, StorageError> {
+        self.bytes(0..self.info.bytes as usize)
+    }
+
+    fn bytes(&self, range: Range<usize>) -> Result<Bytes, StorageError> {
+        let (file, checksums) = match &self.data {
+            Data::Memory(bytes) => return Ok(bytes.slice(range)),
+            Data::File(file, checksums) => (file, checksums),
+        };
+        let first = range.start / CHECKED_BYTES;
+        let from = first * CHECKED_BYTES;
+        let until = range
+            .end
+            .next_multiple_of(CHECKED_BYTES)
+            .min(self.info.bytes as usize);
+        let mut bytes = vec![0; until - from];
+        let read = file.read_exact_at(&mut bytes, from as u64).and_then(|()| {
+            let mut parts = bytes.chunks(CHECKED_BYTES).zip(&checksums[first..]);
+            match parts.all(|(part, checksum)| crc32fast::hash(part) == *checksum) {
+                true => Ok(()),
+                false => Err(io::Error::other("checksum mismatch")),
+            }
+        });
+        self.has_failed.fetch_or(read.is_err(), Ordering::Relaxed);
+        read.map_err(cache_error)?;
+        Ok(Bytes::from(bytes).slice(range.start - from..range.end - from))
+    }
+
+    fn slice(&self, range: Range<usize>) -> Result<Slice, StorageError> {
+        let (from, to) = (range.start as u64, range.end as u64);
+        let bytes = self.bytes(range)?;
+        let Data::File(file, _) = &self.data else {
+            return Ok(bytes.into());
+        };
+        let view = Windows::default().map(file.clone(), from, to, self.info.bytes);
+        Ok(Slice::copy_of(
+            view.map_err(cache_error)?.part(from, to),
+            bytes,
+        ))
     }
 
     /// As [`PartitionLog::read`](crate::log::PartitionLog::read), up to the end of the chunk, which
@@ -167,26 +209,17 @@ impl RemoteChunk {
         }
         read.bytes = end - start;
         if end > start {
-            read.slices.push(self.all()?.part(start, end));
+            read.slices.push(self.slice(start..end)?);
         }
         Ok(read)
     }
 
     /// The headers and positions of the batches from entry `i` of the index up to the next entry.
-    /// They are copied from the file, so that a response that is sent from it touches no mapped page.
     fn headers(&self, i: usize) -> Result<Vec<(BatchHeader, usize)>, StorageError> {
         let (from, length) = (self.index[i].1, self.info.bytes as usize);
         let until = self.index.get(i + 1).map_or(length, |next| next.1);
         let until = until.min(from + INDEX_INTERVAL_BYTES + HEADER_BYTES);
-        let bytes = match &self.data {
-            Data::Memory(bytes) => bytes.slice(from..until),
-            Data::File(file) => {
-                let mut bytes = vec![0; until - from];
-                file.read_exact_at(&mut bytes, from as u64)
-                    .map_err(cache_error)?;
-                bytes.into()
-            }
-        };
+        let bytes = self.bytes(from..until)?;
         let (mut headers, mut at) = (Vec::new(), 0);
         while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
             let header = BatchHeader::parse(rest)?;

@@ -4,8 +4,11 @@
 //! A record is its length and its CRC-32, as little-endian `u32`, and an encoded change. The
 //! checkpoint holds the file's generation and valid length. Opening a log whose file is mostly
 //! obsolete starts the next generation with a copy of the list.
+//!
+//! No other replica can supply the list as of this replica's checkpoint, so the file has a copy.
 
 use super::ranges::{RemoteChange, RemoteList};
+use crate::bad_block;
 use crate::error::StorageError;
 use crate::log::files::{self, DirSync};
 use crate::log::segment::file_name;
@@ -17,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const SUFFIX: &str = "remote";
+const COPY_SUFFIX: &str = "remotecopy";
 const HEADER_BYTES: usize = 8;
 /// A file is rewritten if it exceeds twice the size of its list by this much.
 const SLACK_BYTES: usize = 16 << 10;
@@ -52,22 +56,40 @@ impl RangeFile {
     /// Reads the list as of `position`, and removes the files of other generations.
     ///
     /// # Errors
-    /// Returns [`StorageError::Corrupt`] if a record below `position` is missing or invalid.
+    /// Returns [`StorageError::Corrupt`] if a record below `position` is missing or invalid in
+    /// both files.
     pub fn load(
         dir: &Path,
         position: FilePosition,
     ) -> Result<(RangeFile, RemoteList), StorageError> {
         let path = dir.join(file_name(position.generation, SUFFIX));
-        let bytes = std::fs::read(&path).map_err(|e| StorageError::io(&path, e))?;
-        let valid = bytes.get(..position.bytes as usize);
-        let list = valid.ok_or_else(|| "the file is truncated".to_owned());
-        let list = list.and_then(replay);
-        let list = list.map_err(|reason| StorageError::corrupt(&path, reason))?;
+        let paths = [path.with_extension(COPY_SUFFIX), path];
+        let [copy, main] = paths
+            .each_ref()
+            .map(|path| read_valid(path, position.bytes));
+        let (intact, list) = match (&main, &copy) {
+            (Ok(read), _) | (Err(StorageError::Corrupt { .. }), Ok(read)) => read.clone(),
+            _ => return main.map(|(_, list)| (RangeFile::default(), list)),
+        };
+        let intact = &intact[..position.bytes as usize];
+        if let Err(error) = &main {
+            tracing::warn!("restoring the list of remote ranges from its copy: {error}");
+        }
         remove_all_except(dir, Some(position.generation))?;
-        if bytes.len() as u64 > position.bytes {
-            let file = OpenOptions::new().write(true).open(&path);
-            let truncated = file.and_then(|file| file.set_len(position.bytes));
-            truncated.map_err(|e| StorageError::io(&path, e))?;
+        for (path, read) in paths.iter().zip([copy, main]) {
+            match read {
+                Ok((bytes, _)) if bytes == intact => {}
+                Ok((bytes, _)) if bytes.starts_with(intact) => {
+                    let file = OpenOptions::new().write(true).open(path);
+                    let truncated = file.and_then(|file| file.set_len(position.bytes));
+                    truncated.map_err(|e| StorageError::io(path, e))?;
+                }
+                _ => match files::replace(path, intact) {
+                    // The next start tries again.
+                    Err(StorageError::DiskFull { .. }) => {}
+                    replaced => replaced?,
+                },
+            }
         }
         let mut file = RangeFile::default();
         if position.bytes as usize > 2 * list.encoded_len() + SLACK_BYTES {
@@ -87,7 +109,7 @@ impl RangeFile {
         let Some((_, path)) = files::named_by_offset(dir, SUFFIX)?.into_iter().max() else {
             return Ok(RemoteList::default());
         };
-        let bytes = std::fs::read(&path).map_err(|e| StorageError::io(&path, e))?;
+        let bytes = bad_block::read(&path).map_err(|e| StorageError::io(&path, e))?;
         let mut rest = &bytes[..];
         while let Some(&length) = rest.first_chunk()
             && let length @ 1.. = u32::from_le_bytes(length) as usize
@@ -140,11 +162,14 @@ impl Unwritten {
     pub fn write(&self, dir_sync: &DirSync) -> Result<(), StorageError> {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(false);
-        let written = options.open(&self.path).and_then(|file| {
-            file.write_all_at(&self.bytes, self.position)?;
-            files::sync_data(&file)
-        });
-        written.map_err(|e| StorageError::io(&self.path, e))?;
+        for path in [&self.path, &self.path.with_extension(COPY_SUFFIX)] {
+            let written = options.open(path).and_then(|file| {
+                file.write_all_at(&self.bytes, self.position)?;
+                Ok(file)
+            });
+            let file = written.map_err(|e| StorageError::write(path, e))?;
+            files::sync_data(&file).map_err(|e| StorageError::io(path, e))?;
+        }
         if self.position == 0 {
             dir_sync.mark_dirty();
         }
@@ -152,6 +177,20 @@ impl Unwritten {
         self.synced.fetch_max(end, Ordering::AcqRel);
         Ok(())
     }
+}
+
+/// A whole file, and the list in its first `length` bytes.
+fn read_valid(path: &Path, length: u64) -> Result<(Vec<u8>, RemoteList), StorageError> {
+    let bytes = match bad_block::read(path) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        read => read.map_err(|e| StorageError::io(path, e))?,
+    };
+    let valid = bytes.get(..length as usize);
+    let list = valid
+        .ok_or_else(|| "the file is truncated".to_owned())
+        .and_then(replay);
+    let list = list.map_err(|reason| StorageError::corrupt(path, reason))?;
+    Ok((bytes, list))
 }
 
 fn replay(mut bytes: &[u8]) -> Result<RemoteList, String> {
@@ -173,7 +212,11 @@ fn split_record(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 fn remove_all_except(dir: &Path, kept: Option<i64>) -> Result<(), StorageError> {
-    for (generation, path) in files::named_by_offset(dir, SUFFIX)? {
+    let copies = files::named_by_offset(dir, COPY_SUFFIX)?;
+    for (generation, path) in files::named_by_offset(dir, SUFFIX)?
+        .into_iter()
+        .chain(copies)
+    {
         if Some(generation) != kept {
             std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
         }

@@ -4,7 +4,7 @@ use super::*;
 use crate::batch::for_each_record;
 use crate::compression::Compression;
 use crate::log::compaction::crash_point;
-use crate::log::{CompactionReport, CompactionRun, RemoteBatches, Throttle};
+use crate::log::{CompactionReport, CompactionRun, Throttle};
 use proptest::prelude::*;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -262,7 +262,12 @@ fn readers_keep_the_segments_they_have() {
     for segment in &old {
         segment.close_file();
         let bytes = segment.bytes();
-        again.extend_from_slice(&segment.view(0, bytes).expect("a view").slice(0, bytes));
+        let mapped = segment.view(0, bytes).expect("a view").part(0, bytes);
+        again.extend(
+            crate::log::Outgoing::File(mapped)
+                .to_bytes()
+                .expect("readable"),
+        );
     }
     assert_eq!(again, before[..again.len()]);
     assert_eq!(slices.concat(), before[..slices.concat().len()]);
@@ -753,29 +758,51 @@ fn corruption_is_repaired_from_a_differently_compacted_replica() {
             super::repair::corrupt(&logs.0, offset, 70);
             assert!(logs.0.read(offset, Offset::MAX, 1 << 20, true).is_err());
 
-            let range = logs.0.byte_range_of(offset).expect("a byte range");
-            let bytes = remote_batches(&logs.1, range.from..range.until);
-            logs.0.close_segment_of(offset);
-            let closed_before = logs.0.active_base_offset();
-            let _ = flush(&logs.0);
-            let batches = RemoteBatches {
-                bytes: &bytes,
-                gone_below: 0,
-            };
-            logs.0
-                .splice(&range, closed_before, batches)
-                .expect("repair the segment");
+            assert!(super::repair::repair(&logs.0, offset, &[&logs.1]));
             assert_eq!(last_of_keys(&records(&logs.0)), expected);
             assert!(logs.0.read(offset, Offset::MAX, 1 << 20, true).is_ok());
-            let missed = RemoteBatches {
-                gone_below: 120,
-                ..batches
-            };
-            assert!(logs.0.splice(&range, closed_before, missed).is_err());
             let checkpoint = flush(&logs.0);
             drop(logs.0);
             let again = open_compacted(dirs.0.path(), Some(&checkpoint));
             assert_eq!(last_of_keys(&records(&again)), expected);
         }
     }
+}
+
+#[test]
+fn a_repair_revives_no_record_whose_tombstone_the_source_has_dropped() {
+    let dirs = (scratch(), scratch());
+    let [log, source] = [dirs.0.path(), dirs.1.path()].map(|dir| open_compacted(dir, None));
+    for i in 0..120 {
+        let sample = match i {
+            0 => update(200, Some(0), 1_000),
+            60 => update(200, None, 1_000),
+            _ => update(i as u8, Some(i), 1_000),
+        };
+        append(&log, &sample, 1);
+        append(&source, &sample, 1);
+    }
+    compact_at(&source, 2_000, 1 << 20);
+    compact_at(&source, i64::MAX / 2, 1 << 20);
+    assert!(source.gone_below() > 60);
+    super::repair::corrupt(&log, 60, 65);
+    assert!(super::repair::repair(&log, 60, &[&source]));
+    assert_eq!(records(&log), records(&source));
+    assert!(log.gone_below() > 60);
+}
+
+#[test]
+fn a_corrupt_compaction_state_is_replaced() {
+    let dir = scratch();
+    let log = open_compacted(dir.path(), None);
+    for i in 0..60 {
+        append(&log, &update((i % 3) as u8, Some(i), 1_000), 1);
+    }
+    compact_at(&log, 2_000, 1 << 20);
+    let (expected, checkpoint) = (records(&log), flush(&log));
+    std::fs::write(dir.path().join("compaction"), "garbage").expect("written");
+    assert_eq!(
+        records(&open_compacted(dir.path(), Some(&checkpoint))),
+        expected
+    );
 }

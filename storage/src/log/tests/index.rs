@@ -49,8 +49,8 @@ fn a_corrupt_batch_does_not_affect_its_neighbours() {
     }
     let unread = (0..300).filter(|at| first_read(&log, *at) != Some(*at));
     assert_eq!(unread.collect::<Vec<_>>(), [3, 100]);
-    let range = log.byte_range_of(100).expect("a byte range");
-    assert_eq!((range.from, range.until), (100, 102));
+    let repair = log.begin_repair(100).expect("a scan").expect("a repair");
+    assert_eq!(repair.missing(), 100..101);
 }
 
 proptest! {

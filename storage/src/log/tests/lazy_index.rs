@@ -46,7 +46,11 @@ fn a_start_reads_only_the_end_of_an_index_and_the_first_lookup_reads_the_rest() 
         let dir = scratch();
         let state = written(dir.path(), 1_000, is_closed);
         let (log, bytes) = counting_reads(|| opened(dir.path(), Some(&state)));
-        assert!(bytes < 5_000, "{bytes} bytes");
+        // The ends of both indexes, and the last batches.
+        assert!(
+            bytes < 3_000 + 3 * log.size_bytes() / 1_000,
+            "{bytes} bytes"
+        );
         assert_eq!(first_read(&log, 999), Some(999));
         let segment = log.segments_from(0).remove(0);
         assert!(segment.has_index_for(999) && !segment.has_index_for(500));

@@ -9,8 +9,10 @@ mod compaction_progress;
 mod compaction_transactions;
 mod crash;
 mod disk_full;
+mod failed_writes;
 mod finished;
 mod flush;
+mod former;
 mod idle_producers;
 mod index;
 mod inspect;
@@ -25,6 +27,7 @@ mod recent;
 mod remote;
 mod repair;
 mod retention;
+mod scrub;
 mod shares;
 mod speculative;
 mod syncs;
@@ -33,8 +36,8 @@ mod transactions;
 mod watermarks;
 
 use super::{
-    AppendBatch, AppendOutcome, BatchOrigin, ByteRange, FlushTicket, LogConfig, PartitionLog,
-    PendingBatch, SpeculativeBatch,
+    AppendBatch, AppendOutcome, BatchOrigin, FlushTicket, LogConfig, PartitionLog, PendingBatch,
+    SpeculativeBatch,
 };
 use crate::batch::samples::Sample;
 use crate::batch::{BatchHeader, batch_crc};

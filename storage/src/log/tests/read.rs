@@ -16,7 +16,8 @@ fn filled(log: &PartitionLog) -> Vec<BatchHeader> {
 }
 
 fn is_in_its_file(slice: &Slice) -> bool {
-    let (file, position) = slice.location().expect("a file location");
+    let outgoing = crate::log::Outgoing::from(slice.clone());
+    let (file, position) = outgoing.location().expect("a file location");
     let mut on_disk = vec![0; slice.len()];
     file.read_exact_at(&mut on_disk, position)
         .expect("in the file");

@@ -125,6 +125,8 @@ enum Step {
     Follow,
     /// It takes a snapshot instead, and may crash before the end.
     Snapshot(bool),
+    /// It lags behind, and frees what the first one has deleted or uploaded.
+    Free,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -139,6 +141,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..2_usize).prop_map(Step::Checkpoint),
         2 => (0..2_usize).prop_map(Step::Crash),
         1 => Just(Step::Follow),
+        2 => Just(Step::Free),
         2 => any::<bool>().prop_map(Step::Snapshot),
     ]
 }
@@ -202,6 +205,14 @@ impl World {
             Step::Checkpoint(i) => self.replicas[i].checkpoint(),
             Step::Crash(i) => self.replicas[i].crash(),
             Step::Follow => self.replicas[1].apply_all(&self.entries),
+            Step::Free => {
+                let [leader, follower] = self.replicas.each_ref().map(|replica| &replica.log);
+                let (start, uploaded) = (leader.log_start_offset(), leader.uploaded_offset());
+                follower.delete_below(start).expect("deleted");
+                follower.drop_uploaded(uploaded).expect("dropped");
+                let left = follower.local_segments();
+                assert!(left.iter().all(|segment| segment.end > start.max(uploaded)));
+            }
             Step::Snapshot(false) => {
                 let [leader, follower] = &mut self.replicas;
                 copy(&leader.log, &follower.log, 600).expect("copied");
@@ -463,8 +474,13 @@ fn the_file_of_ranges_is_verified_and_does_not_grow_forever() {
     let mut bytes = std::fs::read(path).expect("read");
     assert!(bytes.len() < 100, "{} bytes", bytes.len());
     bytes[12] ^= 1;
-    std::fs::write(path, bytes).expect("written");
+    std::fs::write(path, &bytes).expect("written");
     assert!(inspect::remote_ranges(dir.path()).is_err());
+    assert_eq!(open(dir.path(), Some(&second)).remote_ranges(0, 3), ranges);
+    assert_eq!(inspect::remote_ranges(dir.path()).expect("a list"), ranges);
+    for file in [path.clone(), path.with_extension("remotecopy")] {
+        std::fs::write(file, &bytes).expect("written");
+    }
     let opened = open_with(dir.path(), small(), Some(&second));
     assert!(matches!(opened, Err(StorageError::Corrupt { .. })));
 }

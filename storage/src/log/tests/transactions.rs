@@ -302,6 +302,41 @@ fn a_corrupt_txn_index_is_rebuilt() {
     assert_eq!(std::fs::read(&path).expect("an index"), bytes);
 }
 
+#[test]
+fn a_segment_and_its_txn_index_are_both_restored() {
+    for is_missing in [false, true] {
+        let dirs = [scratch(), scratch()];
+        let [log, peer] = dirs.each_ref().map(|dir| open(dir.path(), None));
+        for (log, round) in (0..40).flat_map(|round| [(&log, round), (&peer, round)]) {
+            send(log, 1, (1, 0, round));
+            mark(log, (1, 0), round % 3 == 0, 1, false);
+        }
+        let (checkpoint, second) = (flush(&log), log.segments().remove(1));
+        super::repair::corrupt(&log, second.base_offset + 2, 65);
+        drop(log);
+        let index = second.path.with_extension("txnindex");
+        match is_missing {
+            true => [&index, &second.path]
+                .into_iter()
+                .try_for_each(std::fs::remove_file),
+            false => std::fs::write(&index, "garbage"),
+        }
+        .expect("damaged");
+        // A checkpoint must not make the loss look like an empty index.
+        let log = open(
+            dirs[0].path(),
+            Some(&flush(&open(dirs[0].path(), Some(&checkpoint)))),
+        );
+        assert!(log.aborted_transactions(0, 80).is_err());
+        super::repair::repair_all(&log, &[&peer]);
+        assert_eq!(aborted(&log, 0), aborted(&peer, 0));
+        assert_eq!(
+            aborted(&open(dirs[0].path(), Some(&flush(&log))), 0),
+            aborted(&peer, 0)
+        );
+    }
+}
+
 /// Every batch ever appended, with its offsets, for a naive reader.
 #[derive(Debug, Clone, Default)]
 struct Model {

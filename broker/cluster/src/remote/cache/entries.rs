@@ -259,7 +259,7 @@ impl<K: Ord + Copy, T: Clone> Entries<K, T> {
         true
     }
 
-    fn remove(&mut self, key: &K) {
+    pub fn remove(&mut self, key: &K) {
         if let Some(entry) = self.entries.remove(key) {
             self.bytes -= entry.bytes;
             self.evicted.extend(entry.result.and_then(Result::ok));

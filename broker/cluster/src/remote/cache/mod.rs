@@ -119,6 +119,12 @@ impl ChunkCache {
         let (pool, lookup) = {
             let (mut state, now) = (self.state.lock(), Instant::now());
             let pool = state.pool_of(&key, reader);
+            if state.pools[pool]
+                .peek(&key)
+                .is_some_and(|chunk| chunk.has_failed())
+            {
+                state.pools[pool].remove(&key);
+            }
             let lookup = match state.pools[pool].contains(&key) {
                 true => Some(state.pools[pool].request(key, location.cost(), now)),
                 false => None,

@@ -162,7 +162,12 @@ async fn serve(
         {
             let target = partition_request(requested, head.version);
             if let Ok(topic) = find_topic(&image, target.topic, target.topic_id) {
-                trace.record_read(&topic, responses.index, &responses.records, waited);
+                let records = responses
+                    .records
+                    .iter()
+                    .filter_map(|part| part.to_bytes().ok());
+                let records = Vec::from_iter(records.map(Into::into));
+                trace.record_read(&topic, responses.index, &records, waited);
             }
         }
     }

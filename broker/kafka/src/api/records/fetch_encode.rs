@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{FetchResponse, TopicName};
 use tidelog_broker_metadata::metadata::BrokerMeta;
-use tidelog_storage::log::Slice;
+use tidelog_storage::log::Outgoing;
 use uuid::Uuid;
 
 /// First version with compact lengths and tagged fields.
@@ -43,7 +43,7 @@ pub struct PartitionResult {
     pub current_leader: Option<(i32, i32)>,
     /// `(producer id, first offset)`; only for `read_committed`.
     pub aborted: Option<Vec<(i64, i64)>>,
-    pub records: Vec<Slice>,
+    pub records: Vec<Outgoing>,
 }
 
 impl Default for PartitionResult {
@@ -159,7 +159,7 @@ mod tests {
     use tidelog_replication::BrokerId;
 
     fn sample_result() -> FetchResult {
-        let partition = |index: i32, records: Vec<Slice>| PartitionResult {
+        let partition = |index: i32, records: Vec<Outgoing>| PartitionResult {
             index,
             high_watermark: 70,
             last_stable_offset: 69,
@@ -209,7 +209,7 @@ mod tests {
                 correlation_id: 42,
             };
             let reply = encode(head, sample_result()).expect("encodes");
-            let mut bytes = Bytes::from(reply.slices.concat());
+            let mut bytes = reply.to_bytes().expect("in memory");
             assert_eq!(bytes.get_u32() as usize, bytes.len());
             let header_version = FetchResponse::header_version(version);
             let header = ResponseHeader::decode(&mut bytes, header_version).expect("header");

@@ -3,13 +3,13 @@
 use crate::wire::response::{EncodedResponse, finish};
 use bytes::{BufMut, BytesMut};
 use tidelog_broker_metadata::metadata::BrokerMeta;
-use tidelog_storage::log::Slice;
+use tidelog_storage::log::Outgoing;
 
 /// The chunks written so far, and the buffer for the next fields.
 pub struct ResponseBuffer {
     pub flexible: bool,
     first: Option<BytesMut>,
-    chunks: Vec<Slice>,
+    chunks: Vec<Outgoing>,
     pub buffer: BytesMut,
 }
 
@@ -66,7 +66,7 @@ impl ResponseBuffer {
     }
 
     /// Appends record batches without copying them.
-    pub fn records(&mut self, records: Vec<Slice>) {
+    pub fn records(&mut self, records: Vec<Outgoing>) {
         let bytes = records.iter().map(|slice| slice.len()).sum();
         self.length(Some(bytes));
         for slice in records {
@@ -75,7 +75,7 @@ impl ResponseBuffer {
     }
 
     /// Appends a slice without copying it, after the contents of the buffer.
-    fn push_slice(&mut self, chunk: Slice) {
+    fn push_slice(&mut self, chunk: Outgoing) {
         match &self.first {
             Some(_) if self.buffer.is_empty() => {}
             Some(_) => self.chunks.push(self.buffer.split().freeze().into()),

@@ -65,7 +65,14 @@ fn put_partition(out: &mut ResponseBuffer, partition: SharePartitionResult) {
     out.buffer.put_i32(leader);
     out.buffer.put_i32(epoch);
     out.no_tags();
-    out.records(partition.acquired.records);
+    out.records(
+        partition
+            .acquired
+            .records
+            .into_iter()
+            .map(Into::into)
+            .collect(),
+    );
     out.length(Some(partition.acquired.ranges.len()));
     for range in partition.acquired.ranges {
         out.buffer.put_i64(range.first);
@@ -137,7 +144,7 @@ mod tests {
                 correlation_id: 42,
             };
             let reply = encode(head, sample_result()).expect("encodes");
-            let mut bytes = Bytes::from(reply.slices.concat());
+            let mut bytes = reply.to_bytes().expect("in memory");
             assert_eq!(bytes.get_u32() as usize, bytes.len());
             let header_version = ShareFetchResponse::header_version(version);
             let header = ResponseHeader::decode(&mut bytes, header_version).expect("header");

@@ -124,7 +124,7 @@ impl SharePartition {
             at_least_one: true,
         };
         let batches = Batches::read(self.reader(None), &offset_ranges, options);
-        let batches = batches.map_err(|error| self.read_error(&error, &offset_ranges))?;
+        let batches = batches.map_err(|error| Self::read_error(&error))?;
         let is_in_log = |range: &(i64, i64)| {
             let mut found = batches.found.iter().filter(|found| found.batch.is_some());
             found.any(|found| found.first <= range.0 && range.1 <= found.last)

@@ -206,7 +206,7 @@ impl SharePartition {
                 Err(ReadFailure::Remote { offset, miss }) => {
                     return self.await_download(offset, &miss).map(|()| None);
                 }
-                Err(error) => return Err(self.read_error(&error, &offset_ranges)),
+                Err(error) => return Err(Self::read_error(&error)),
             };
             let request = AcquireRequest {
                 member,
@@ -514,14 +514,9 @@ impl SharePartition {
         }
     }
 
-    fn read_error(&self, error: &ReadFailure, offset_ranges: &[(i64, i64)]) -> ShareError {
+    fn read_error(error: &ReadFailure) -> ShareError {
         if !matches!(error, ReadFailure::Storage(StorageError::Closed { .. })) {
             tracing::error!("cannot read records for a share group: {error}");
-        }
-        if let (ReadFailure::Storage(StorageError::Corrupt { .. }), Some((first, _))) =
-            (error, offset_ranges.first())
-        {
-            self.context.partition.repair(*first);
         }
         ShareError::Storage
     }

@@ -66,7 +66,7 @@ impl SharePartition {
             let count = left.partition_point(|offset| end.is_none_or(|end| *offset < end));
             let (readable, rest) = left.split_at(count);
             let found = blocking(|| existing_offsets(reader, readable));
-            existing.extend(found.map_err(|error| self.read_error(&error, &[]))?);
+            existing.extend(found.map_err(|error| Self::read_error(&error))?);
             left = rest;
         }
         Ok(existing)
