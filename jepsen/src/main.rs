@@ -12,6 +12,7 @@ use tidelog_jepsen::run::disk::DiskOptions;
 use tidelog_jepsen::run::life::{self, EventKind, Script, tight};
 use tidelog_jepsen::run::liveness::{self, Fault, Victim};
 use tidelog_jepsen::run::peer::Peer;
+use tidelog_jepsen::run::storage::{self, Case};
 use tidelog_jepsen::run::{self, Options, WORKLOADS, schedule};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -33,6 +34,8 @@ enum Command {
     Life(Life),
     /// Leave a fault in place, and demand that clients are served and that the status names the cause
     Liveness(Liveness),
+    /// Put brokers on disks that fail, rot or fill, and demand all records, progress and a true status
+    Storage(Storage),
 }
 
 #[derive(Args)]
@@ -189,6 +192,33 @@ struct Liveness {
     out: PathBuf,
 }
 
+#[derive(Args)]
+struct Storage {
+    /// The cases, each of which gets a new cluster; default: all
+    #[arg(long = "case", value_name = "NAME", value_delimiter = ',')]
+    cases: Vec<Case>,
+    /// Go through the cases again and again for this long; default: once
+    #[arg(long)]
+    minutes: Option<f64>,
+    /// Seed of the first case; each further case has the next seed
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// A setting for all brokers, with a TOML value; with an empty value, the broker's default applies
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
+    settings: Vec<(String, String)>,
+    /// Path of the broker binary
+    #[arg(long, env = "TIDELOG_BIN", default_value = "target/debug/tidelog")]
+    binary: PathBuf,
+    /// Directory in which each failed case leaves its subdirectory CASE-seed-N
+    #[arg(long, default_value = "target/jepsen/storage")]
+    out: PathBuf,
+}
+
+fn optional_duration(minutes: Option<f64>) -> Result<Option<Duration>> {
+    let duration = minutes.map(|minutes| Duration::try_from_secs_f64(minutes * 60.0));
+    duration.transpose().context("--minutes")
+}
+
 fn setting(text: &str) -> Result<(String, String)> {
     let (name, value) = text.split_once('=').context("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
@@ -284,11 +314,8 @@ fn print_verdict(is_valid: bool) {
 }
 
 async fn liveness(args: Liveness) -> Result<bool> {
-    let duration = args
-        .minutes
-        .map(|minutes| Duration::try_from_secs_f64(minutes * 60.0));
     let options = liveness::Options {
-        duration: duration.transpose().context("--minutes")?,
+        duration: optional_duration(args.minutes)?,
         binary: find_binary(&args.binary)?,
         dir: std::path::absolute(args.out)?,
         seed: args.seed,
@@ -300,6 +327,20 @@ async fn liveness(args: Liveness) -> Result<bool> {
         settings: args.settings,
     };
     let is_valid = liveness::run(&options).await?;
+    print_verdict(is_valid);
+    Ok(is_valid)
+}
+
+async fn storage(args: Storage) -> Result<bool> {
+    let options = storage::Options {
+        duration: optional_duration(args.minutes)?,
+        binary: find_binary(&args.binary)?,
+        dir: std::path::absolute(args.out)?,
+        seed: args.seed,
+        cases: args.cases,
+        settings: args.settings,
+    };
+    let is_valid = storage::run(&options).await?;
     print_verdict(is_valid);
     Ok(is_valid)
 }
@@ -349,6 +390,7 @@ async fn until_signal(command: Command) -> Result<bool> {
             Command::Life(args) if args.tight => tight_lives(args).await,
             Command::Life(args) => life(args).await,
             Command::Liveness(args) => liveness(args).await,
+            Command::Storage(args) => storage(args).await,
         }
     };
     // Dropping the run stops its brokers and removes its namespaces.
@@ -362,7 +404,7 @@ async fn until_signal(command: Command) -> Result<bool> {
 fn main() -> ExitCode {
     let command = Cli::parse().command;
     match command {
-        Command::Liveness(_) | Command::Life(Life { tight: true, .. }) => {
+        Command::Liveness(_) | Command::Storage(_) | Command::Life(Life { tight: true, .. }) => {
             run::disk::enter_mount_and_network_namespaces()
         }
         _ => run::disk::enter_mount_namespace(),

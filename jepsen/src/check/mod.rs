@@ -17,6 +17,7 @@ mod owners;
 mod presence;
 mod queues;
 mod sqs;
+pub mod storage;
 mod topics;
 mod transactions;
 mod transfers;

@@ -18,8 +18,8 @@
 //!   the result, and [`html`] renders it. [`stalls`] finds the gaps between appends, and explains them
 //!   with the answers to the [`probes`].
 //!
-//! [`link`] is a separate run with two clusters, [`life`] one that plays an operator's years, and
-//! [`liveness`] one that demands progress while a fault stays in place.
+//! [`link`] is a separate run with two clusters, [`life`] one that plays an operator's years,
+//! [`liveness`] one that demands progress while a fault stays in place, and [`storage`] one with faulty disks.
 
 pub mod amqp;
 pub mod busy;
@@ -58,6 +58,7 @@ pub mod share_session;
 pub mod sqs;
 pub mod stability;
 pub mod stalls;
+pub mod storage;
 pub mod store;
 pub mod tiering;
 pub mod transfers;

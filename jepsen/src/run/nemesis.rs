@@ -21,6 +21,7 @@ use super::process::{Directories, Process};
 use super::random::Random;
 use super::recorder::{Recorder, Span};
 use super::schedule::{Fault, Step, Target};
+use super::storage::model::{Model, Storage};
 use super::store::Store;
 use super::wipe;
 
@@ -180,7 +181,7 @@ impl Nemesis {
             Fault::JoinDamage(id) => {
                 self.join()?;
                 sleep(JOIN_TIME).await;
-                self.damage(id, corruption::corrupt_journal)?;
+                self.damage(id, corruption::of_journal)?;
                 return Ok(vec![id]);
             }
             Fault::Wipe(id) => return self.wipe(id, false).await,
@@ -243,7 +244,7 @@ impl Nemesis {
                 Fault::DiskStall(_) if !self.off.contains(id) => {
                     self.each_disk(*id, Disk::freeze)?
                 }
-                Fault::Damage(_) => self.damage(*id, corruption::corrupt_files)?,
+                Fault::Damage(_) => self.damage(*id, corruption::of_closed_files)?,
                 Fault::Clock(_, seconds) => self.broker(*id).set_clock(seconds)?,
                 _ => {}
             }
@@ -328,19 +329,25 @@ impl Nemesis {
         Ok(killed)
     }
 
-    fn damage(
-        &mut self,
-        id: i32,
-        damage: fn(&Directories, &mut Random) -> Result<Vec<String>>,
-    ) -> Result<()> {
+    fn damage(&mut self, id: i32, plan: fn(&mut Random) -> corruption::Plan) -> Result<()> {
         // A broker that has not joined yet has no data.
         if self.off.contains(&id) || self.broker(id).not_joined {
             return Ok(());
         }
         let seed = self.recorder.now_ms();
         self.kill_and_start(id, |directories| {
-            for line in damage(directories, &mut Random::new(seed))? {
-                println!("            {line}");
+            let (mut model, storage) = (
+                Model::new(seed, id),
+                Storage {
+                    broker: id,
+                    directories,
+                    disks: &[],
+                },
+            );
+            for (kind, place, harm) in plan(&mut Random::new(seed)) {
+                if let Some(damage) = model.damage(storage, kind, place, harm)? {
+                    println!("            {damage}");
+                }
             }
             Ok(())
         })

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
@@ -200,6 +200,21 @@ impl Process {
             self.child = None;
         }
         running
+    }
+
+    /// How the process has ended, if it has and no call has noticed that yet.
+    pub fn take_exit_status(&mut self) -> Option<ExitStatus> {
+        let status = self.child.as_mut()?.try_wait().ok()??;
+        self.child = None;
+        Some(status)
+    }
+
+    /// The resident memory that no file backs, while the process runs.
+    #[must_use]
+    pub fn anonymous_bytes(&self) -> Option<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()?)).ok()?;
+        let kib = status.split_once("RssAnon:")?.1.split_whitespace().next()?;
+        Some(kib.parse::<u64>().ok()? << 10)
     }
 
     /// Sends a signal if the process is running.

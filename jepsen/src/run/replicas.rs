@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::RecordBatchDecoder;
 use tokio::io::AsyncWriteExt;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::wire;
 
 /// The last version that identifies topics by name.
-const FETCH_VERSION: i16 = 12;
+pub(super) const FETCH_VERSION: i16 = 12;
 
 /// A replica must catch up within this time.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -124,13 +125,22 @@ fn take_batches(mut bytes: &[u8], mut next: i64, stored: &mut Vec<u8>) -> Result
 }
 
 async fn fetch(address: &str, topic: &str, partition: i32, offset: i64) -> Result<Bytes> {
+    let mut stream = TcpStream::connect(address).await?;
+    let frame = wire::frame(&fetch_request(topic, partition, offset), FETCH_VERSION, 1)?;
+    stream.write_all(&frame).await?;
+    let response = wire::read_response::<FetchRequest>(&mut stream, FETCH_VERSION, 1).await?;
+    Ok(partition_data(response)?.records.unwrap_or_default())
+}
+
+/// A consumer's request, which a follower serves too.
+pub(super) fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
     let fetch_partition = FetchPartition::default()
         .with_partition(partition)
         .with_current_leader_epoch(-1)
         .with_fetch_offset(offset)
         .with_partition_max_bytes(4 << 20);
     let topic = TopicName(StrBytes::from_string(topic.to_owned()));
-    let request = FetchRequest::default()
+    FetchRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_max_wait_ms(100)
         .with_min_bytes(1)
@@ -140,11 +150,11 @@ async fn fetch(address: &str, topic: &str, partition: i32, offset: i64) -> Resul
             FetchTopic::default()
                 .with_topic(topic)
                 .with_partitions(vec![fetch_partition]),
-        ]);
-    let mut stream = TcpStream::connect(address).await?;
-    let frame = wire::frame(&request, FETCH_VERSION, 1)?;
-    stream.write_all(&frame).await?;
-    let mut response = wire::read_response::<FetchRequest>(&mut stream, FETCH_VERSION, 1).await?;
+        ])
+}
+
+/// The only partition of a response, unless it has an error.
+pub(super) fn partition_data(mut response: FetchResponse) -> Result<PartitionData> {
     let mut topic = response
         .responses
         .pop()
@@ -154,7 +164,7 @@ async fn fetch(address: &str, topic: &str, partition: i32, offset: i64) -> Resul
         .pop()
         .context("the response has no partition")?;
     if data.error_code != 0 {
-        bail!("error {} at offset {offset}", data.error_code);
+        bail!("error {}", data.error_code);
     }
-    Ok(data.records.unwrap_or_default())
+    Ok(data)
 }

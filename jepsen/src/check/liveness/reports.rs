@@ -63,7 +63,7 @@ pub enum Source {
 }
 
 /// What a source reports about a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Symptom {
     Down,
     OutOfSync,
@@ -72,6 +72,24 @@ pub enum Symptom {
     Network,
     NetworkPair,
     DiskHangs,
+    DiskFull,
+    DiskFails,
+}
+
+impl Symptom {
+    /// The symptom that a finding of this check reports.
+    #[must_use]
+    pub fn of_check(name: &str) -> Option<Self> {
+        Some(match name {
+            "network" => Self::Network,
+            "network-pair" => Self::NetworkPair,
+            "unchecked" => Self::Unchecked,
+            "disk-hangs" => Self::DiskHangs,
+            "disk-full" => Self::DiskFull,
+            "disk-failing" => Self::DiskFails,
+            _ => return None,
+        })
+    }
 }
 
 /// One response of a source.

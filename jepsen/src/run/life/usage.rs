@@ -26,8 +26,6 @@ fn measure(broker: &Process) -> Option<Usage> {
         targets.partition(|target| target.to_string_lossy().starts_with("socket:"));
     let data = &broker.directories.data;
     let maps = fs::read_to_string(process.join("maps")).ok()?;
-    let status = fs::read_to_string(process.join("status")).ok()?;
-    let memory = status.split_once("RssAnon:")?.1.split_whitespace().next()?;
     Some(Usage::from([
         (Resource::DiskKib, disk_bytes(data) >> 10),
         (Resource::Files, files.len() as u64),
@@ -36,7 +34,7 @@ fn measure(broker: &Process) -> Option<Usage> {
             maps.matches(data.to_str()?).count() as u64,
         ),
         (Resource::Sockets, sockets.len() as u64),
-        (Resource::MemoryKib, memory.parse().ok()?),
+        (Resource::MemoryKib, broker.anonymous_bytes()? >> 10),
     ]))
 }
 

@@ -7,10 +7,10 @@
 mod clients;
 mod fault;
 mod name_servers;
-mod observer;
+pub(super) mod observer;
 mod phases;
 mod site;
-mod sources;
+pub(super) mod sources;
 pub(super) mod wire;
 
 use std::fs;
@@ -151,7 +151,7 @@ async fn run_case(
 }
 
 /// The time as in the brokers' logs.
-fn time_of_day() -> String {
+pub(super) fn time_of_day() -> String {
     let seconds = SystemTime::UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()

@@ -118,27 +118,28 @@ async fn read_readyz(observer: &Observer, reading: &mut Reading) -> Result<()> {
     }
     reading.details = [readiness.reasons, readiness.notes].concat();
     // The notes about partitions may mention the disks of other brokers.
-    let is_about_own_disk =
-        |line: &String| line.contains(" hang") && !line.starts_with("partitions");
-    if reading.details.iter().any(is_about_own_disk) {
-        reading
-            .named
-            .push((Symptom::DiskHangs, [reading.broker].into()));
+    let own = reading
+        .details
+        .iter()
+        .filter(|line| !line.starts_with("partitions"));
+    for (words, symptom) in [
+        (" hang", Symptom::DiskHangs),
+        (" full", Symptom::DiskFull),
+        ("be replaced", Symptom::DiskFails),
+    ] {
+        if own.clone().any(|line| line.contains(words)) {
+            reading.named.push((symptom, [reading.broker].into()));
+        }
     }
     Ok(())
 }
 
 fn add_findings(findings: Vec<Finding>, reading: &mut Reading) {
     for finding in findings {
-        let symptom = match &*finding.check {
-            "network" => Symptom::Network,
-            "network-pair" => Symptom::NetworkPair,
-            "unchecked" => Symptom::Unchecked,
-            "disk-hangs" => Symptom::DiskHangs,
-            _ => continue,
-        };
-        reading.named.push((symptom, finding.brokers));
-        reading.details.push(finding.problem);
+        if let Some(symptom) = Symptom::of_check(&finding.check) {
+            reading.named.push((symptom, finding.brokers));
+            reading.details.push(finding.problem);
+        }
     }
 }
 
