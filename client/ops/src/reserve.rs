@@ -1,7 +1,7 @@
 //! Finds the partitions that reject writes while one broker is stopped.
 //!
 //! A partition's *reserve* is the number of replicas that it can lose. Some partitions never have one,
-//! and others have used it up because replicas are down or out of sync.
+//! and others have used it up because replicas are down, out of sync, or cut from each other.
 
 use crate::boxed;
 use futures_util::{StreamExt as _, stream};
@@ -14,6 +14,8 @@ use tokio::time::timeout;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENT_REQUESTS: usize = 16;
 const NAMES_SHOWN: usize = 5;
+/// The finding whose brokers are the two ends of a tunnel, and then the only one that can carry it, if any.
+pub const TUNNEL_CHECK: &str = "network-tunnel";
 
 /// The topics whose `min.insync.replicas` is read, which takes a request for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +41,11 @@ pub struct Impact {
     exhausted: Vec<String>,
     absent: BTreeSet<i32>,
     without_reserve: Vec<String>,
+    /// The pairs of brokers that do not reach each other without this broker.
+    cuts: Vec<[i32; 2]>,
+    is_carrier: bool,
+    /// The groups that have enough replicas left, but not enough that reach each other.
+    divided: Vec<String>,
     /// Whether all absent brokers are up, so that waiting may restore the reserve.
     pub is_catching_up: bool,
 }
@@ -58,6 +65,11 @@ impl Impact {
             broker,
             ..Impact::default()
         };
+        if let Ok(Ok(findings)) = timeout(REQUEST_TIMEOUT, admin.check_recovery()).await {
+            for tunnel in findings.iter().filter(|it| it.check == TUNNEL_CHECK) {
+                impact.add_tunnel(&tunnel.brokers);
+            }
+        }
         if let Ok(Ok(quorum)) = timeout(REQUEST_TIMEOUT, admin.describe_quorum()).await {
             let replicas = Vec::from_iter(quorum.voters.iter().map(|voter| voter.id));
             let name = "the metadata quorum".to_owned();
@@ -90,9 +102,11 @@ impl Impact {
                     available: of_live(&partition.in_sync),
                 });
             }
-            groups.retain(|group| group.replicas.contains(&broker));
+            groups.retain(|group| impact.concerns(group));
             let needs_minimum = groups.iter().any(|group| {
-                minimums == Minimums::OfAll || group.available.len() < group.replicas.len()
+                minimums == Minimums::OfAll
+                    || !impact.cuts.is_empty()
+                    || group.available.len() < group.replicas.len()
             });
             requests.push(async move {
                 let minimum = match needs_minimum {
@@ -111,12 +125,27 @@ impl Impact {
                 impact.add(group, minimum);
             }
         }
-        impact.is_catching_up = impact.absent.is_subset(&live);
+        impact.is_catching_up = impact.absent.is_subset(&live) && impact.divided.is_empty();
         Ok(impact)
     }
 
+    fn add_tunnel(&mut self, brokers: &[i32]) {
+        if let [a, b, carriers @ ..] = brokers
+            && ![a, b].contains(&&self.broker)
+            && carriers.iter().all(|id| *id == self.broker)
+        {
+            self.cuts.push([*a, *b]);
+            self.is_carrier |= !carriers.is_empty();
+        }
+    }
+
+    /// A tunnel also serves the groups that have no replica on its carrier.
+    fn concerns(&self, group: &Group) -> bool {
+        self.is_carrier || group.replicas.contains(&self.broker)
+    }
+
     fn add(&mut self, group: Group, min_in_sync: usize) {
-        if !group.replicas.contains(&self.broker) {
+        if !self.concerns(&group) {
             return;
         }
         let needed = min_in_sync.max(group.replicas.len() / 2 + 1);
@@ -127,17 +156,35 @@ impl Impact {
             .filter(|id| *id != self.broker);
         let (present, absent): (Vec<i32>, Vec<i32>) =
             others.partition(|id| group.available.contains(id));
-        if group.replicas.len() <= needed {
+        let is_cut = |a: i32, b: i32| self.cuts.contains(&[a, b]) || self.cuts.contains(&[b, a]);
+        let can_lead =
+            |leader: &i32| present.iter().filter(|id| !is_cut(*leader, **id)).count() >= needed;
+        if present.len() >= needed {
+            if !present.iter().any(can_lead) {
+                self.divided.push(group.name);
+            }
+        } else if !group.replicas.contains(&self.broker) {
+            // The group rejects writes already.
+        } else if group.replicas.len() <= needed {
             self.without_reserve.push(group.name);
-        } else if present.len() < needed {
+        } else {
             self.exhausted.push(group.name);
             self.absent.extend(absent);
         }
     }
 
-    /// Describes the outage that the absence of other brokers would cause, if there is one.
+    /// Describes the outage that the absence of other brokers or a broken path would cause, if there is one.
     #[must_use]
     pub fn outage(&self) -> Option<String> {
+        if !self.divided.is_empty() {
+            let pairs = self.cuts.iter().map(|[a, b]| format!("{a} and {b}"));
+            return Some(format!(
+                "brokers {} do not reach each other directly, so stopping broker {} would stop the writes to {}",
+                names(&Vec::from_iter(pairs)),
+                self.broker,
+                names(&self.divided)
+            ));
+        }
         let absent = Vec::from_iter(self.absent.iter().map(i32::to_string));
         let absent = match &absent[..] {
             [] => return None,
@@ -184,10 +231,49 @@ fn names(all: &[String]) -> String {
 mod tests {
     use super::*;
 
+    fn ids(digits: &str) -> Vec<i32> {
+        digits
+            .bytes()
+            .map(|digit| i32::from(digit - b'0'))
+            .collect()
+    }
+
+    #[test]
+    fn a_majority_must_reach_each_other_without_the_broker() {
+        for (replicas, available, tunnels, is_outage) in [
+            ("123", "123", "231", true),
+            ("123", "123", "23", true),
+            ("123", "123", "234", false),
+            ("123", "123", "123", false),
+            ("234", "234", "231", false),
+            ("234", "23", "231", true),
+            ("234", "2", "231", false),
+            ("12345", "12345", "231 241 251", false),
+            ("12345", "12345", "241 251 341 351", true),
+        ] {
+            let mut impact = Impact {
+                broker: 1,
+                ..Impact::default()
+            };
+            tunnels
+                .split(' ')
+                .for_each(|tunnel| impact.add_tunnel(&ids(tunnel)));
+            let group = Group {
+                name: "orders-0".to_owned(),
+                replicas: ids(replicas),
+                available: ids(available),
+            };
+            impact.add(group, 1);
+            assert_eq!(
+                impact.outage().is_some(),
+                is_outage,
+                "{available} of {replicas} with {tunnels}"
+            );
+        }
+    }
+
     #[test]
     fn only_the_absence_of_another_broker_is_an_outage() {
-        let ids =
-            |digits: &str| Vec::from_iter(digits.bytes().map(|digit| i32::from(digit - b'0')));
         for (replicas, available, minimum, is_outage, is_warning) in [
             ("123", "123", 2, false, false),
             ("123", "12", 1, true, false),

@@ -141,6 +141,28 @@ impl Connectivity {
         }
     }
 
+    /// The brokers that can carry a tunnel, because they have sound paths to both of its ends.
+    pub fn intermediaries(&self, a: BrokerId, b: BrokerId) -> Vec<BrokerId> {
+        let connects = |via: &BrokerId| {
+            [a, b]
+                .iter()
+                .all(|end| end != via && !self.path(*via, *end).is_faulty())
+        };
+        self.reports.keys().copied().filter(connects).collect()
+    }
+
+    /// The pairs of a fault that have no direct connection, each with the lower id first.
+    pub fn cut_pairs(&self, fault: NetworkFault) -> Vec<[BrokerId; 2]> {
+        let mut pairs = match fault {
+            NetworkFault::Pair(a, b) => vec![[a, b]],
+            NetworkFault::Broker(a) => {
+                Vec::from_iter(self.up.iter().map(|b| [a.min(*b), a.max(*b)]))
+            }
+        };
+        pairs.retain(|[a, b]| self.path(*a, *b) <= PathState::Tunnelled);
+        pairs
+    }
+
     /// How suitable `broker` is as the leader of a group with these `voters`.
     pub fn fitness(&self, broker: BrokerId, condition: Condition, voters: &[BrokerId]) -> Fitness {
         if condition.has_write_fault {

@@ -4,6 +4,7 @@ use super::Node;
 use crate::connectivity::{NetworkFault, PathState};
 use crate::ids::BrokerId;
 use crate::transport::PeerMetrics;
+use std::collections::BTreeMap;
 
 impl Node {
     /// The brokers that this one or one of its peers reaches, including this one, sorted by id.
@@ -50,6 +51,18 @@ impl Node {
 
     pub fn path_between(&self, a: BrokerId, b: BrokerId) -> PathState {
         self.shared.transport.connectivity().path(a, b)
+    }
+
+    /// The pairs of brokers that a lasting fault has cut, each with the brokers that can carry its tunnel.
+    pub fn tunnels(&self) -> BTreeMap<[BrokerId; 2], Vec<BrokerId>> {
+        let all = self.shared.transport.connectivity();
+        let pairs = self
+            .network_faults()
+            .into_iter()
+            .flat_map(|fault| all.cut_pairs(fault));
+        pairs
+            .map(|[a, b]| ([a, b], all.intermediaries(a, b)))
+            .collect()
     }
 
     /// The path to each peer, sorted by id.

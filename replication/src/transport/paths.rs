@@ -58,12 +58,8 @@ impl Transport {
 
     /// The peers that have sound paths to this broker and to `target`.
     pub(super) fn intermediaries(&self, target: BrokerId) -> Vec<BrokerId> {
-        let (all, ends) = (self.connectivity(), [self.identity.broker, target]);
-        let connects = |via: &BrokerId| {
-            ends.iter()
-                .all(|end| end != via && !all.path(*via, *end).is_faulty())
-        };
-        all.reports().keys().copied().filter(connects).collect()
+        self.connectivity()
+            .intermediaries(self.identity.broker, target)
     }
 
     /// Sends this broker's report if it has changed, and combines it with those of the live peers.

@@ -213,6 +213,8 @@ async fn blame(site: &Site, broker: i32) -> Result<Vec<Blame>> {
         .check_recovery()
         .await?
         .into_iter()
+        // This finding blames no broker.
+        .filter(|found| found.check != tidelog_ops::reserve::TUNNEL_CHECK)
         .map(|found| (found.check, found.brokers));
     Ok(down
         .map(|id| ("down".to_owned(), vec![id]))

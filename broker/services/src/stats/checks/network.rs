@@ -1,14 +1,35 @@
 //! Finds the broker or the pairs of brokers whose network is faulty.
 
 use tidelog_broker_api::stats::Finding;
-use tidelog_replication::{NetworkFault, Node, PathState};
+use tidelog_replication::{BrokerId, NetworkFault, Node, PathState};
 
 /// A fault between two zones affects the product of their sizes.
 const FINDINGS_MAX: usize = 50;
 
 pub fn check(node: &Node) -> Vec<Finding> {
     let faults = node.network_faults().into_iter().take(FINDINGS_MAX);
-    faults.map(|fault| describe(node, fault)).collect()
+    let tunnels = node.tunnels().into_iter().filter_map(describe_tunnel);
+    let faults = faults.map(|fault| describe(node, fault));
+    faults.chain(tunnels.take(FINDINGS_MAX)).collect()
+}
+
+/// A tunnel is a risk unless a second broker could take it over. `tidelog_ops::reserve` relies on the
+/// order of the finding's brokers: the two ends, and then the carrier.
+fn describe_tunnel(([a, b], carriers): ([BrokerId; 2], Vec<BrokerId>)) -> Option<Finding> {
+    let problem = match carriers[..] {
+        [] => format!("No broker has sound paths for a tunnel between brokers {a} and {b}."),
+        [carrier] => format!(
+            "Broker {carrier} carries the tunnel between brokers {a} and {b}, and no other broker can."
+        ),
+        _ => return None,
+    };
+    Some(Finding {
+        check: "network-tunnel".to_owned(),
+        problem,
+        remedy: "Repair the network before you stop or restart another broker.".to_owned(),
+        brokers: [a, b].iter().chain(&carriers).map(|id| id.0).collect(),
+        topics: Vec::new(),
+    })
 }
 
 fn describe(node: &Node, fault: NetworkFault) -> Finding {
