@@ -7,9 +7,7 @@ use prost::Message as _;
 use std::sync::{Arc, Weak};
 use tidelog_broker_cluster::controller::admission::{probe, sponsor};
 use tidelog_broker_cluster::controller::{catalog, quorum};
-use tidelog_broker_cluster::rpc::{
-    self, PeerCall, PeerReply, PeerRequest, QueueReply, QueueStatus,
-};
+use tidelog_broker_cluster::rpc::{self, PeerCall, PeerReply, PeerRequest};
 use tidelog_broker_coordinator::group::share;
 use tidelog_broker_coordinator::transaction::{markers, remote};
 use tidelog_broker_kafka::forwarding::{self, PendingResponses};
@@ -23,6 +21,7 @@ use tidelog_broker_services::shares::leaders;
 use tidelog_broker_services::state_topic::leader::{self, Turns};
 use tidelog_broker_services::stats;
 use tidelog_broker_services::tiering::{delete, replace};
+use tidelog_budget::Account;
 use tidelog_replication::{Admission, Application, BrokerId, RpcHandler};
 
 /// The RPC handler of a broker.
@@ -58,32 +57,26 @@ impl RpcHandler for PeerRequestHandler {
             return std::future::ready(Bytes::new()).boxed();
         };
         // These calls take effect before this function returns, so that they keep their order.
+        let account = broker.own_account.clone();
         let reply = match call {
             PeerCall::Queue(request) => serve::handle(&broker, request),
             PeerCall::Topic(request) => serve_topic::handle(&broker, request),
             PeerCall::Push(push) => broker.queues.inboxes.deliver(push).ready(),
             call => {
                 let state = self.state.clone();
-                let reply = async move { dispatch(&broker, &state, from, call).await };
-                return reply.map(encode).boxed();
+                return Box::pin(async move {
+                    let reply = dispatch(&broker, &state, from, call).await;
+                    drop(broker);
+                    encode_charged(&account, reply).await
+                });
             }
         };
-        let account = broker.own_account.clone();
         Box::pin(async move {
-            let mut reply = reply.await;
-            let (mut charge, bytes) = (account.charge(), rpc::charged_bytes(&reply.records));
-            if let Err(error) = charge.resize_or_give_up(bytes).await {
-                // The caller recovers as from a lost reply.
-                reply = QueueReply::of(QueueStatus::Unknown, error.to_string());
-            }
-            let encoded = encode(PeerReply {
-                queue: Some(reply),
+            let reply = PeerReply {
+                queue: Some(reply.await),
                 ..PeerReply::default()
-            });
-            match bytes {
-                0 => encoded,
-                _ => charge.attach(encoded),
-            }
+            };
+            encode_charged(&account, reply).await
         })
     }
 
@@ -98,8 +91,15 @@ impl RpcHandler for PeerRequestHandler {
     }
 }
 
-fn encode(reply: PeerReply) -> Bytes {
-    reply.encode_to_vec().into()
+/// Waits until the budget has room for the reply, and keeps the charge until it has been written. If there
+/// is no room in time, the reply is empty, and the caller recovers as from a lost one.
+async fn encode_charged(account: &Account, reply: PeerReply) -> Bytes {
+    let (mut charge, bytes) = (account.charge(), rpc::charged_bytes(reply.encoded_len()));
+    match charge.resize_or_give_up(bytes).await {
+        Ok(()) if bytes == 0 => reply.encode_to_vec().into(),
+        Ok(()) => charge.attach(reply.encode_to_vec().into()),
+        Err(_) => Bytes::new(),
+    }
 }
 
 async fn dispatch(
@@ -223,6 +223,12 @@ async fn dispatch(
         PeerCall::Transaction(call) => {
             return PeerReply {
                 transaction: Some(transactions::coordinator::handle(broker, call).await),
+                ..PeerReply::default()
+            };
+        }
+        PeerCall::Scrub(request) => {
+            return PeerReply {
+                scrub: Some(broker.scrubber.handle(request).await),
                 ..PeerReply::default()
             };
         }

@@ -7,6 +7,7 @@
 use super::Core;
 use super::deliveries::memory_bytes;
 use tidelog_broker_cluster::rpc::QueueReply;
+use tidelog_broker_cluster::rpc::keyed::KeyedReply;
 use tidelog_budget::Charge;
 use tidelog_messaging::Result;
 use tokio::sync::Semaphore;
@@ -26,14 +27,42 @@ impl Default for Allowances {
     }
 }
 
+/// A response whose contents the leader may have withheld.
+pub trait Withheld {
+    /// The memory that its contents take.
+    fn memory_bytes(&self) -> usize;
+    /// The memory that the withheld contents would take.
+    fn withheld_bytes(&self) -> u64;
+}
+
+impl Withheld for QueueReply {
+    fn memory_bytes(&self) -> usize {
+        memory_bytes(&self.records)
+    }
+
+    fn withheld_bytes(&self) -> u64 {
+        self.withheld_bytes
+    }
+}
+
+impl Withheld for KeyedReply {
+    fn memory_bytes(&self) -> usize {
+        self.field_bytes()
+    }
+
+    fn withheld_bytes(&self) -> u64 {
+        self.withheld_bytes
+    }
+}
+
 /// Returns the leader's response, and a charge that covers its records. `request` gets the call's
 /// `bytes_max`. `expects_records` is false for a read that will probably wait at the end of the log.
-pub async fn read_charged<F: Future<Output = Result<QueueReply>>>(
+pub async fn read_charged<R: Withheld, F: Future<Output = Result<R>>>(
     core: &Core,
     mut charge: Charge,
     mut expects_records: bool,
     mut request: impl FnMut(Option<u64>) -> F,
-) -> Result<(QueueReply, Charge)> {
+) -> Result<(R, Charge)> {
     loop {
         let bytes = {
             let large = expects_records.then(|| core.read_allowances.0.try_acquire());
@@ -42,8 +71,8 @@ pub async fn read_charged<F: Future<Output = Result<QueueReply>>>(
                 _ => SMALL_ALLOWANCE_BYTES,
             };
             let reply = request(Some((charge.bytes() + allowance) as u64)).await?;
-            let bytes = memory_bytes(&reply.records) + reply.withheld_bytes as usize;
-            if reply.withheld_bytes == 0 && charge.resize_if_free(bytes) {
+            let bytes = reply.memory_bytes() + reply.withheld_bytes() as usize;
+            if reply.withheld_bytes() == 0 && charge.resize_if_free(bytes) {
                 return Ok((reply, charge));
             }
             bytes

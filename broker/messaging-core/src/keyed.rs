@@ -1,6 +1,7 @@
 //! Implements [`KeyedStore`]: sends each call to the shard of its key. All calls can be repeated.
 
 use super::Core;
+use super::charged_read::read_charged;
 use super::leader::CALL_TIMEOUT;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -16,6 +17,7 @@ use tidelog_broker_coordinator::keyed::PARTITIONS;
 use tidelog_broker_coordinator::topic::{create_compacted, partition_for};
 use tidelog_broker_metadata::metadata::Topic;
 use tidelog_broker_metadata::topic_name::KEYED_STATE;
+use tidelog_budget::Charge;
 use tidelog_messaging::catalog::{BrokerSessionId, ConnectionId};
 use tidelog_messaging::{
     Claim, Claimed, DeletedEntry, EntryKey, Error, FieldChange, KeyedStore, OwnedWrite,
@@ -152,13 +154,13 @@ fn pairs(fields: Vec<Field>) -> Vec<(String, Bytes)> {
         .collect()
 }
 
-fn page(reply: Result<KeyedReply>) -> Result<ViewPage> {
-    reply.map(|reply| ViewPage {
+fn page(reply: KeyedReply) -> ViewPage {
+    ViewPage {
         ends: reply.ends,
         bytes: reply.bytes,
         fields: pairs(reply.fields),
         has_more: reply.has_more,
-    })
+    }
 }
 
 impl KeyedStore for Core {
@@ -249,7 +251,7 @@ impl KeyedStore for Core {
             changes: fields(update.changes, update.partition),
         };
         self.call_shard(key, KeyedCall::Update(call))
-            .map(page)
+            .map(|reply| reply.map(page))
             .boxed()
     }
 
@@ -257,18 +259,23 @@ impl KeyedStore for Core {
         &'a self,
         key: EntryKey<'a>,
         topic_id: [u8; 16],
-        from: String,
-        until: Option<String>,
+        (from, until): (String, Option<String>),
         filter: Option<String>,
-    ) -> BoxFuture<'a, Result<ViewPage>> {
-        let call = ReadCall {
-            topic_id: topic_id.into(),
-            from,
-            until,
-            filter,
+        charge: Charge,
+    ) -> BoxFuture<'a, Result<(ViewPage, Charge)>> {
+        let request = move |bytes_max| {
+            let call = ReadCall {
+                topic_id: topic_id.into(),
+                from: from.clone(),
+                until: until.clone(),
+                filter: filter.clone(),
+                bytes_max,
+            };
+            self.call_shard(key, KeyedCall::Read(call))
         };
-        self.call_shard(key, KeyedCall::Read(call))
-            .map(page)
-            .boxed()
+        Box::pin(async move {
+            let (reply, charge) = read_charged(self, charge, true, request).await?;
+            Ok((page(reply), charge))
+        })
     }
 }

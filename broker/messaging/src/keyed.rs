@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use tidelog_budget::Charge;
 use tokio::sync::mpsc;
 
 /// The table of MQTT sessions, by client id.
@@ -154,17 +155,18 @@ pub trait KeyedStore: Send + Sync + 'static {
         update: ViewUpdate,
     ) -> BoxFuture<'a, Result<ViewPage>>;
 
-    /// Reads the first fields of a view from the name `from` on, and before `until`. The store may
+    /// Reads the first fields of a view from the first of `names` on, and before the second.
+    /// The store may
     /// omit the names that `filter` does not [cover](covers_levels), so the caller must check the rest.
-    /// A page that others follow is never empty.
+    /// A page that others follow is never empty. The call waits until the empty `charge` covers the page.
     fn read_view<'a>(
         &'a self,
         key: EntryKey<'a>,
         topic_id: [u8; 16],
-        from: String,
-        until: Option<String>,
+        names: (String, Option<String>),
         filter: Option<String>,
-    ) -> BoxFuture<'a, Result<ViewPage>>;
+        charge: Charge,
+    ) -> BoxFuture<'a, Result<(ViewPage, Charge)>>;
 }
 
 /// Returns whether an MQTT topic filter matches every name that `inner` matches. `inner` is a name or a

@@ -171,6 +171,9 @@ pub struct ReadCall {
     /// A broker that does not know this field returns all names.
     #[prost(string, optional, tag = "4")]
     pub filter: Option<String>,
+    /// Fields that take more than this together are withheld.
+    #[prost(uint64, optional, tag = "5")]
+    pub bytes_max: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -200,4 +203,16 @@ pub struct KeyedReply {
     /// The name of the first entry of a list's next page.
     #[prost(string, optional, tag = "10")]
     pub next: Option<String>,
+    /// The size of the fields of a read, if they are withheld.
+    #[prost(uint64, tag = "11")]
+    pub withheld_bytes: u64,
+}
+
+impl KeyedReply {
+    /// The memory that the fields take.
+    pub fn field_bytes(&self) -> usize {
+        let value_bytes = |field: &Field| field.value.as_ref().map_or(0, Bytes::len);
+        let bytes = |field: &Field| size_of::<Field>() + field.name.len() + value_bytes(field);
+        self.fields.iter().map(bytes).sum()
+    }
 }

@@ -98,10 +98,9 @@ pub fn send_in_order(
     send_charged(cluster, to, (call, None), timeout)
 }
 
-/// What sending these records to another broker is charged: their size, unless that is small.
-pub fn charged_bytes(records: &[DeliveredRecord]) -> usize {
+/// What a message of this size to another broker is charged: its size, unless that is small.
+pub fn charged_bytes(bytes: usize) -> usize {
     const UNCHARGED_BYTES: usize = 16 << 10;
-    let bytes = records.iter().map(|record| record.fields.len()).sum();
     if bytes > UNCHARGED_BYTES { bytes } else { 0 }
 }
 

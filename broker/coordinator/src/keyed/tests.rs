@@ -368,6 +368,7 @@ fn a_filtered_read_returns_the_matches_and_the_name_to_continue_after() {
             from: from.to_owned(),
             until: None,
             filter: Some("site/+/d7".to_owned()),
+            bytes_max: None,
         }));
         let names: Vec<&str> = page.fields.iter().map(|it| it.name.as_str()).collect();
         assert_eq!((names, page.has_more), (expected, has_more));

@@ -22,7 +22,7 @@ impl Actor {
     pub(super) fn send_pushes(&mut self, mut granted: Option<Charge>) {
         while let Some(push) = self.unsent_pushes.pop_front() {
             let is_remote = |holder: Holder| holder.broker != self.queues.cluster.id;
-            let bytes = rpc::charged_bytes(&push.records);
+            let bytes = rpc::charged_bytes(push.records.iter().map(|it| it.fields.len()).sum());
             let mut charge = granted.take();
             if charge.is_none() && bytes > 0 && Holder::parse(&push.holder).is_some_and(is_remote) {
                 let mut new = self.queues.account.charge();

@@ -12,6 +12,7 @@ mod owners;
 mod peer;
 mod pools;
 mod remote_readers;
+mod retained;
 mod site;
 mod well_behaved;
 mod work;

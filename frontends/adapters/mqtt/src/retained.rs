@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use tidelog_messaging::budget::Charge;
 use tidelog_messaging::{
     EntryKey, FieldChange, LogRecord, Message, MqttDiscard, MqttSkip, Precedence, Selection, Topic,
     ViewPage, ViewUpdate, record,
@@ -379,10 +380,10 @@ impl Retained {
             wanted.retain(|name| layout.has_routed(name, &other.name));
             let mut present = Vec::new();
             while let (Some(first), Some(last)) = (wanted.first(), wanted.last()) {
-                let (from, until) = ((*first).to_owned(), format!("{last}\0"));
-                let page = self
+                let names = ((*first).to_owned(), Some(format!("{last}\0")));
+                let (page, _) = self
                     .core
-                    .read_view(key(&other), other.id, from, Some(until), None)
+                    .read_view(key(&other), other.id, names, None, Charge::default())
                     .await?;
                 for (name, value) in &page.fields {
                     if wanted.contains(name.as_str())
@@ -415,11 +416,11 @@ impl Retained {
         let no_fields = self.core.read_view(
             key(topic),
             topic.id,
-            String::new(),
-            Some(String::new()),
+            (String::new(), Some(String::new())),
             None,
+            Charge::default(),
         );
-        Ok(self.noted(topic, no_fields.await?))
+        Ok(self.noted(topic, no_fields.await?.0))
     }
 
     fn noted(&self, topic: &Topic, view: ViewPage) -> ViewPage {
@@ -441,22 +442,24 @@ impl Retained {
     }
 
     /// Returns a page of candidates for the filter whose names follow `after`, and whether more
-    /// pages follow. For a name whose value was deleted, or was replaced in another topic, the page
+    /// pages follow, once the empty `charge` covers it. For a name whose value was deleted, or was replaced in another topic, the page
     /// may contain an envelope that is not marked as retained.
     pub async fn page(
         &self,
         topic: &Topic,
         filter: &str,
         after: &str,
-    ) -> Result<(Vec<Envelope>, bool)> {
+        charge: Charge,
+    ) -> Result<(Vec<Envelope>, bool, Charge)> {
         let path = literal_path(filter);
         let from = format!("{after}\0").max(path.unwrap_or_default().to_owned());
         // The digit `0` is the character after `/`, so it ends the range of the names below the
         // path.
         let until = path.map(|path| format!("{path}{}", if is_name(filter) { '\0' } else { '0' }));
-        let page = self
+        let (names, filter) = ((from, until), Some(filter.to_owned()));
+        let (page, mut charge) = self
             .core
-            .read_view(key(topic), topic.id, from, until, Some(filter.to_owned()))
+            .read_view(key(topic), topic.id, names, filter, charge)
             .await?;
         let names: Vec<&str> = page.fields.iter().map(|(name, _)| name.as_str()).collect();
         let layout = self.layouts.current();
@@ -471,7 +474,8 @@ impl Retained {
                 envelopes.push(envelope);
             }
         }
-        Ok((envelopes, page.has_more))
+        charge.set(envelopes.iter().map(Envelope::memory_bytes).sum());
+        Ok((envelopes, page.has_more, charge))
     }
 }
 

@@ -481,6 +481,10 @@ impl KeyedShard {
             bytes += name.len() + content.value.len() + FIELD_OVERHEAD_BYTES;
             reply.fields.push(listed((name, content)));
         }
+        let bytes = reply.field_bytes() as u64;
+        if call.bytes_max.is_some_and(|max| bytes > max) {
+            (reply.fields, reply.withheld_bytes) = (Vec::new(), bytes);
+        }
         reply
     }
 

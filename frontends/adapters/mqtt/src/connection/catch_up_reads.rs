@@ -127,24 +127,20 @@ async fn retained(
     view: Arc<Retained>,
     topic: Arc<Topic>,
     replay: Replay,
-    mut charge: Charge,
+    charge: Charge,
 ) -> Result<Charged> {
     for (partition, end) in replay.ends.offsets.iter().enumerate() {
         view.advance(&topic, partition, *end).await?;
     }
     view.build_others(&topic, &replay.filter).await?;
-    let page = || view.page(&topic, &replay.filter, &replay.after);
-    let (messages, has_more) = charge.read(page, page_bytes).await?;
+    let page = view.page(&topic, &replay.filter, &replay.after, charge);
+    let (messages, has_more, charge) = page.await?;
     let result = CatchUpResult::Retained {
         topic,
         messages: messages.into(),
         has_more,
     };
     Ok((result, charge))
-}
-
-fn page_bytes((messages, _): &(Vec<Envelope>, bool)) -> usize {
-    messages.iter().map(Envelope::memory_bytes).sum()
 }
 
 async fn resend(server: Arc<Server>, client: Client, flight: InFlight) -> Result<Charged> {
@@ -170,8 +166,9 @@ async fn resend(server: Arc<Server>, client: Client, flight: InFlight) -> Result
     let envelope = match (scanned.records.pop(), &flight.retained_name) {
         (Some(record), _) => Some(Envelope::read(partition, record)),
         (None, Some(name)) => {
-            let page = || server.retained.page(&topic, name, "");
-            charge.read(page, page_bytes).await?.0.pop()
+            let mut page;
+            (page, _, charge) = server.retained.page(&topic, name, "", charge).await?;
+            page.pop()
         }
         (None, None) => return unrepeatable(),
     };
