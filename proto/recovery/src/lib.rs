@@ -5,6 +5,7 @@
 //! without resources. The response has a [`RecoveryResponse`] in the same field.
 
 pub mod release;
+pub mod scrub;
 
 use prost::{Enumeration, Message};
 
@@ -142,6 +143,25 @@ pub struct PartitionRecovery {
     /// from before a reassignment. Only the command that records the choices has them.
     #[prost(int32, repeated, tag = "12")]
     pub former_replicas: Vec<i32>,
+    /// Recorded from `metadata.version` 11 on.
+    #[prost(message, repeated, tag = "13")]
+    pub set_aside: Vec<SetAside>,
+}
+
+/// Committed records that a survivor has, but with which its log cannot continue.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct SetAside {
+    #[prost(int32, tag = "1")]
+    pub broker: i32,
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+}
+
+/// The directory in `data.dir` to which the recovery with this number moves such records.
+pub fn set_aside_dir(number: u64) -> String {
+    format!("lost/recovery-{number}")
 }
 
 /// A partition's log, before any transaction is ended.

@@ -6,6 +6,7 @@ use crate::raft::configuration::GroupMembership;
 use crate::raft::forced::{ForcedStart, ReplicaReport, StoredState};
 use crate::raft::types::*;
 use crate::registry::NodeShared;
+use bytes::Bytes;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{Record, RecoveredGroup};
 
@@ -13,6 +14,16 @@ use tidelog_storage::journal::{Record, RecoveredGroup};
 pub fn entries(stored: &RecoveredGroup) -> impl Iterator<Item = Result<RaftEntry, Malformed>> {
     let entries = stored.entries.iter();
     entries.map(|e| entry_from_parts(e.index, e.term, e.kind, e.body.clone()))
+}
+
+/// The state machine's part of the replica's checkpoint, if it has one.
+///
+/// # Errors
+/// Fails if the stored state cannot be decoded.
+pub fn machine_state(stored: &RecoveredGroup) -> Result<Option<Bytes>, Malformed> {
+    let state = stored.state.as_ref().filter(|state| !state.is_empty());
+    let decoded = state.map(|state| decode_group_state(state)).transpose()?;
+    Ok(decoded.map(|(_, machine)| machine))
 }
 
 /// # Errors

@@ -4,7 +4,6 @@
 use super::{closed, start};
 use crate::config::MetadataMachine;
 use crate::error::ReplicationError;
-use crate::group::state_machine::decode_group_state;
 use crate::host::Host;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::lineage::history::{self, MetadataRecovery};
@@ -142,6 +141,19 @@ impl StoredReplicas {
         Ok(membership.members.nodes.clone())
     }
 
+    /// The log in `dir` as of its checkpoint. `None` if there is no such replica. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if the replica's state cannot be decoded.
+    pub fn checkpointed_log(
+        &self,
+        group: GroupId,
+        dir: &Path,
+    ) -> Result<Option<LogSummary>, ReplicationError> {
+        let read = |stored| Ok(LogSummary::read(dir, machine_state(stored)?.as_deref())?);
+        self.groups.get(&group).map(read).transpose()
+    }
+
     /// The records of the replica in `dir`, as if the journal's later batches were all appended.
     /// `None` if there is no such replica. Blocks on the disk.
     ///
@@ -152,11 +164,10 @@ impl StoredReplicas {
         group: GroupId,
         dir: &Path,
     ) -> Result<Option<LogSummary>, ReplicationError> {
-        let Some(stored) = self.groups.get(&group) else {
+        let Some(mut summary) = self.checkpointed_log(group, dir)? else {
             return Ok(None);
         };
-        let mut summary = LogSummary::read(dir, machine_state(stored)?.as_deref())?;
-        for entry in closed::entries(stored) {
+        for entry in closed::entries(&self.groups[&group]) {
             if let Payload::Normal(command) = entry.map_err(rejected)?.payload
                 && let Some((batch, _)) = command.batch()
             {
@@ -207,7 +218,5 @@ impl StoredReplicas {
 }
 
 fn machine_state(stored: &RecoveredGroup) -> Result<Option<Bytes>, ReplicationError> {
-    let state = stored.state.as_ref().filter(|state| !state.is_empty());
-    let decoded = state.map(|state| decode_group_state(state)).transpose();
-    Ok(decoded.map_err(rejected)?.map(|(_, machine)| machine))
+    closed::machine_state(stored).map_err(rejected)
 }

@@ -12,12 +12,13 @@ use crate::raft::forced::StoredState;
 use crate::raft::types::{Payload, RaftEntry, end_of};
 use crate::registry::NodeShared;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, RecoveryReply, message::Body};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::ids::GroupId;
+use tidelog_storage::log::inspect::LogSummary;
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 const ORDER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ impl Node {
         self.shared.transport.history.recoveries()
     }
 
-    /// Stops a replica and keeps its data, as a restart does. A partial snapshot is dropped when the
+    /// Stops a replica and keeps its data, as a restart does. A partial snapshot is not used when the
     /// replica is opened again.
     ///
     /// # Errors
@@ -144,6 +145,30 @@ impl Node {
             Some(stored) => closed::report(stored, is_rebuilding).map_err(|e| malformed(group, &e)),
             None => Ok(ReplicaReport::default()),
         }
+    }
+
+    /// The log in `dir` as the replica would have it if it were closed and opened again. `None` if this
+    /// broker has no such replica. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Fails if the stored state cannot be decoded, or the directory cannot be read.
+    pub fn checkpointed_log(
+        &self,
+        group: GroupId,
+        dir: &Path,
+    ) -> Result<Option<LogSummary>, ReplicationError> {
+        let checkpoint = match self.partition(group) {
+            Some(open) => Some(open.log.checkpoint_preview().into()),
+            None => match self.shared.recovered.lock().get(&group) {
+                Some(stored) => closed::machine_state(stored).map_err(|e| malformed(group, &e))?,
+                None if self.is_open(group) => {
+                    let reason = "the replica is being opened or closed".to_owned();
+                    return Err(ReplicationError::Rejected(reason));
+                }
+                None => return Ok(None),
+            },
+        };
+        Ok(Some(LogSummary::read(dir, checkpoint.as_deref())?))
     }
 
     /// The record batches in a running replica's Raft log that it has not applied.

@@ -113,6 +113,14 @@ impl PartitionLog {
 }
 
 impl PartitionLog {
+    /// The state that a checkpoint would record now, which lacks the batches of an unfinished copy.
+    pub fn checkpoint_preview(&self) -> Vec<u8> {
+        let writer = self.writer.lock();
+        let active = self.segments.read().last().cloned();
+        let current = || self.state(&writer, active.as_deref());
+        (writer.before_catch_up.clone().unwrap_or_else(current)).encode_to_vec()
+    }
+
     /// The current state of the log, whose last segment is `active`.
     pub(super) fn state(&self, writer: &Writer, active: Option<&Segment>) -> LogState {
         self.state_with(writer, active, &writer.producers, &writer.shares)
@@ -195,11 +203,13 @@ impl FlushTicket {
         }
         let _pending = self.volume.checkpoints.begin();
         if let Some((epochs, dirty)) = &self.epochs {
-            if self.is_small && !LeaderEpochs::is_written(&self.dir) {
-                dirty.store(true, Ordering::Release);
-            } else {
+            let write = || {
                 epochs.write(&self.dir)?;
-                files::write_partition_metadata(&self.dir, self.topic_id)?;
+                files::write_partition_metadata(&self.dir, self.topic_id)
+            };
+            // Only external tools read these files, and on a full disk the checkpoint frees the space.
+            if self.is_small && !LeaderEpochs::is_written(&self.dir) || write().is_err() {
+                dirty.store(true, Ordering::Release);
             }
         }
         if let Some(changes) = &self.remote_changes {

@@ -1,7 +1,7 @@
 //! The requests with which the controller carries out a forced recovery.
 
 use std::collections::BTreeMap;
-use tidelog_proto_recovery::{OpenTransaction, Stage, SurvivingRecords};
+use tidelog_proto_recovery::{OpenTransaction, SetAside, Stage, SurvivingRecords};
 use tidelog_replication::forced::ReplicaReport;
 
 /// What a broker is to do for the replicas and shards that it has. Every step can be repeated.
@@ -63,6 +63,9 @@ pub struct RecoveryReply {
     pub open: Vec<OpenTransaction>,
     #[prost(message, repeated, tag = "7")]
     pub coordinated: Vec<CoordinatedTransaction>,
+    /// By Raft group.
+    #[prost(btree_map = "uint64, message", tag = "8")]
+    pub set_aside: BTreeMap<u64, SetAside>,
 }
 
 /// A coordinator's state of one transactional id.

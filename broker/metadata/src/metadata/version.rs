@@ -12,7 +12,7 @@
 //! | 8 | transactional batches whose producer continues its sequence after a marker; the admission of a new data directory under a used broker id; the documents of adapters, and the members of shared subscriptions; forced recovery; read-only recovered topics, and the cut transactions of recovered ones; the discards, consumers and waiting dead letters of queues; the types of queues in policies; RabbitMQ's password hashes, permissions, operator policies, policies for streams, settings of virtual hosts and hashed headers; atomic transactions of adapters; topics that are restored into a namespace; the deleted entries of streams; links of whole clusters, and the coverage and stored lag of links |
 //! | 9 | a journal outside the data directory (`journal.dir`); the recovery from copies, and the terms of recovered partitions; the release of a restored cluster; the checks and saved topics of links, and the copies of recoveries and deleted entries; replicas that were lost with a journal; admissions that do not count the brokers that were declared lost; unregistering that depends on a decommission; the roles of queues, and the owners of their dead letters; the idle times and clocks of queues, and the correction of producers' idle times; `leader.racks` and `cordoned.log.dirs`; the task settings of streams groups; the downtimes of brokers |
 //! | 10 | classic groups that are stored before their rebalance; checkpoints that refer to state files; the homes of displaced replicas, and the mark of automatic reassignments; no spread after the restart of an empty broker; the publishers of delayed messages; the times to live of retained messages; the mark of queues whose dead letters wait for an exchange; the counts of Redis's recent calls; the last moves of queues; the reclaiming of the object store; the final findings of a link |
-//! | 11 | the default dead-letter queues with the topics of their sources, and `dead.letter.discard`; dead letters that wait for every target of Tidelog's own commands |
+//! | 11 | the default dead-letter queues with the topics of their sources, and `dead.letter.discard`; dead letters that wait for every target of Tidelog's own commands; the records that a forced recovery has set aside |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -164,6 +164,8 @@ pub const FIRST_WITH_HOMES: u32 = 10;
 pub const FIRST_WITH_FINAL_COVERAGE: u32 = 10;
 /// The first version in which no message is discarded as a side effect of a default.
 pub const FIRST_WITH_SAFE_DEFAULTS: u32 = 11;
+/// The first version in which the report of a forced recovery lists the records that it has set aside.
+pub const FIRST_WITH_SET_ASIDE: u32 = 11;
 
 impl MetadataImage {
     /// The `metadata.version` in use.

@@ -8,6 +8,7 @@ use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::recovery::{RecoveryCall, RecoveryReply, RecoveryStep};
 use tidelog_broker_cluster::rpc::{self, PeerCall};
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_proto_recovery::PartitionRecovery;
 use tidelog_replication::{BrokerId, GroupId};
 use tidelog_values::escape::printable;
 
@@ -104,6 +105,15 @@ impl Replies {
         topic: &str,
     ) -> Result<(), String> {
         self.require_leaders(cluster, partitions_of(image, topic))
+    }
+
+    /// Adds the records that the brokers set aside to their partitions.
+    pub fn add_set_aside(&self, partitions: &mut [PartitionRecovery]) {
+        for part in partitions {
+            let replies = self.done.values();
+            let found = replies.filter_map(|reply| reply.set_aside.get(&part.group));
+            part.set_aside = found.copied().collect();
+        }
     }
 
     /// The highest committed offset in each partition, by Raft group.

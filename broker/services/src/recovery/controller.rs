@@ -13,6 +13,7 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::recoveries::commands::AdvanceRecovery;
 use tidelog_broker_metadata::metadata::recoveries::commands::BeginRecovery;
+use tidelog_broker_metadata::metadata::version::FIRST_WITH_SET_ASIDE;
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use tidelog_proto_recovery::{MetadataOutcome, Recovery, Stage};
 use tidelog_replication::BrokerId;
@@ -160,8 +161,12 @@ impl Running<'_> {
         }
         let alive = Vec::from_iter(replies.done.keys().copied());
         let report_of = |broker, group| replies.done.get(&broker)?.reports.get(&group);
+        let mut partitions = choices::choose_all(self.image, &alive, report_of)?;
+        if self.image.metadata_version() >= FIRST_WITH_SET_ASIDE {
+            replies.add_set_aside(&mut partitions);
+        }
         Ok(AdvanceRecovery {
-            partitions: choices::choose_all(self.image, &alive, report_of)?,
+            partitions,
             ..self.completed()
         })
     }

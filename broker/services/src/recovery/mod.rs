@@ -18,4 +18,5 @@ mod outlook;
 pub mod participant;
 pub mod release;
 pub mod request;
+mod set_aside;
 mod transactions;

@@ -2,6 +2,7 @@
 
 use super::calls::partitions_of;
 use super::log_start;
+use super::set_aside::{self, Action};
 use crate::tiering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,7 +60,7 @@ impl Participant<'_> {
             return Err("its metadata is not at the current stage of the recovery".to_owned());
         }
         match step {
-            RecoveryStep::Preview => self.preview(&call.groups).await,
+            RecoveryStep::Preview => self.preview(&image, &call.groups).await,
             RecoveryStep::Report => self.report(&image, call.number).await,
             RecoveryStep::Commits => Ok(self.commits(&image, &call.groups).await),
             RecoveryStep::Inspect => self.inspect(&image, &call.commits).await,
@@ -76,43 +77,56 @@ impl Participant<'_> {
         matches!(partition.role(), Role::Leader { ready: true, .. }).then_some(partition)
     }
 
-    fn reports(&self, groups: impl Iterator<Item = GroupId>) -> Result<RecoveryReply, String> {
-        let mut reply = RecoveryReply::default();
-        for group in groups.filter(|group| self.cluster.node.has_group(*group)) {
-            let report = self.cluster.node.report(group).map_err(|e| e.to_string())?;
-            reply.reports.insert(group.0, report);
+    async fn reports(
+        &self,
+        image: &MetadataImage,
+        groups: &[GroupId],
+        action: Action,
+    ) -> Result<RecoveryReply, String> {
+        let set_aside = set_aside::collect(self.cluster, image, groups, action).await;
+        let mut reply = RecoveryReply {
+            set_aside: set_aside.map_err(|error| format!("{error:#}"))?,
+            ..RecoveryReply::default()
+        };
+        for group in groups.iter().filter(|g| self.cluster.node.has_group(**g)) {
+            let report = self.cluster.node.report(*group);
+            (reply.reports).insert(group.0, report.map_err(|e| e.to_string())?);
         }
         Ok(reply)
     }
 
-    /// Includes the batches that a replica has stored but not applied, because a recovery commits them.
+    /// Describes the logs with which a recovery continues. They include the batches that a replica has
+    /// stored but not applied, and lack those of an unfinished copy.
     async fn describe(&self, replicas: Vec<Arc<Partition>>) -> BTreeMap<u64, SurvivingRecords> {
         let node = self.cluster.node.clone();
         let describe = move |replica: &Arc<Partition>| {
             let (group, log) = (replica.spec().group, replica.log());
-            let end_offset = log.log_end_offset();
-            let mut summary = inspect::LogSummary {
-                start_offset: log.log_start_offset(),
-                end_offset,
-                last_timestamp_ms: inspect::last_timestamp(log.dir(), end_offset),
-                open_transactions: open_producers(log).iter().map(|p| p.producer_id).collect(),
-            };
+            let mut summary = node.checkpointed_log(group, log.dir()).ok()??;
+            if !owns_transactions(log) {
+                summary.open_transactions.clear();
+            }
             for header in node.unapplied_batches(group) {
                 summary.add(&header);
             }
-            (group.0, surviving_records(&summary))
+            Some((group.0, surviving_records(&summary)))
         };
-        let work = move || replicas.iter().map(describe).collect();
+        let work = move || replicas.iter().filter_map(describe).collect();
         let described = self.cluster.node.host().spawn_blocking(work).await;
         described.unwrap_or_default()
     }
 
-    async fn preview(&self, groups: &[u64]) -> Result<RecoveryReply, String> {
-        let groups = || groups.iter().copied().map(GroupId);
-        let replicas = groups().filter_map(|group| self.cluster.node.partition(group));
+    async fn preview(
+        &self,
+        image: &MetadataImage,
+        groups: &[u64],
+    ) -> Result<RecoveryReply, String> {
+        let groups = Vec::from_iter(groups.iter().copied().map(GroupId));
+        let replicas = groups
+            .iter()
+            .filter_map(|g| self.cluster.node.partition(*g));
         Ok(RecoveryReply {
             records: self.describe(replicas.collect()).await,
-            ..self.reports(groups())?
+            ..self.reports(image, &groups, Action::Preview).await?
         })
     }
 
@@ -127,7 +141,8 @@ impl Participant<'_> {
         }
         accept_registered_peers(&self.cluster.node, image);
         self.sync().await?;
-        self.reports(image.recovering().map(|recovering| recovering.meta.group))
+        let groups = Vec::from_iter(image.recovering().map(|recovering| recovering.meta.group));
+        self.reports(image, &groups, Action::Move(number)).await
     }
 
     async fn inspect(
@@ -375,12 +390,13 @@ pub(super) fn surviving_records(log: &inspect::LogSummary) -> SurvivingRecords {
 }
 
 /// The open transactions of a mirror belong to its source.
+fn owns_transactions(log: &PartitionLog) -> bool {
+    let mode = log.mirror_status().mode();
+    matches!(mode, LogMode::Writable | LogMode::Sealed)
+}
+
 fn open_producers(log: &PartitionLog) -> Vec<ProducerInfo> {
-    let is_own = matches!(
-        log.mirror_status().mode(),
-        LogMode::Writable | LogMode::Sealed
-    );
-    if !is_own || !log.has_open_transaction() {
+    if !owns_transactions(log) || !log.has_open_transaction() {
         return Vec::new();
     }
     let producers = log.producers().into_iter();

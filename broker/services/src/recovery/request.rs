@@ -143,6 +143,7 @@ async fn plan(
     let report_of = |broker, group| previews.done.get(&broker)?.reports.get(&group);
     let mut partitions = choices::choose_all(&image, &alive, report_of).map_err(invalid)?;
     partitions.retain(|part| part.outcome() != PartitionOutcome::Intact);
+    previews.add_set_aside(&mut partitions);
     for part in &mut partitions {
         let survivors = image.present(&brokers_of(&part.replicas));
         let is_awaited = survivors.iter().any(|broker| !alive.contains(broker));

@@ -7,6 +7,7 @@ mod partitions;
 mod readers;
 mod returning;
 mod snapshots;
+mod unfinished_copies;
 
 use std::ops::Range;
 

@@ -6,8 +6,8 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use std::io::Write;
 use tidelog_proto_recovery::{
-    MetadataOutcome, PartitionOutcome, PartitionRecovery, RecoveryResponse, Stage,
-    TransactionRecovery,
+    MetadataOutcome, PartitionOutcome, PartitionRecovery, Recovery, RecoveryResponse, SetAside,
+    Stage, TransactionRecovery, set_aside_dir,
 };
 use tidelog_values::cold::ColdSort as _;
 use tidelog_values::date_time::rfc3339;
@@ -33,6 +33,12 @@ fn state(response: &RecoveryResponse) -> &'static str {
 
 fn to_json(response: &RecoveryResponse) -> Value {
     let recovery = &response.recovery;
+    let set_aside = |records: &SetAside| {
+        json!({
+            "broker": records.broker, "directory": set_aside_dir(recovery.number),
+            "start_offset": records.start_offset, "end_offset": records.end_offset,
+        })
+    };
     let partition = |part: &PartitionRecovery| {
         json!({
             "topic": part.topic, "partition": part.partition, "replicas": part.replicas,
@@ -43,6 +49,7 @@ fn to_json(response: &RecoveryResponse) -> Value {
             "last_timestamp_ms": part.records.and_then(|r| r.last_timestamp_ms),
             "open_transactions": part.records.map(|r| r.open_transactions),
             "highest_committed_offset": part.highest_commit,
+            "set_aside": Vec::from_iter(part.set_aside.iter().map(set_aside)),
         })
     };
     let transaction = |t: &TransactionRecovery| {
@@ -139,6 +146,7 @@ fn print_text(response: &RecoveryResponse, out: &mut impl Write) -> Result<()> {
     )?;
     let heading = "Partitions without a survivor, which keep only what is in remote storage:";
     print_partitions(heading, &restarted, out)?;
+    print_set_aside(recovery, out)?;
     print_transactions(&recovery.transactions, out)?;
     writeln!(out)?;
     for note in notes(response) {
@@ -185,6 +193,30 @@ fn print_partitions(
         ]);
     }
     writeln!(out, "\n{heading}")?;
+    Ok(table.print(out)?)
+}
+
+fn print_set_aside(recovery: &Recovery, out: &mut impl Write) -> Result<()> {
+    if recovery.partitions.iter().all(|p| p.set_aside.is_empty()) {
+        return Ok(());
+    }
+    let mut table = Table::new(["PARTITION", "BROKER", "START", "END"]);
+    for part in &recovery.partitions {
+        for records in &part.set_aside {
+            table.row([
+                plain(&format!("{}-{}", part.topic, part.partition)),
+                records.broker.to_string(),
+                records.start_offset.to_string(),
+                records.end_offset.to_string(),
+            ]);
+        }
+    }
+    writeln!(
+        out,
+        "\nAcknowledged records that are set aside in {}/ of data.dir, where `tidelog log dump` \
+         reads them:",
+        set_aside_dir(recovery.number)
+    )?;
     Ok(table.print(out)?)
 }
 
