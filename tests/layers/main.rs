@@ -21,7 +21,7 @@ const BROKER: &[(&str, Option<&str>)] = &[
         connections partitions formation health")),
     ("broker/coordinator", None),
     ("broker/queues", None),
-    ("broker/services", Some("shares producer_states housekeeping tiering recovery stats metrics telemetry traces produce
+    ("broker/services", Some("shares producer_states housekeeping tiering recovery scrub stats metrics telemetry traces produce
         dead_letters state_topic broker inspection")),
     ("broker/kafka", None),
     ("broker/messaging-core", None),

@@ -66,9 +66,13 @@ def truncated_segment(cluster: Cluster) -> None:
     _, host, _ = cluster.start()
     host.stop()
     host.run("truncate -s 30 /var/lib/tidelog/partitions/orders-0/*.log")
-    host.start()
-    host.await_log("cannot open")
     page.confirm(host, r"corrupt \S+orders-0\n.*do not reach their checkpoint")
+    host.start()
+    host.await_log("repaired from broker")
+    page.verify(host)
+    (scrub,) = page["Verify all records"]
+    scrub.run(host, shows=r"2 +ended +\S+ .* [1-9]\d* +0\n")
+    # The page also has the steps for a replica that cannot be opened.
     (rebuild,) = page["A corrupt segment or small file"]
     rebuild.run(host)
     page.verify(host)

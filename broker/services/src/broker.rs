@@ -58,6 +58,7 @@ pub struct Broker {
     pub shares: Arc<Shares>,
     pub queues: Arc<QueueManager>,
     pub keyed: KeyedCoordinator,
+    pub scrubber: Arc<crate::scrub::Scrubber>,
     pub topic_logs: TopicLogs,
     /// The authorizer.
     pub access: Arc<Authorizer>,

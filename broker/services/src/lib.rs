@@ -8,6 +8,7 @@
 //! | [`shares`], [`dead_letters`] | serve Kafka's share groups, and write their dead letters |
 //! | [`state_topic`] | keeps the state of front ends in internal topics |
 //! | [`housekeeping`] | runs retention, compaction and balancing |
+//! | [`scrub`] | verifies the stored records in the background |
 //! | [`tiering`] | moves old records to remote storage |
 //! | [`recovery`] | lets a cluster continue after it has lost a majority |
 //! | [`metrics`], [`stats`] | count what the broker does, and keep the statistics of the last hour |
@@ -25,6 +26,7 @@ pub mod metrics;
 pub mod produce;
 pub mod producer_states;
 pub mod recovery;
+pub mod scrub;
 pub mod shares;
 pub mod state_topic;
 pub mod stats;

@@ -15,6 +15,7 @@ mod remote;
 mod renamed;
 mod rest;
 mod scalars;
+mod scrub;
 mod shares;
 mod status;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::{
     authentication, budget, copies, links, peers, process, quotas, records, registry, remote,
-    renamed, rest, scalars, shares, status, tls, transactions,
+    renamed, rest, scalars, scrub, shares, status, tls, transactions,
 };
 use tidelog_broker_cluster::health::Detail;
 use tidelog_broker_services::broker::Broker;
@@ -38,6 +38,7 @@ pub fn render_with_detail(broker: &Broker, detail: Detail) -> String {
     );
     peers::collect(&mut scrape, &broker.cluster);
     copies::collect(&mut scrape, &broker.cluster);
+    scrub::collect(&mut scrape, &broker.scrubber);
     status::collect(&mut scrape, &broker.cluster);
     tls::collect(&mut scrape, &broker.tls);
     quotas::collect(&mut scrape, &broker.quotas);

@@ -35,6 +35,7 @@ fn families() -> BTreeMap<String, (String, String)> {
         .chain(tls::METRICS.iter().map(|m| (m.0, m.1, m.2)))
         .chain(budget::METRICS)
         .chain(copies::METRICS)
+        .chain(scrub::METRICS)
         .chain(status::METRICS)
         .chain(transactions::METRICS)
         .chain(peers::METRICS.iter().map(|m| (m.0, m.1, m.2)))

@@ -20,6 +20,7 @@ use tidelog_broker_services::housekeeping::{
     balance, consumed, producer_expiry, recent_batches, retention, token_expiry,
 };
 use tidelog_broker_services::recovery;
+use tidelog_broker_services::scrub::Scrubber;
 use tidelog_broker_services::telemetry::Telemetry;
 use tidelog_broker_services::tiering;
 
@@ -52,6 +53,7 @@ pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) 
     let consumed = move |cluster| consumed::run(cluster, groups.clone(), removals.clone());
     tasks.periodic("consumed-records", cluster, consumed);
     tasks.periodic("broker-sessions", cluster, broker_sessions::end_stale);
+    tasks.periodic("scrub", &broker.scrubber, Scrubber::run);
     tasks.periodic("tiering", cluster, tiering::run);
     tasks.periodic("producer-expiry", &broker.appender, |appender| {
         producer_expiry::run(appender.cluster.clone(), appender.producers.clone())

@@ -39,6 +39,7 @@ use tidelog_broker_services::metrics::Metrics;
 use tidelog_broker_services::produce::Appender;
 use tidelog_broker_services::producer_states::ProducerStates;
 use tidelog_broker_services::recovery;
+use tidelog_broker_services::scrub::Scrubber;
 use tidelog_broker_services::shares::Shares;
 use tidelog_broker_services::stats::{Collector, Stats};
 use tidelog_broker_services::telemetry::Telemetry;
@@ -249,6 +250,7 @@ impl Parts {
             shares,
             queues,
             keyed: KeyedCoordinator::new(&cluster),
+            scrubber: Arc::new(Scrubber::new(&cluster)),
             topic_logs: TopicLogs::default(),
             quotas: self.quotas,
             access: self.access,

@@ -138,6 +138,7 @@ mod stale_replicas;
 mod startup_memory;
 mod state_files;
 mod stomp;
+mod storage_faults;
 mod streams_groups;
 mod text_files;
 mod tiering;

@@ -144,6 +144,15 @@ pub fn unnamed_file(dir: &Path) -> io::Result<File> {
     Ok(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
+/// Opens a file for reads that reach the device. They must be aligned to its blocks.
+pub fn open_uncached(path: &Path) -> io::Result<File> {
+    match rustix::fs::open(path, OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()) {
+        // The file system has no direct I/O.
+        Err(Errno::INVAL) => File::open(path).inspect(|file| evict(file, 0, None)),
+        opened => Ok(opened?.into()),
+    }
+}
+
 /// Sets the read policy for the file of a segment.
 pub fn tune_segment(file: &File) {
     // The kernel would read megabytes ahead of a cold reader, past the pacing of `cold_read`.

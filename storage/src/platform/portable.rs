@@ -71,6 +71,11 @@ pub fn populate(mapping: &Mmap, start: usize, bytes: usize) {
     let _ = mapping.advise_range(Advice::WillNeed, start, bytes);
 }
 
+/// The pages that are cached already are still read from the cache.
+pub fn open_uncached(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
 pub fn is_cached(_: &File, _position: u64) -> Option<bool> {
     None
 }

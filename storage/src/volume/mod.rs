@@ -148,6 +148,11 @@ impl Volume {
         state.pacer.is_contended(priority, Instant::now())
     }
 
+    /// Whether any work has used the volume recently. A scrub does not count.
+    pub fn is_busy(&self) -> bool {
+        self.state.lock().pacer.is_busy(Instant::now())
+    }
+
     /// Whether a read takes something that producers lack: a processor, or the volume if it `uses_disk`.
     pub fn read_delays_commits(&self, uses_disk: bool) -> bool {
         let state = self.state.lock();

@@ -66,6 +66,12 @@ impl Pacer {
         more_urgent.any(|at| now.saturating_duration_since(*at) < ACTIVE_FOR)
     }
 
+    /// Whether any work has used the volume recently.
+    pub fn is_busy(&self, now: Instant) -> bool {
+        let mut all = self.last_active.iter().flatten();
+        all.any(|at| now.saturating_duration_since(*at) < ACTIVE_FOR)
+    }
+
     /// How long work of `priority` must wait at `now`.
     pub fn delay(&self, priority: Priority, now: Instant) -> Duration {
         let turn = self.paid_until.min(self.guaranteed_at[priority as usize]);

@@ -236,6 +236,24 @@ def cold_read(cluster: Tidelog, topic: str, records: int) -> Callable[[], float]
     return job
 
 
+def scrub(cluster: Tidelog, _topic: str, _records: int) -> Callable[[], float]:
+    """A pass is so slow beside producers that only its first part is measured."""
+
+    def remaining() -> float:
+        return cluster.metric("tidelog_scrub_remaining_bytes") / cluster.nodes
+
+    def job() -> float:
+        cluster.administer("cluster", "scrub")
+        volume.await_condition("the pass", lambda: remaining() > 0, JOB_TIMEOUT_SECONDS)
+        before = remaining()
+        time.sleep(cluster.options.seconds / 2)
+        if not (after := remaining()):
+            sys.exit("the pass has ended during the measurement")
+        return before - after
+
+    return job
+
+
 def beside(name: str, unit: str, prepare: Preparation) -> Case:
     def measure(cluster: Tidelog, options: Namespace) -> Sample:
         records = max(MIN_BACKLOG_RECORDS, records_for(options, BACKLOG_SHARE))
@@ -319,4 +337,5 @@ CASES = {
     "compaction": beside("compaction", "read and written per broker", compaction),
     "rebuild": beside("the rebuild of a broker", "copied", rebuild),
     "cold": beside("a cold reader", "consumed", cold_read),
+    "scrub": beside("a scrub", "verified per broker", scrub),
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 pub struct PeerRequest {
     #[prost(
         oneof = "PeerCall",
-        tags = "1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 50, 60, 61, 70, 80"
+        tags = "1, 2, 3, 4, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 50, 60, 61, 70, 80"
     )]
     pub call: Option<PeerCall>,
 }
@@ -75,6 +75,8 @@ pub enum PeerCall {
     Push(super::Push),
     #[prost(message, tag = "42")]
     Transaction(super::TransactionCall),
+    #[prost(message, tag = "43")]
+    Scrub(tidelog_proto_recovery::scrub::ScrubRequest),
     #[prost(message, tag = "60")]
     Keyed(super::keyed::KeyedRequest),
     #[prost(message, tag = "61")]
@@ -370,6 +372,8 @@ pub struct PeerReply {
     pub queue: Option<super::QueueReply>,
     #[prost(message, optional, tag = "42")]
     pub transaction: Option<super::TransactionReply>,
+    #[prost(message, optional, tag = "43")]
+    pub scrub: Option<tidelog_proto_recovery::scrub::ScrubReport>,
     /// For [`PeerCall::Keyed`], unless the broker does not have the shard.
     #[prost(message, optional, tag = "60")]
     pub keyed: Option<super::keyed::KeyedReply>,

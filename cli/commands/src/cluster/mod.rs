@@ -10,11 +10,14 @@ pub mod force_recover;
 pub mod form;
 mod quorum;
 mod release;
+mod scrub;
 pub(crate) mod status;
 
 use crate::output::{self, Target};
 use anyhow::{Result, bail};
+use bytes::Bytes;
 use clap::{Args, Subcommand};
+use tidelog_client::{Error, ErrorCode};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog cluster status\n  tidelog cluster quorum")]
@@ -49,6 +52,14 @@ enum Command {
     #[command(after_help = "Examples:\n  tidelog cluster balance\n  \
                             tidelog cluster balance --dry-run --output json")]
     Balance(balance::Balance),
+    /// Verify all stored records now, and repair the damaged ones from other replicas
+    ///
+    /// Every broker does this by itself within log.scrub.interval.ms. A pass that the command starts is
+    /// faster, but still yields to clients. If one is running already, the command only shows it. Exits
+    /// with an error if damage remains. See docs/runbooks/damaged-files.md.
+    #[command(after_help = "Examples:\n  tidelog cluster scrub --wait\n  \
+                            tidelog cluster scrub --status --output json")]
+    Scrub(scrub::Scrub),
     /// Show the voters of the metadata quorum and their replication progress
     #[command(after_help = "Example:\n  tidelog cluster quorum")]
     Quorum,
@@ -104,6 +115,9 @@ impl Cluster {
             Command::Balance(balance) => {
                 target.administer(async |admin, json| balance.run(admin, json).await)
             }
+            Command::Scrub(scrub) => {
+                target.administer(async |admin, json| scrub.run(admin, json).await)
+            }
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)
             }
@@ -127,4 +141,24 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Decodes the tagged field of a response to `operation`. `error_of` gives its code and its message.
+fn decode<R: prost::Message + Default>(
+    operation: &str,
+    field: &Bytes,
+    error_of: fn(&R) -> (i32, &String),
+) -> tidelog_client::Result<R> {
+    let (code, message) = match R::decode(field.clone()) {
+        Ok(response) => match error_of(&response) {
+            (0, _) => return Ok(response),
+            (code, message) => (ErrorCode(code as i16), message.clone()),
+        },
+        Err(error) => (ErrorCode::INVALID_REQUEST, error.to_string()),
+    };
+    Err(Error::Broker {
+        what: operation.to_owned(),
+        code,
+        message: Some(message),
+    })
 }

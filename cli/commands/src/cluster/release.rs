@@ -6,7 +6,7 @@ use clap::Args;
 use prost::Message as _;
 use serde_json::json;
 use std::io::Write;
-use tidelog_client::{Admin, Error, ErrorCode};
+use tidelog_client::Admin;
 use tidelog_proto_recovery::release::{ReleaseRequest, ReleaseResponse, TAG};
 
 const OPERATION: &str = "release the cluster";
@@ -105,17 +105,5 @@ impl Release {
 }
 
 fn read(field: &Bytes) -> tidelog_client::Result<ReleaseResponse> {
-    let (code, message) = match ReleaseResponse::decode(field.clone()) {
-        Ok(response) if response.error_code == 0 => return Ok(response),
-        Ok(response) => (
-            ErrorCode(response.error_code as i16),
-            response.error_message,
-        ),
-        Err(error) => (ErrorCode::INVALID_REQUEST, error.to_string()),
-    };
-    Err(Error::Broker {
-        what: OPERATION.to_owned(),
-        code,
-        message: Some(message),
-    })
+    super::decode(OPERATION, field, |it| (it.error_code, &it.error_message))
 }

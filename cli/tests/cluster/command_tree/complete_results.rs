@@ -156,6 +156,7 @@ const DEAD_BROKER: Scenario = Scenario {
     cases: "
         cluster status | without a leader | never
         cluster check | quorum | never
+        cluster scrub --wait | broker 3 | never
         cluster backup all | partition | never
         debug bundle bundle.tar.gz | broker 3 | never
         @link check early --timeout 5s | d-read | never

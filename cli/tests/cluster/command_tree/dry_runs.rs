@@ -8,7 +8,7 @@ use tidelog_tests::{Cluster, ClusterOptions};
 const HARMLESS: &str = "add admit backup bench broker bundle ca check client completion config \
     consume create decommission describe dev disk dump export form get health journal lag list \
     list-sessions maintenance man mode move password pause peek produce producers quorum register \
-    reinstate renew resume rotate search send set settings show snapshot start status take test \
+    reinstate renew resume rotate scrub search send set settings show snapshot start status take test \
     transactions use verify version versions";
 
 #[test]

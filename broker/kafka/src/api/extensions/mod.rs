@@ -16,6 +16,7 @@ mod links;
 mod release;
 mod response;
 mod restored_progress;
+mod scrub;
 mod validation;
 
 use super::context::RequestContext;
@@ -86,6 +87,7 @@ extensions! {
     Describe, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Describe, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);
     Describe, link::TAG, links, Some(Operation::Describe), None;
+    Describe, recovery::scrub::TAG, scrub, Some(Operation::Describe), Some(scrub::REQUEST_BYTES_MAX);
 
     Alter, kafka::catalog_queues::TAG, catalog_queues, None, Some(catalog_queues::REQUEST_BYTES_MAX);
     // Bindings and dead letters can move any topic's records, so this needs the right to change ACLs.
@@ -97,6 +99,7 @@ extensions! {
     Alter, link::TAG, links, Some(Operation::Alter), None;
     Alter, recovery::TAG, force_recover, Some(Operation::Alter), None;
     Alter, recovery::release::TAG, release, Some(Operation::Alter), None;
+    Alter, recovery::scrub::TAG, scrub, Some(Operation::Alter), Some(scrub::REQUEST_BYTES_MAX);
 }
 
 impl Extension {

@@ -67,5 +67,6 @@ protobuf_encoded!(
     tidelog_proto_link::deleted_entries::Partitions,
     tidelog_proto_link::restored_progress::Response,
     tidelog_proto_recovery::RecoveryResponse,
-    tidelog_proto_recovery::release::ReleaseResponse
+    tidelog_proto_recovery::release::ReleaseResponse,
+    tidelog_proto_recovery::scrub::ScrubResponse
 );

@@ -6,6 +6,7 @@
 
 mod clocks;
 mod conflicts;
+mod damage;
 mod dead_letters;
 pub(super) mod network;
 mod queue_settings;
@@ -44,12 +45,13 @@ pub async fn run(
     findings.extend(blocking(|| dead_letters::check(&image, is_visible)));
     findings.extend(reserved_names::check(cluster, &image, is_visible));
     let of_recovery = recovery::check(cluster, is_visible);
-    let (of_brokers, of_recovery, shortage) = tokio::join!(
+    let (of_brokers, of_recovery, of_damage, shortage) = tokio::join!(
         ask_brokers(collector, &image),
         of_recovery,
+        damage::check(cluster, is_visible),
         collector.balancer.shortage()
     );
-    findings.extend(of_brokers.into_iter().chain(of_recovery));
+    findings.extend(of_brokers.into_iter().chain(of_recovery).chain(of_damage));
     findings.extend(redundancy::overlapping_maintenance(&image));
     shortage.add_to_check(&mut findings);
     findings.extend(old_feature_levels(cluster, &image));
@@ -63,7 +65,14 @@ pub async fn status(
     is_visible: &(dyn Fn(&str) -> bool + Sync),
 ) -> Vec<Finding> {
     let of_recovery = recovery::check(&collector.cluster, is_visible);
-    let (mut findings, shortage) = tokio::join!(of_recovery, collector.balancer.shortage());
+    let of_damage = damage::check(&collector.cluster, is_visible);
+    let (mut findings, of_damage, shortage) =
+        tokio::join!(of_recovery, of_damage, collector.balancer.shortage());
+    findings.extend(
+        of_damage
+            .into_iter()
+            .filter(|it| it.check == damage::UNREPAIRED),
+    );
     findings.extend(redundancy::overlapping_maintenance(
         &collector.cluster.metadata.load(),
     ));

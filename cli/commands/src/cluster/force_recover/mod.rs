@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, IsTerminal as _};
 use std::path::PathBuf;
 use std::time::Duration;
-use tidelog_client::{Admin, Error, ErrorCode};
+use tidelog_client::Admin;
 pub use tidelog_proto_recovery::RecoveryResponse;
 use tidelog_proto_recovery::{LOST_MAX, RecoveryRequest, Stage, TAG};
 use tidelog_values::cold::CollectMap as _;
@@ -229,17 +229,5 @@ async fn call(admin: &Admin, lost: &[i32], is_dry_run: bool) -> Result<RecoveryR
 }
 
 fn read(field: &Bytes) -> tidelog_client::Result<RecoveryResponse> {
-    let (code, message) = match RecoveryResponse::decode(field.clone()) {
-        Ok(response) if response.error_code == 0 => return Ok(response),
-        Ok(response) => (
-            ErrorCode(response.error_code as i16),
-            response.error_message,
-        ),
-        Err(error) => (ErrorCode::INVALID_REQUEST, error.to_string()),
-    };
-    Err(Error::Broker {
-        what: OPERATION.to_owned(),
-        code,
-        message: Some(message),
-    })
+    super::decode(OPERATION, field, |it| (it.error_code, &it.error_message))
 }
