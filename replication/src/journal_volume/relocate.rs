@@ -13,10 +13,11 @@ use crate::file_lock::FileLock;
 use crate::state_files;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use tidelog_storage::journal::inspect;
 
 const OTHER: &str = state_files::OTHER_JOURNAL;
 /// The extensions of the files that a journal creates.
-const EXTENSIONS: [&str; 3] = ["journal", "spare", "new"];
+const EXTENSIONS: [&str; 4] = ["journal", "kept", "spare", "new"];
 
 /// The outcome of a move.
 #[derive(Debug, PartialEq, Eq)]
@@ -156,7 +157,7 @@ impl Layout {
     fn copy(&self, source: &Path, target: &Path) -> Result<(), JournalDirError> {
         files::create_dir(target, &self.data_dir)?;
         let is_in_place = files::is_same_dir(source, target);
-        for file in journal_files(source)? {
+        for file in [journal_files(source)?, inspect::kept_files(source)?].concat() {
             let copy = target.join(file.file_name().unwrap_or_default());
             match is_in_place {
                 // The stamp must not be ahead of what is durable.

@@ -3,16 +3,18 @@
 use super::journal_progress;
 use crate::config::NodeConfig;
 use crate::error::ReplicationError;
+use crate::group::log_bytes::WAITING_BYTES_MAX;
 use crate::host::Host;
 use crate::ids::METADATA_GROUP;
 use crate::journal_volume::JOURNAL;
 use crate::lineage::roster::{self, Roster};
+use crate::raft::types::BATCH_KINDS;
 use crate::registry::rebuild_marker;
 use crate::transport::replaced_message;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tidelog_storage::ids::GroupId;
-use tidelog_storage::journal::{Journal, JournalConfig, RecoveredGroup};
+use tidelog_storage::journal::{Journal, JournalConfig, LoadLimit, RecoveredGroup};
 
 /// The opened data directory.
 pub struct Directory {
@@ -124,6 +126,10 @@ async fn open_journal(
         data_dir: Some(config.data_dir.clone()),
         file_bytes: config.journal_file_bytes,
         replay_bytes_max: config.replay_memory_bytes as u64,
+        load_limit: LoadLimit {
+            bytes: WAITING_BYTES_MAX,
+            batch_kinds: &BATCH_KINDS,
+        },
         direct_io: config.journal_direct_io,
         ..JournalConfig::default()
     };

@@ -4,8 +4,9 @@ use super::device::{
     Aligned, disable_copy_on_write, fill_if_unsupported, initialized_end, open_for_writing,
 };
 use super::format::{BLOCK, FileHeader};
+use super::kept::{KeptDirs, KeptFiles};
 use super::overflow::Overflow;
-use super::recovery::{Position, SUFFIX};
+use super::recovery::{Position, Recovered, SUFFIX};
 use super::{FILES_PER_CHECKPOINT, JournalConfig};
 use crate::deferred_delete;
 use crate::error::{Shortage, StorageError};
@@ -72,6 +73,7 @@ struct State {
     active: u64,
     prepared: Option<ActiveFile>,
     spares: Vec<PathBuf>,
+    kept: KeptFiles,
     next_sequence: u64,
     next_spare: u64,
     /// The disk had no space for a full-size file at startup, and has had none since.
@@ -98,7 +100,10 @@ impl FileSet {
         config: &JournalConfig,
         position: &Position,
         needed: u64,
+        recovered: &Recovered,
     ) -> Result<(FileSet, ActiveFile), StorageError> {
+        let references = recovered.groups.values().flat_map(|group| &group.kept);
+        let kept = KeptFiles::open(&KeptDirs::new(&config.dir, config.data_dir()), references);
         let set = FileSet {
             dir: config.dir.clone(),
             file_bytes: config.file_bytes.max(FILE_BYTES_MIN),
@@ -108,26 +113,35 @@ impl FileSet {
             state: Mutex::new(State {
                 used: position.files.clone(),
                 next_sequence: position.next_file,
+                kept: kept.map_err(|e| StorageError::io(&config.dir, e))?,
                 ..State::default()
             }),
         };
         disable_copy_on_write(&set.dir);
         set.adopt_spares()?;
         let active = set
-            .create_first(position, needed)
+            .create_first(position, needed, has_room_for(config, needed))
             .map_err(|e| StorageError::from_io(&set.dir, e))?;
         set.activate(&active);
         Ok((set, active))
     }
 
     /// A broker must be able to start on a full disk, because retention and deletions free space
-    /// only while it runs. The unused tails of older files are truncated, and the new file may be
-    /// smaller than usual.
-    fn create_first(&self, position: &Position, needed: u64) -> io::Result<ActiveFile> {
-        match self.create(0) {
-            Err(error) if Shortage::of(&error) == Some(Shortage::DiskSpace) => {}
-            created => return created,
+    /// only while it runs. The spares are then deleted, the unused tails of older files are truncated,
+    /// and the new file may be smaller than usual.
+    fn create_first(
+        &self,
+        position: &Position,
+        needed: u64,
+        has_room: bool,
+    ) -> io::Result<ActiveFile> {
+        match has_room.then(|| self.create(0)) {
+            Some(Err(error)) if Shortage::of(&error) == Some(Shortage::DiskSpace) => {}
+            Some(created) => return created,
+            None => {}
         }
+        let spares = std::mem::take(&mut self.state.lock().spares);
+        spares.iter().try_for_each(std::fs::remove_file)?;
         for (path, used_bytes) in &position.used_bytes {
             let file = OpenOptions::new().write(true).open(path)?;
             if file.metadata()?.len() > *used_bytes {
@@ -139,7 +153,7 @@ impl FileSet {
         // A corrupt journal stays as it is.
         if has_own_volume
             && !position.used_bytes.is_empty()
-            && let Ok(file) = self.create_with_overflow(0)
+            && let Ok(file) = self.create_with_overflow(with_padding(needed))
         {
             return Ok(file);
         }
@@ -168,9 +182,9 @@ impl FileSet {
             let overflow = self.overflow.lock();
             let active = self.active();
             let used = self.state.lock().used.clone();
-            let oldest = used
-                .iter()
-                .find(|(sequence, path)| *sequence != active && !path.is_symlink());
+            let oldest = used.iter().find(|(sequence, path)| {
+                *sequence != active && !path.is_symlink() && !self.is_kept(path)
+            });
             if !oldest.is_some_and(|(_, path)| overflow.take(path)) {
                 return Err(error);
             }
@@ -182,14 +196,32 @@ impl FileSet {
         self.state.lock().is_short_of_space
     }
 
-    /// A file that takes half of the free space, leaving the rest to segments, or more if `needed`
-    /// bytes would not fit before the quarter that is reserved for checkpoints.
+    /// A file that takes half of the free space, leaving the rest to segments, or more for `needed` bytes.
+    /// They fit before the quarter that is reserved for checkpoints, if the disk allows that.
     fn create_small(&self, needed: u64) -> io::Result<ActiveFile> {
-        let disk = rustix::fs::statvfs(&self.dir)?;
-        let half = (disk.f_bavail * disk.f_frsize / 2).min(self.file_bytes);
-        let min_bytes = (needed + 4 * BLOCK as u64) * 3 / 2;
-        let bytes = half.max(min_bytes).max(FILE_BYTES_MIN);
+        let free = free_bytes(&self.dir)?;
+        let (half, least) = ((free / 2).min(self.file_bytes), with_padding(needed));
+        let beside_checkpoints = (least * 3 / 2).min(least.midpoint(free));
+        let bytes = half.max(beside_checkpoints).max(least).max(FILE_BYTES_MIN);
         self.create_of(bytes.next_multiple_of(BLOCK as u64))
+    }
+
+    fn is_kept(&self, path: &Path) -> bool {
+        self.state.lock().kept.contains(path)
+    }
+
+    /// The kept files that a checkpoint would release if it began now.
+    pub fn unused_kept(&self) -> Vec<PathBuf> {
+        self.state.lock().kept.unused()
+    }
+
+    /// Deletes files from [`FileSet::unused_kept`], after that checkpoint and its recycling.
+    pub fn delete_kept(&self, files: &[PathBuf]) -> io::Result<()> {
+        for file in files {
+            deferred_delete::remove_file(file)?;
+            self.state.lock().kept.forget(file);
+        }
+        Ok(())
     }
 
     fn is_reusable(&self, path: &Path) -> bool {
@@ -224,9 +256,8 @@ impl FileSet {
     /// Number of full files, which a checkpoint would release.
     pub fn full_count(&self) -> u64 {
         let state = self.state.lock();
-        state
-            .used
-            .partition_point(|(sequence, _)| *sequence < state.active) as u64
+        let full = (state.used).partition_point(|(sequence, _)| *sequence < state.active);
+        (full + state.kept.unused().len()) as u64
     }
 
     pub fn file_bytes(&self) -> u64 {
@@ -235,7 +266,7 @@ impl FileSet {
 
     /// The free space of the volume and the journal's own files. Blocks on the disk.
     pub fn usable_bytes(&self) -> u64 {
-        let free = rustix::fs::statvfs(&self.dir).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
+        let free = free_bytes(&self.dir).unwrap_or(0);
         let state = self.state.lock();
         free + (state.used.len() + state.spares.len()) as u64 * self.file_bytes
     }
@@ -442,7 +473,7 @@ impl FileSet {
                 state.next_spare += 1;
                 (state.spares.len(), state.next_spare - 1)
             };
-            if spares < kept && self.is_reusable(&path) {
+            if spares < kept && self.is_reusable(&path) && !self.is_kept(&path) {
                 let spare = self.dir.join(format!("{number}.spare"));
                 std::fs::rename(&path, &spare)?;
                 // No new header may be written while the file can still return under its old name.
@@ -455,6 +486,22 @@ impl FileSet {
         sync_dir(&self.dir)?;
         overflow.delete_unlinked()
     }
+}
+
+fn free_bytes(dir: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(dir)?;
+    Ok(disk.f_bavail * disk.f_frsize)
+}
+
+/// Whether a start can write `needed` bytes of records without making room first. Their batches may each
+/// need a new file.
+pub fn has_room_for(config: &JournalConfig, needed: u64) -> bool {
+    needed == 0 || free_bytes(&config.dir).is_ok_and(|free| free >= 2 * needed + config.file_bytes)
+}
+
+/// The bytes of the batches for `needed` bytes of records.
+fn with_padding(needed: u64) -> u64 {
+    needed + needed / 128 + 4 * BLOCK as u64
 }
 
 /// The key must be unguessable to any client that writes records.
@@ -493,9 +540,10 @@ mod tests {
             dir: dir.path().to_owned(),
             ..JournalConfig::default()
         };
-        let (_, position) =
-            super::super::recovery::recover(&config.dir, config.data_dir()).unwrap();
-        let (_, file) = FileSet::open(&config, &position, 0).unwrap();
+        let (recovered, position) =
+            super::super::recovery::recover(&config.dir, config.data_dir(), config.load_limit)
+                .unwrap();
+        let (_, file) = FileSet::open(&config, &position, 0, &recovered).unwrap();
         assert_eq!(file.remaining(), FILE_BYTES_MIN - BLOCK as u64);
     }
 
@@ -509,9 +557,10 @@ mod tests {
             file_bytes: 4 << 20,
             ..JournalConfig::default()
         };
-        let (_, position) =
-            super::super::recovery::recover(&config.dir, config.data_dir()).unwrap();
-        let (files, first) = FileSet::open(&config, &position, 0).unwrap();
+        let (recovered, position) =
+            super::super::recovery::recover(&config.dir, config.data_dir(), config.load_limit)
+                .unwrap();
+        let (files, first) = FileSet::open(&config, &position, 0, &recovered).unwrap();
         assert_eq!(first.initialized_end, BLOCK as u64);
         let records = Aligned::copy_of(&vec![7; 1 << 20]);
         first.file.write_all_at(records.as_slice(), 0).unwrap();

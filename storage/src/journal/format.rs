@@ -242,8 +242,8 @@ impl<'a> RecordReader<'a> {
         RecordReader { bytes }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
+    pub fn remaining(&self) -> usize {
+        self.bytes.len()
     }
 
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {

@@ -1,8 +1,11 @@
 //! Read-only access to the journal's files for tools, whether or not a broker is running.
 
 use super::Record;
-use super::format::{BATCH_HEADER, BLOCK, DecodeError, FileHeader, RecordReader, blocks};
-use super::recovery::{self, JournalCorruption, Progress, Recovered, valid_batch};
+use super::files::with_extension;
+use super::format::{BATCH_HEADER, BLOCK, DecodeError, FileHeader, blocks};
+use super::kept::{self, LoadLimit};
+use super::recovery::{self, JournalCorruption, Progress, Recovered};
+use super::source::Source;
 use crate::error::StorageError;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -52,6 +55,14 @@ pub fn files(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
+/// The former journal files in `dir` that checkpoints may still reference.
+///
+/// # Errors
+/// [`StorageError::Io`].
+pub fn kept_files(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
+    with_extension(dir, kept::SUFFIX).map_err(|e| StorageError::io(dir, e))
+}
+
 /// The last file and the last intact batch of a journal, also beyond a corrupt one. Reads the files
 /// from the newest to the first that has a batch.
 ///
@@ -61,11 +72,11 @@ pub fn progress(dir: &Path) -> Result<Progress, StorageError> {
     let files = recovery::list(dir)?;
     let file = files.last().map_or(0, |(sequence, _)| *sequence);
     for (_, path) in files.iter().rev() {
-        let bytes = std::fs::read(path).map_err(|e| StorageError::io(path, e))?;
-        let key = FileHeader::parse(&bytes).map(|head| head.key);
-        let positions = (BLOCK..bytes.len()).step_by(BLOCK);
-        let batches = positions.filter_map(|at| valid_batch(&bytes, at, key, 0));
-        if let Some(batch) = batches.map(|(head, _)| head.batch).max() {
+        let mut source = Source::open(path)?;
+        let key = FileHeader::parse(source.bytes(0, BLOCK)).map(|head| head.key);
+        let last = source.batches_after(0, key, 0).map(|head| head.batch).max();
+        source.finish()?;
+        if let Some(batch) = last {
             return Ok(Progress { file, batch });
         }
     }
@@ -78,11 +89,11 @@ pub fn progress(dir: &Path) -> Result<Progress, StorageError> {
 /// # Errors
 /// [`StorageError::Io`]. Corruption is reported in the result, not as an error.
 pub fn state(dir: &Path, data_dir: &Path) -> Result<JournalState, StorageError> {
-    let mut replayed = recovery::replay(dir, data_dir)?;
+    let mut replayed = recovery::replay(dir, data_dir, LoadLimit::NONE)?;
     let mut referenced = BTreeMap::new();
     for ((group, index), reference) in &replayed.references {
         let group = replayed.recovered.groups.get(group);
-        if group.and_then(|group| group.position_of(*index)).is_none() {
+        if reference.is_kept() || group.and_then(|group| group.position_of(*index)).is_none() {
             // A checkpoint covers this entry, so recovery leaves its segment data alone.
             continue;
         }
@@ -90,7 +101,13 @@ pub fn state(dir: &Path, data_dir: &Path) -> Result<JournalState, StorageError> 
         let first = first.or_insert(reference.position);
         *first = reference.position.min(*first);
     }
-    recovery::read_bodies(data_dir, &mut replayed.recovered, replayed.references);
+    recovery::read_bodies(
+        dir,
+        data_dir,
+        &mut replayed.recovered,
+        replayed.references,
+        LoadLimit::NONE,
+    )?;
     Ok(JournalState {
         recovered: replayed.recovered,
         unfinished: replayed.unfinished,
@@ -99,7 +116,7 @@ pub fn state(dir: &Path, data_dir: &Path) -> Result<JournalState, StorageError> 
     })
 }
 
-/// Reads one file up to the first position that is not one of its batches. Uses about twice the
+/// Reads one file up to the first position that is not one of its batches. Uses about the
 /// file's size in memory.
 ///
 /// # Errors
@@ -107,32 +124,37 @@ pub fn state(dir: &Path, data_dir: &Path) -> Result<JournalState, StorageError> 
 /// [`StorageError::Corrupt`] if it has no readable header or a valid batch holds a malformed
 /// record.
 pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
-    let bytes = std::fs::read(path).map_err(|e| StorageError::io(path, e))?;
-    if let Some(version) = FileHeader::other_version(&bytes) {
+    let mut source = Source::open(path)?;
+    let file = read_batches(&mut source, path);
+    source.finish().and(file)
+}
+
+fn read_batches(source: &mut Source, path: &Path) -> Result<JournalFile, StorageError> {
+    if let Some(version) = FileHeader::other_version(source.bytes(0, BLOCK)) {
         return Err(StorageError::newer(
             path,
             format!("journal version {version}"),
         ));
     }
-    let head = FileHeader::parse(&bytes)
+    let head = FileHeader::parse(source.bytes(0, BLOCK))
         .ok_or_else(|| StorageError::corrupt(path, "no valid journal file header"))?;
     let mut batches = Vec::new();
     let (mut at, mut last) = (BLOCK, 0);
-    while let Some((batch, payload)) = valid_batch(&bytes, at, Some(head.key), last) {
-        let mut reader = RecordReader::new(payload);
-        let mut records = Vec::new();
-        while !reader.is_empty() {
-            let record = reader
-                .next_record()
-                .map_err(|unreadable| match unreadable {
-                    DecodeError::Unknown(kind) => {
-                        StorageError::newer(path, format!("record kind {kind}"))
-                    }
-                    DecodeError::Malformed => StorageError::corrupt(
-                        path,
-                        format!("malformed record in the batch at byte {at}"),
-                    ),
-                })?;
+    while let Some((batch, payload)) = source.valid_batch(at, Some(head.key), last) {
+        let (mut unread, mut records) = (payload.clone(), Vec::new());
+        while !unread.is_empty() {
+            let record =
+                source
+                    .next_record(&mut unread)
+                    .map_err(|unreadable| match unreadable {
+                        DecodeError::Unknown(kind) => {
+                            StorageError::newer(path, format!("record kind {kind}"))
+                        }
+                        DecodeError::Malformed => StorageError::corrupt(
+                            path,
+                            format!("malformed record in the batch at byte {at}"),
+                        ),
+                    })?;
             records.push(record);
         }
         batches.push(JournalBatch {
@@ -147,7 +169,7 @@ pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
     Ok(JournalFile {
         path: path.to_owned(),
         sequence: head.sequence,
-        file_bytes: bytes.len() as u64,
+        file_bytes: source.file_bytes() as u64,
         used_bytes: at as u64,
         batches,
     })

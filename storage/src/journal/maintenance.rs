@@ -137,11 +137,16 @@ pub fn checkpoint(journal: &Journal, checkpointer: &dyn Checkpointer, spares_max
     let shared = &journal.shared;
     let _only = shared.checkpointing.lock();
     let (began, active) = (Instant::now(), shared.files.active());
+    let unused = shared.files.unused_kept();
     shared.schedule.lock().begin();
     let has_all_groups = checkpointer.checkpoint(journal);
     // If the journal was closed in the meantime, checkpoints may be missing, so keep all files.
     let is_complete = journal.checkpoint_barrier() && has_all_groups;
-    if is_complete && let Err(error) = shared.files.recycle(active, spares_max) {
+    let release = || {
+        shared.files.recycle(active, spares_max)?;
+        shared.files.delete_kept(&unused)
+    };
+    if is_complete && let Err(error) = release() {
         tracing::warn!("cannot recycle journal files: {error}");
     }
     shared.schedule.lock().end(is_complete);

@@ -58,6 +58,7 @@ pub struct SyncDelays {
 
 #[derive(Default)]
 pub struct Counters {
+    pub failed_writes: AtomicU64,
     syncs: AtomicU64,
     records: AtomicU64,
     bytes: AtomicU64,

@@ -13,7 +13,8 @@
 //! `segment_sync` syncs the segments that records reference. `volumes` measures the disks, from
 //! which `placement` decides which batches go to segments only. `stepped` runs the journal without
 //! threads for the simulation. `state_file` keeps large state outside the journal, and `overflow`
-//! relieves a full journal volume.
+//! relieves a full journal volume. `source` reads a file, and `kept` has the entries that a start does
+//! not load.
 
 mod backlog;
 mod commit;
@@ -21,6 +22,7 @@ mod device;
 mod files;
 mod format;
 pub mod inspect;
+mod kept;
 mod maintenance;
 mod metrics;
 mod overflow;
@@ -31,11 +33,13 @@ mod recovery;
 mod references;
 mod schedule;
 mod segment_sync;
+mod source;
 mod state_file;
 mod stepped;
 mod volumes;
 mod writer;
 
+pub use kept::LoadLimit;
 pub use metrics::{JournalMetrics, SyncDelays};
 pub use record::{EntryRecord, EntryReference, Record};
 pub use recovery::{JournalCorruption, Progress, Recovered, RecoveredGroup, read_journal_bytes};
@@ -44,6 +48,7 @@ pub use stepped::JournalStepper;
 
 use crate::error::{Shortage, StorageError};
 use crate::ids::GroupId;
+use crate::volume::PendingOperation;
 use files::FileSet;
 use maintenance::Requests;
 use metrics::Counters;
@@ -82,8 +87,10 @@ pub struct JournalConfig {
     /// Maximum record bytes per sync, except for a single larger record.
     pub max_batch_bytes: usize,
     /// The bytes that may accumulate during the pause between two checkpoints, all of which a start
-    /// after a crash loads into memory. Four files are always allowed.
+    /// after a crash reads. Four files are always allowed.
     pub replay_bytes_max: u64,
+    /// Batches that are only in segments are loaded regardless.
+    pub load_limit: LoadLimit,
 }
 
 impl Default for JournalConfig {
@@ -95,6 +102,7 @@ impl Default for JournalConfig {
             direct_io: true,
             max_batch_bytes: 4 * 1024 * 1024,
             replay_bytes_max: 0,
+            load_limit: LoadLimit::NONE,
         }
     }
 }
@@ -468,6 +476,28 @@ impl Journal {
         }
     }
 
+    /// Counts `error` if it is a failed write to the data volume.
+    pub fn record_error(&self, error: &StorageError) {
+        if let StorageError::DiskFull { cause, .. } = error
+            && matches!(cause, Shortage::WriteError(_))
+        {
+            self.record_failed_write();
+        }
+    }
+
+    pub fn record_failed_write(&self) {
+        (self.shared.counters.failed_writes).fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts as a write to the data volume that may hang, until the result is dropped.
+    pub fn track_data_write(&self) -> PendingOperation<'static> {
+        self.shared.volumes.data.commits.begin()
+    }
+
+    pub fn failed_writes(&self) -> u64 {
+        self.shared.counters.failed_writes.load(Ordering::Relaxed)
+    }
+
     /// The current counters.
     pub fn metrics(&self) -> JournalMetrics {
         let mut metrics = self.shared.counters.read();
@@ -521,10 +551,24 @@ fn open(
 ) -> Result<(Arc<Shared>, Writer, Recovered), StorageError> {
     std::fs::create_dir_all(&config.dir).map_err(|e| StorageError::io(&config.dir, e))?;
     overflow::Overflow::new(&config.dir, config.data_dir()).correct_links()?;
-    let (recovered, position) = recovery::recover(&config.dir, config.data_dir())?;
-    let submissions = entries_in_segments(&recovered);
-    let needed = submissions.iter().map(|s| s.bytes as u64).sum();
-    let (files, active) = FileSet::open(&config, &position, needed)?;
+    let recover = |limit| {
+        let (recovered, position) = recovery::recover(&config.dir, config.data_dir(), limit)?;
+        let submissions = entries_in_segments(&recovered);
+        let needed: u64 = submissions.iter().map(|s| s.bytes as u64).sum();
+        Ok::<_, StorageError>((recovered, position, submissions, needed))
+    };
+    let mut found = recover(config.load_limit)?;
+    if !files::has_room_for(&config, found.3) {
+        // Only the batches from segments are then written again. The unused part of the files has room
+        // for them, because they count towards a file's size.
+        drop(found);
+        found = recover(LoadLimit {
+            bytes: 0,
+            ..config.load_limit
+        })?;
+    }
+    let (recovered, position, submissions, needed) = found;
+    let (files, active) = FileSet::open(&config, &position, needed, &recovered)?;
     let (state_files, unused) = StateFiles::open(config.data_dir(), &recovered)?;
     let shared = Arc::new(Shared {
         state_files,

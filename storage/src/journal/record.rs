@@ -22,7 +22,8 @@ pub struct EntryReference {
     pub index: u64,
     pub term: u64,
     pub kind: u8,
-    /// Path of the segment file, relative to the data directory ([`super::Journal::data_dir`]).
+    /// Path of the segment file, relative to the data directory ([`super::Journal::data_dir`]), or that
+    /// of a [kept](EntryReference::is_kept) journal file.
     pub segment: Arc<str>,
     /// Byte position of the batch in the file.
     pub position: u64,
@@ -112,7 +113,7 @@ impl Record {
     /// The byte range of the referenced batch in its segment.
     pub(super) fn referenced_range(&self) -> Option<Range<u64>> {
         match self {
-            Record::Reference { entry, .. } => {
+            Record::Reference { entry, .. } if !entry.is_kept() => {
                 Some(entry.position..entry.position + entry.body_bytes())
             }
             _ => None,

@@ -6,18 +6,20 @@
 //! flipped bit in the very last acknowledged batch looks like a torn write; a single copy cannot
 //! distinguish the two.)
 
-use super::format::{
-    BATCH_HEADER, BLOCK, DecodeError, FileHeader, JournalBatchHeader, RecordReader, blocks,
-};
+use super::format::{BATCH_HEADER, BLOCK, DecodeError, FileHeader, JournalBatchHeader, blocks};
+use super::kept::{KeptDirs, LoadLimit};
 use super::overflow::Overflow;
+use super::source::Source;
 use super::{EntryRecord, EntryReference, Record, StateReference, references, state_file};
 use crate::error::StorageError;
 use crate::ids::GroupId;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The recovered state of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,6 +33,9 @@ pub struct RecoveredGroup {
     pub state_file: Option<StateReference>,
     /// Contiguous entries after `applied`.
     pub entries: Vec<EntryRecord>,
+    /// Where the entries are whose bodies were not loaded, by index. Their files exist for as long as
+    /// these references or their clones do.
+    pub kept: Vec<EntryReference>,
     /// `(index, term)` known to be committed.
     pub committed: Option<(u64, u64)>,
 }
@@ -69,9 +74,18 @@ impl RecoveredGroup {
             self.state_file
                 .map(|reference| Record::StateFile { group, reference }),
         );
-        let entries = self.entries.iter().cloned();
-        records.extend(entries.map(|entry| Record::Entry { group, entry }));
+        let mut kept = self.kept.iter().cloned().peekable();
+        records.extend(self.entries.iter().cloned().map(|entry| {
+            match kept.next_if(|kept| kept.index == entry.index) {
+                Some(entry) => Record::Reference { group, entry },
+                None => Record::Entry { group, entry },
+            }
+        }));
         records
+    }
+
+    pub(super) fn loaded_bytes(&self) -> u64 {
+        self.entries.iter().map(|e| e.body.len() as u64).sum()
     }
 }
 
@@ -157,14 +171,18 @@ pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
 }
 
 /// Replays all files in `dir`, loads the referenced batches, and truncates torn writes.
-pub fn recover(dir: &Path, data_dir: &Path) -> Result<(Recovered, Position), StorageError> {
+pub fn recover(
+    dir: &Path,
+    data_dir: &Path,
+    limit: LoadLimit,
+) -> Result<(Recovered, Position), StorageError> {
     let Replayed {
         mut recovered,
         mut position,
         unfinished,
         references,
-    } = replay(dir, data_dir)?;
-    read_bodies(data_dir, &mut recovered, references);
+    } = replay(dir, data_dir, limit)?;
+    read_bodies(dir, data_dir, &mut recovered, references, limit)?;
     // A process that was killed before its sync has left its last batch in the page cache. That
     // batch counts as durable from now on.
     let mut used = position.used_bytes.iter();
@@ -187,15 +205,23 @@ pub fn recover(dir: &Path, data_dir: &Path) -> Result<(Recovered, Position), Sto
 }
 
 /// Loads the entry bodies in segments and the states in files, unless corruption was already found.
-pub fn read_bodies(data_dir: &Path, recovered: &mut Recovered, references: References) {
+pub fn read_bodies(
+    dir: &Path,
+    data_dir: &Path,
+    recovered: &mut Recovered,
+    references: References,
+    limit: LoadLimit,
+) -> Result<(), StorageError> {
     if recovered.corruption.is_some() {
-        return;
+        return Ok(());
     }
     let states = state_file::read_all(data_dir, recovered);
-    match states.and_then(|()| references::read(data_dir, &mut recovered.groups, references)) {
+    let dirs = KeptDirs::new(dir, data_dir);
+    match states.and_then(|()| references::read(&dirs, &mut recovered.groups, references, limit)) {
         Ok(groups) => recovered.groups_with_references = groups,
-        Err(corruption) => recovered.corruption = Some(corruption),
+        Err(failed) => recovered.corruption = Some(failed.into_corruption()?),
     }
+    Ok(())
 }
 
 /// The result of replaying all files.
@@ -213,9 +239,12 @@ pub struct Replayed {
 pub type References = BTreeMap<(GroupId, u64), EntryReference>;
 
 /// Reads all files in `dir` without modifying them.
-pub fn replay(dir: &Path, data_dir: &Path) -> Result<Replayed, StorageError> {
+pub fn replay(dir: &Path, data_dir: &Path, limit: LoadLimit) -> Result<Replayed, StorageError> {
     let files = list(dir)?;
-    let mut replay = Replay::default();
+    let mut replay = Replay {
+        limit: Some(limit),
+        ..Replay::default()
+    };
     let mut position = Position {
         next_file: 1,
         next_batch: 1,
@@ -227,23 +256,28 @@ pub fn replay(dir: &Path, data_dir: &Path) -> Result<Replayed, StorageError> {
     let mut broken: Vec<JournalCorruption> = Vec::new();
     for (sequence, path) in files {
         let stored = Overflow::new(dir, data_dir).locate(&path);
-        let bytes = std::fs::read(&stored).map_err(|e| StorageError::io(&stored, e))?;
-        if let Some(version) = FileHeader::other_version(&bytes) {
+        let mut source = Source::open(&stored)?;
+        if let Some(version) = FileHeader::other_version(source.bytes(0, BLOCK)) {
             return Err(StorageError::newer(
                 &path,
                 format!("journal version {version}"),
             ));
         }
         position.next_file = position.next_file.max(sequence + 1);
-        let source = Source {
-            bytes: &bytes,
+        let origin = Origin {
             path: &path,
             sequence,
+            kept_name: &KeptDirs::new(dir, data_dir).name_of(&stored),
         };
         let scan_only = !broken.is_empty();
-        let scan = scan(source, replay.last_batch, &mut replay, scan_only);
+        let scan = scan(&mut source, origin, &mut replay, scan_only);
+        source.finish()?;
         if let Some(kind) = replay.unknown {
             return Err(StorageError::newer(&path, format!("record kind {kind}")));
+        }
+        if let Some(at) = scan.bad_block {
+            let corruption = origin.corruption(at as usize, "a block stays unreadable".to_owned());
+            replay.corruption.get_or_insert(corruption);
         }
         if scan.found_after_break || (scan_only && scan.batches > 0) {
             // Valid batches follow an unreadable position in this file or an earlier one.
@@ -304,12 +338,12 @@ fn wipe(torn: &JournalCorruption) -> Result<(), StorageError> {
 pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
     let mut replay = Replay::default();
     let sequence = FileHeader::parse(bytes).map_or(0, |head| head.sequence);
-    let source = Source {
-        bytes,
+    let origin = Origin {
         path: Path::new(""),
         sequence,
+        kept_name: &Arc::default(),
     };
-    let scan = scan(source, 0, &mut replay, false);
+    let scan = scan(&mut Source::of_bytes(bytes), origin, &mut replay, false);
     replay.end();
     if scan.found_after_break {
         replay.corruption.get_or_insert(JournalCorruption {
@@ -333,17 +367,19 @@ struct Scan {
     /// The first block after the last valid batch, if it holds unreadable data.
     broken_at: Option<u64>,
     found_after_break: bool,
+    /// A bad block where a header or a batch may have been. No crash causes that.
+    bad_block: Option<u64>,
 }
 
-/// One file's bytes.
+/// The file that is being replayed.
 #[derive(Clone, Copy)]
-struct Source<'a> {
-    bytes: &'a [u8],
+struct Origin<'a> {
     path: &'a Path,
     sequence: u64,
+    kept_name: &'a Arc<str>,
 }
 
-impl Source<'_> {
+impl Origin<'_> {
     fn corruption(&self, at: usize, reason: String) -> JournalCorruption {
         JournalCorruption {
             file: self.path.to_owned(),
@@ -354,40 +390,45 @@ impl Source<'_> {
 }
 
 /// Replays one file's batches into `replay`, or only counts them with `scan_only`.
-fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, scan_only: bool) -> Scan {
-    let (bytes, sequence) = (source.bytes, source.sequence);
-    let mut result = Scan::default();
-    let head = FileHeader::parse(bytes).filter(|head| head.sequence == sequence);
+fn scan(source: &mut Source, origin: Origin<'_>, replay: &mut Replay, scan_only: bool) -> Scan {
+    let (last_batch, mut result) = (replay.last_batch, Scan::default());
+    let head = FileHeader::parse(source.bytes(0, BLOCK));
+    let head = head.filter(|head| head.sequence == origin.sequence);
     let Some(FileHeader { key, .. }) = head else {
         // The key is unknown, so any newer batch counts: a header is durable before its first
         // batch.
         result.broken_at = Some(0);
-        result.found_after_break = later_batch(bytes, 0, None, last_batch);
+        result.bad_block = source.bad_block_in(0..BLOCK);
+        result.found_after_break = source.batches_after(0, None, last_batch).next().is_some();
         return result;
     };
     let mut at = BLOCK;
     let mut last = last_batch;
-    while let Some((head, payload)) = valid_batch(bytes, at, Some(key), last) {
+    while let Some((head, payload)) = source.valid_batch(at, Some(key), last) {
         result.batches += 1;
         last = head.batch;
         if !scan_only {
             if last_batch_missing(replay.last_batch, head.batch) {
                 let (from, to) = (replay.last_batch, head.batch);
                 replay.corruption.get_or_insert_with(|| {
-                    source.corruption(at, format!("batches between {from} and {to} are missing"))
+                    origin.corruption(at, format!("batches between {from} and {to} are missing"))
                 });
             }
             replay.last_batch = head.batch;
-            replay.apply(payload, source, at);
+            replay.apply(source, payload.clone(), origin, at);
         }
         at += blocks(BATCH_HEADER + payload.len());
     }
     result.used_bytes = at as u64;
-    if at < bytes.len() {
+    if at < source.file_bytes() {
         // The rest is stale data of a recycled file, zeros, or a torn batch.
-        result.found_after_break = later_batch(bytes, at, Some(key), last);
-        if result.found_after_break || JournalBatchHeader::resembles_header(&bytes[at..], key, last)
-        {
+        let next = JournalBatchHeader::parse(source.bytes(at, BLOCK));
+        let next = next.filter(|head| head.key == key && head.batch > last);
+        let next_bytes = next.map_or(BLOCK, |head| BATCH_HEADER + head.payload_bytes as usize);
+        result.bad_block = source.bad_block_in(at..at + next_bytes);
+        let is_torn = JournalBatchHeader::resembles_header(source.bytes(at, BLOCK), key, last);
+        result.found_after_break = source.batches_after(at, Some(key), last).next().is_some();
+        if result.found_after_break || is_torn {
             result.broken_at = Some(at as u64);
         }
     }
@@ -397,32 +438,6 @@ fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, scan_only: boo
 /// Whether an acknowledged batch is missing between two consecutive batches.
 fn last_batch_missing(last: u64, next: u64) -> bool {
     last != 0 && next != last + 1 && next != last + RESTART_GAP
-}
-
-/// The batch at `at`, if it belongs to the file with `key`, is newer than `last` and has an intact
-/// payload.
-pub(super) fn valid_batch(
-    bytes: &[u8],
-    at: usize,
-    key: Option<u64>,
-    last: u64,
-) -> Option<(JournalBatchHeader, &[u8])> {
-    let head = JournalBatchHeader::parse(bytes.get(at..)?)?;
-    if key.is_some_and(|key| key != head.key) || head.batch <= last {
-        return None;
-    }
-    let start = at + BATCH_HEADER;
-    let payload =
-        bytes.get(start..start.checked_add(usize::try_from(head.payload_bytes).ok()?)?)?;
-    (crc32fast::hash(payload) == head.crc).then_some((head, payload))
-}
-
-/// Whether a valid batch newer than `last` starts in some block after `from`.
-fn later_batch(bytes: &[u8], from: usize, key: Option<u64>, last: u64) -> bool {
-    let first = from / BLOCK * BLOCK + BLOCK;
-    (first..bytes.len())
-        .step_by(BLOCK)
-        .any(|at| valid_batch(bytes, at, key, last).is_some())
 }
 
 #[derive(Default)]
@@ -436,14 +451,26 @@ struct Replay {
     /// recycled only once every group has a checkpoint, so one must follow for each of these.
     missing_prefix: BTreeMap<GroupId, JournalCorruption>,
     references: References,
+    /// Beyond it, references take the place of entries. `None` loads all.
+    limit: Option<LoadLimit>,
+    /// The bytes of the bodies in `groups`.
+    loaded_bytes: u64,
 }
 
 impl Replay {
-    fn apply(&mut self, payload: &[u8], source: Source<'_>, at: usize) {
-        let mut reader = RecordReader::new(payload);
-        while !reader.is_empty() {
-            let applied = match reader.next_record() {
-                Ok(record) => self.apply_record(record, source, at),
+    fn apply(
+        &mut self,
+        source: &mut Source,
+        mut payload: Range<usize>,
+        origin: Origin<'_>,
+        at: usize,
+    ) {
+        while !payload.is_empty() {
+            let applied = match source.next_record(&mut payload) {
+                Ok(record) => {
+                    let record = self.within_limit(record, origin, payload.start);
+                    self.apply_record(record, origin, at)
+                }
                 Err(error) => {
                     if let DecodeError::Unknown(kind) = error {
                         self.unknown.get_or_insert(kind);
@@ -453,10 +480,39 @@ impl Replay {
             };
             if let Err(reason) = applied {
                 self.corruption
-                    .get_or_insert_with(|| source.corruption(at, reason));
+                    .get_or_insert_with(|| origin.corruption(at, reason));
                 return;
             }
         }
+    }
+
+    /// Counts the bodies that `record`, which ends at position `end`, adds or removes. Turns an entry
+    /// beyond the limit into a reference.
+    fn within_limit(&mut self, record: Record, origin: Origin<'_>, end: usize) -> Record {
+        let (group, first_removed) = match &record {
+            Record::Entry { group, entry } => {
+                let loaded_bytes = self.loaded_bytes + entry.body.len() as u64;
+                let limit = self.limit.filter(|limit| loaded_bytes > limit.bytes);
+                let group = *group;
+                return match limit.and_then(|limit| limit.reference(entry, origin.kept_name, end)) {
+                    Some(entry) => Record::Reference { group, entry },
+                    None => {
+                        self.loaded_bytes = loaded_bytes;
+                        record
+                    }
+                };
+            }
+            Record::Truncate { group, after } => {
+                (*group, after.map_or(0, |at| at.saturating_add(1)))
+            }
+            Record::Checkpoint { group, .. } | Record::Remove { group } => (*group, 0),
+            _ => return record,
+        };
+        let entries = self.groups.get(&group).into_iter();
+        let removed = entries.flat_map(|state| state.entries.iter().rev());
+        let removed = removed.take_while(|entry| entry.index >= first_removed);
+        self.loaded_bytes -= removed.map(|entry| entry.body.len() as u64).sum::<u64>();
+        record
     }
 
     /// Called after the last file. A group that still has neither its first entries nor a
@@ -470,7 +526,7 @@ impl Replay {
     fn apply_record(
         &mut self,
         record: Record,
-        source: Source<'_>,
+        origin: Origin<'_>,
         at: usize,
     ) -> Result<(), String> {
         match record {
@@ -486,7 +542,7 @@ impl Replay {
                     group,
                     entry: without_body,
                 };
-                let applied = self.apply_record(record, source, at);
+                let applied = self.apply_record(record, origin, at);
                 self.references.insert((group, index), entry);
                 applied
             }
@@ -500,7 +556,7 @@ impl Replay {
                     );
                     self.missing_prefix
                         .entry(group)
-                        .or_insert_with(|| source.corruption(at, reason));
+                        .or_insert_with(|| origin.corruption(at, reason));
                 }
                 state.push(group, entry)
             }
@@ -529,6 +585,7 @@ impl Replay {
                     state: Some(state),
                     state_file: None,
                     entries: Vec::new(),
+                    kept: Vec::new(),
                     committed: group.committed.max(applied),
                 };
                 Ok(())

@@ -137,13 +137,13 @@ impl Writer {
     /// On a full disk, writes checkpoints, which release files, or else sleeps. Other records are
     /// delayed but not lost. Returns false if the journal is set to close on a full disk.
     fn write_checkpoints(&mut self) -> bool {
-        if self.shared.queue.lock().closes_when_full {
-            self.abandon();
-            return false;
-        }
         let space = (self.active.remaining() as usize).saturating_sub(BATCH_HEADER);
         let batch = self.backlog.take_checkpoints(space);
         if batch.is_empty() {
+            if self.shared.queue.lock().closes_when_full {
+                self.abandon();
+                return false;
+            }
             if self.disk_full_waits.is_multiple_of(20) {
                 self.shared.request_checkpoint(Need::OutOfSpace);
             } else if self.disk_full_waits % 20 == BRIEF_WAITS {

@@ -6,8 +6,10 @@
 
 mod frame;
 
-use super::recovery::{JournalCorruption, Recovered};
+use super::recovery::Recovered;
+use super::references::FailedRead;
 use super::{Completion, Journal};
+use crate::bad_block;
 use crate::defect::Defect;
 use crate::error::StorageError;
 use crate::ids::GroupId;
@@ -51,24 +53,31 @@ impl StateReference {
     }
 
     fn read(&self, path: &Path) -> io::Result<Version> {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(self.end).read_to_end(&mut bytes)?;
+        let bytes = bad_block::checked(path, 0, || {
+            let mut bytes = Vec::new();
+            File::open(path)?.take(self.end).read_to_end(&mut bytes)?;
+            Ok(bytes)
+        })?;
         let version = (bytes.len() as u64 == self.end).then(|| Version::parse(bytes, self.crc));
-        version
-            .flatten()
-            .ok_or_else(|| io::Error::other("the file is truncated or fails its checksum"))
+        version.flatten().ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the file is truncated or fails its checksum",
+            )
+        })
     }
 }
 
 /// Loads the states that the last checkpoints reference.
-pub fn read_all(data_dir: &Path, recovered: &mut Recovered) -> Result<(), JournalCorruption> {
+pub fn read_all(data_dir: &Path, recovered: &mut Recovered) -> Result<(), FailedRead> {
     for (id, group) in &mut recovered.groups {
         if let Some(reference) = group.state_file {
             let file = data_dir.join(reference.path(*id));
-            let version = reference.read(&file).map_err(|error| JournalCorruption {
+            let version = reference.read(&file).map_err(|error| FailedRead {
                 file,
                 position: reference.end,
-                reason: format!("cannot read the state of group {}: {error}", id.0),
+                what: format!("the state of group {}", id.0),
+                error,
             })?;
             group.state = Some(version.state().into());
         }
@@ -210,7 +219,7 @@ impl Journal {
             &self.shared.state_files.data_dir_sync,
         );
         if !dir.is_dir() {
-            std::fs::create_dir_all(&dir).map_err(|e| StorageError::io(&dir, e))?;
+            std::fs::create_dir_all(&dir).map_err(|e| StorageError::write(&dir, e))?;
             data_dir_sync.mark_dirty();
         }
         write_frame(self.shared.volumes.data, path, 0, frame)?;
@@ -245,6 +254,10 @@ fn write_frame(
             .open(path)?;
         file.write_all_at(frame, position)?;
         volume.count_written(frame.len() as u64);
+        Ok(file)
+    };
+    let file = write().map_err(|e| StorageError::write(path, e))?;
+    let sync = || {
         if Defect::StateWithoutFlush.is_on() {
             return Ok(());
         }
@@ -258,5 +271,5 @@ fn write_frame(
         }
         volume.count_sync(|| file.sync_data())
     };
-    write().map_err(|e| StorageError::io(path, e))
+    sync().map_err(|e| StorageError::io(path, e))
 }

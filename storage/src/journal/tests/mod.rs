@@ -6,6 +6,7 @@ mod crash;
 mod deferred;
 mod disk_full;
 mod inspect;
+mod kept;
 mod model;
 mod overflow;
 mod recycling;
@@ -15,8 +16,8 @@ mod state_files;
 use super::format::{BATCH_HEADER, BLOCK, blocks, record_bytes};
 use super::recovery::{self, Position, list};
 use super::{
-    Checkpointer, EntryRecord, FILES_PER_CHECKPOINT, Journal, JournalConfig, Record, Recovered,
-    RecoveredGroup,
+    Checkpointer, EntryRecord, FILES_PER_CHECKPOINT, Journal, JournalConfig, LoadLimit, Record,
+    Recovered, RecoveredGroup,
 };
 use crate::error::StorageError;
 use crate::ids::GroupId;
@@ -35,7 +36,11 @@ type Groups = BTreeMap<GroupId, RecoveredGroup>;
 
 /// Recovers a journal that is inside its data directory.
 fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
-    recovery::recover(dir, dir.parent().expect("a data directory"))
+    recovery::recover(
+        dir,
+        dir.parent().expect("a data directory"),
+        LoadLimit::NONE,
+    )
 }
 
 fn config(dir: &Path) -> JournalConfig {
@@ -46,6 +51,7 @@ fn config(dir: &Path) -> JournalConfig {
         direct_io: false,
         max_batch_bytes: 16 * 1024,
         replay_bytes_max: 0,
+        load_limit: LoadLimit::NONE,
     }
 }
 

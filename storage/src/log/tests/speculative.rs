@@ -112,7 +112,7 @@ fn open_journal(root: &Path) -> (Journal, Recovered) {
         file_bytes: 64 * 1024,
         direct_io: false,
         max_batch_bytes: 8 * 1024,
-        replay_bytes_max: 0,
+        ..JournalConfig::default()
     };
     Journal::open(config).expect("the journal opens")
 }
