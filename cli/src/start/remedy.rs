@@ -27,6 +27,7 @@ pub fn explain(error: &StartError) -> anyhow::Error {
                 Shortage::DiskSpace => {
                     "free up space outside data.dir and the journal's directory, or enlarge the disk"
                 }
+                Shortage::WriteError(_) => "check the disk; see docs/runbooks/disks.md",
                 Shortage::OpenFiles => "raise the limit (ulimit -n, or LimitNOFILE for systemd)",
             };
             return anyhow!("{error}: {remedy}");

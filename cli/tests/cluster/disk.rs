@@ -290,7 +290,7 @@ async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result
     small.disk(lagging).fill_except(16 << 20)?;
     small.cluster.start_one(lagging)?;
     let copying = small.cluster.broker(lagging);
-    copying.wait_for_log("disk full: the copy to").await?;
+    copying.wait_for_log("the copy waits for the disk").await?;
     // The other replicas are unaffected.
     let load = Load::start(&small.cluster.bootstrap(), topic, 1).await?;
     load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;

@@ -738,6 +738,9 @@ pub struct ReadLog {
     /// The reply needs only its extent.
     #[prost(bool, tag = "8")]
     pub omits_batches: bool,
+    /// The reply has the bytes of the corrupt batch at `from_offset`. Older builds report an error instead.
+    #[prost(bool, tag = "9")]
+    pub wants_corrupt_bytes: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadExtent {

@@ -9,12 +9,12 @@ use tidelog_storage::ids::GroupId;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Runs `work`, and retries while the disk is full and `keep_waiting` returns true. Passing the
+/// Runs `work`, and retries while the disk takes no write and `keep_waiting` returns true. Passing the
 /// error on would stop the Raft core permanently.
 pub(crate) async fn retry_while_disk_full<T: Send + 'static>(
     host: &Host,
     group: GroupId,
-    keep_waiting: impl Fn() -> bool,
+    keep_waiting: impl Fn(&StorageError) -> bool,
     work: impl Fn() -> Result<T, StorageError> + Send + Sync + 'static,
 ) -> io::Result<Result<T, StorageError>> {
     let work = Arc::new(work);
@@ -26,13 +26,9 @@ pub(crate) async fn retry_while_disk_full<T: Send + 'static>(
             .await
             .map_err(io::Error::other)?
         {
-            Err(StorageError::DiskFull { path, .. }) if keep_waiting() => {
+            Err(error @ StorageError::DiskFull { .. }) if keep_waiting(&error) => {
                 if !std::mem::replace(&mut waiting, true) {
-                    tracing::warn!(
-                        group = group.0,
-                        "disk full: the copy to {} waits for space",
-                        path.display()
-                    );
+                    tracing::warn!(group = group.0, "the copy waits for the disk: {error}");
                 }
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }
@@ -75,7 +71,7 @@ mod tests {
     async fn work_is_retried_until_the_disk_has_space() {
         let attempts = Arc::default();
         let work = disk_full_three_times(&attempts);
-        let result = retry_while_disk_full(&Host::System, GroupId(1), || true, work).await;
+        let result = retry_while_disk_full(&Host::System, GroupId(1), |_| true, work).await;
         assert_eq!(
             result
                 .expect("the disk task completes")
@@ -88,7 +84,7 @@ mod tests {
     async fn work_is_not_retried_during_shutdown() {
         let attempts = Arc::default();
         let work = disk_full_three_times(&attempts);
-        let result = retry_while_disk_full(&Host::System, GroupId(1), || false, work).await;
+        let result = retry_while_disk_full(&Host::System, GroupId(1), |_| false, work).await;
         let full = matches!(
             result.expect("the disk task completes"),
             Err(StorageError::DiskFull { .. })

@@ -15,6 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidelog_proto_peer::peer as wire;
 use tidelog_storage::ids::GroupId;
+use tidelog_storage::journal::Journal;
 use tokio::time::{Instant, sleep, timeout};
 
 /// A waiting replica checks its urgency and the free space at this interval.
@@ -36,6 +37,8 @@ pub struct Recipient {
     /// The replica is a voter that has lost its data.
     pub is_rebuild: bool,
     pub urgency: Box<dyn Fn() -> Urgency + Send + Sync>,
+    /// Counts the failed writes.
+    pub journal: Journal,
 }
 
 impl Drop for Recipient {
@@ -63,6 +66,12 @@ impl Recipient {
                 .is_none_or(|fits| fits(&need));
         let mut backlogs = self.scheduler.backlogs.lock();
         let backlog = backlogs.of(group, Instant::now());
+        if !fits && !backlog.waits_for_space {
+            tracing::info!(
+                group = group.0,
+                "the copy waits for the disk: too little space is free"
+            );
+        }
         (backlog.waits_for_space, backlog.is_voter) = (!fits, !need.is_learner);
         fits.then_some(Rank {
             urgency,

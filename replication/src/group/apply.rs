@@ -10,10 +10,10 @@ use super::timers::{Delay, TimerEvent};
 use super::workers::Work;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
-use crate::open_files;
 use crate::raft::types::{Command, Payload, RaftEntry};
 use parking_lot::MutexGuard;
 use std::io;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const ENTRIES_MAX: u64 = 512;
 const BYTES_MAX: usize = 8 << 20;
 /// After this many steps, a group leaves its thread to the others.
 const STEPS_MAX: usize = 4;
-/// Delay before retrying a write to a full disk.
+/// Delay before retrying a write that the disk has not taken.
 const DISK_RETRY: Duration = Duration::from_millis(200);
 
 /// Pending work for the state machine.
@@ -42,8 +42,10 @@ pub struct ApplyState {
     is_deferred: bool,
     /// Entries were staged since the last step began.
     has_staged: bool,
-    /// Applying is blocked until the disk has free space.
-    is_disk_full: bool,
+    /// Applying is blocked until the disk takes a write.
+    is_blocked: bool,
+    /// This follower has refused the latest entries of its leader.
+    is_refusing: bool,
 }
 
 enum ApplyStep {
@@ -55,6 +57,7 @@ enum ApplyStep {
 impl RaftGroup {
     /// Schedules the entries before `end`, which are committed, to be applied.
     pub(crate) fn apply_to(self: &Arc<Self>, end: u64) {
+        self.log.set_committed(end);
         let mut applying = self.applying.lock();
         applying.until = end;
         if self.is_leader() || self.machine.log().is_none_or(PartitionLog::has_readers) {
@@ -97,6 +100,21 @@ impl RaftGroup {
         self.applying.lock().is_busy
     }
 
+    pub(crate) fn is_apply_blocked(&self) -> bool {
+        self.applying.lock().is_blocked
+    }
+
+    pub(crate) fn set_refusing(&self, is_refusing: bool) {
+        self.applying.lock().is_refusing = is_refusing;
+    }
+
+    /// Whether this replica falls behind because of its disk.
+    pub(crate) fn waits_for_disk(&self) -> bool {
+        let is_leader = self.is_leader();
+        let applying = self.applying.lock();
+        applying.is_blocked || applying.is_refusing && !is_leader
+    }
+
     pub(super) fn apply_deferred(self: &Arc<Self>) {
         let mut applying = self.applying.lock();
         applying.is_deferred = false;
@@ -115,6 +133,7 @@ impl RaftGroup {
             Err(_) => "internal error (panic)".to_owned(),
         };
         self.fail(&reason);
+        self.log.abandon_committed();
         self.applying.lock().is_busy = false;
     }
 
@@ -128,7 +147,11 @@ impl RaftGroup {
         if is_running && (has_staged || applying.until > self.machine.applied_end()) {
             return ApplyStep::Until(applying.until);
         }
-        applying.is_busy = false;
+        (applying.is_busy, applying.is_blocked) = (false, false);
+        drop(applying);
+        if !is_running {
+            self.log.abandon_committed();
+        }
         ApplyStep::Idle
     }
 
@@ -174,8 +197,14 @@ impl RaftGroup {
     /// Returns false if applying must wait for the disk; a spawned task then resumes it.
     fn apply_step(self: &Arc<Self>, end: u64) -> io::Result<bool> {
         let first = self.machine.applied_end();
-        let end = end.min(first + ENTRIES_MAX);
-        let Some(mut run) = self.log.read(first, end, BYTES_MAX) else {
+        let read = self
+            .log
+            .try_read(first, end.min(first + ENTRIES_MAX), BYTES_MAX);
+        // If the error lasts, the replica takes no more entries, and a snapshot replaces these.
+        let Ok(read) = read.inspect_err(|error| self.wait_for_disk(error)) else {
+            return Ok(false);
+        };
+        let Some(mut run) = read else {
             let missing =
                 || io::Error::other(format!("entry {first} is missing from the Raft log"));
             return match self.log.is_closed() {
@@ -200,11 +229,15 @@ impl RaftGroup {
             self.context.workers.spawn(prepared);
             return Ok(false);
         }
-        let Some(replies) = self.machine.apply_run(&run)? else {
-            self.wait_for_disk_space();
-            return Ok(false);
+        let replies = match self.machine.apply_run(&run)? {
+            Ok(replies) => replies,
+            Err(error) => {
+                self.delete_ahead(first..end);
+                self.wait_for_disk(&error);
+                return Ok(false);
+            }
         };
-        if std::mem::take(&mut self.applying.lock().is_disk_full) {
+        if std::mem::take(&mut self.applying.lock().is_blocked) {
             tracing::info!(group = self.id.0, "resumed writing committed records");
         }
         self.log.set_applied(self.machine.applied_index());
@@ -221,14 +254,25 @@ impl RaftGroup {
         Ok(true)
     }
 
+    /// Performs the deletions among the `committed` entries, which may free the space that earlier ones
+    /// wait for. Blocks on the disk.
+    fn delete_ahead(&self, committed: Range<u64>) {
+        if let Some(log) = self.machine.log()
+            && let Some(offset) = self.log.max_of(committed, log_start_of)
+            && let Err(error) = log.delete_below(offset)
+        {
+            tracing::debug!(group = self.id.0, "cannot delete records yet: {error}");
+        }
+    }
+
     /// Retries after a delay. The entries remain committed in the meantime.
-    fn wait_for_disk_space(self: &Arc<Self>) {
-        if !std::mem::replace(&mut self.applying.lock().is_disk_full, true) {
-            let reason = match open_files::are_scarce() {
-                true => "too many open files: committed records wait for some to be closed",
-                false => "disk full: committed records wait for space",
-            };
-            tracing::warn!(group = self.id.0, "{reason}");
+    fn wait_for_disk(self: &Arc<Self>, error: &StorageError) {
+        self.log.journal().record_error(error);
+        if !std::mem::replace(&mut self.applying.lock().is_blocked, true) {
+            tracing::warn!(
+                group = self.id.0,
+                "committed records wait for the disk: {error}"
+            );
         }
         let group = self.clone();
         self.context.workers.spawn(async move {
@@ -251,7 +295,7 @@ impl RaftGroup {
         };
         match host.spawn_blocking(prepare).await {
             Ok(Ok(())) => {}
-            Ok(Err(StorageError::DiskFull { .. })) => return self.wait_for_disk_space(),
+            Ok(Err(error @ StorageError::DiskFull { .. })) => return self.wait_for_disk(&error),
             Ok(Err(error)) => self.fail(&error.to_string()),
             Err(error) => self.fail(&error.to_string()),
         }

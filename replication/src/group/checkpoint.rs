@@ -15,7 +15,7 @@ pub(crate) fn checkpoint_durably(log: &GroupLog, machine: &GroupMachine) -> io::
     if log.sync() { Ok(()) } else { Err(stopped()) }
 }
 
-/// Checkpoints a group. Blocks on the disk, and waits for free space if it is full.
+/// Checkpoints a group. Blocks on the disk, and waits until it takes the writes.
 ///
 /// # Errors
 /// Fails if the group was stopped in the meantime; the journal must then keep its records.
@@ -25,8 +25,11 @@ pub(crate) fn checkpoint_group(log: &GroupLog, machine: &GroupMachine) -> io::Re
             Ok(()) => return Ok(()),
             Err(_) if log.is_closed() => return Ok(()),
             Err(StorageError::DiskFull { .. }) if machine.is_stopping() => return Err(stopped()),
-            // The journal keeps its files until there is free space again.
-            Err(StorageError::DiskFull { .. }) => std::thread::sleep(Duration::from_millis(500)),
+            // The journal keeps its files until then.
+            Err(error @ StorageError::DiskFull { .. }) => {
+                log.journal().record_error(&error);
+                std::thread::sleep(Duration::from_millis(500));
+            }
             Err(error) => abort_after_failed_sync(&error),
         }
     }
@@ -102,7 +105,8 @@ mod tests {
             log_id: log_id(1, 0),
             payload: Payload::Blank,
         };
-        machine.apply_run(&[entry]).expect("applied");
+        let applied = machine.apply_run(&[entry]).expect("no failure");
+        applied.expect("applied");
         assert_eq!([checkpoint(), checkpoint()], [2, 2]);
         std::fs::remove_dir_all(dir.path().join(CHECKPOINTS_DIR)).expect("removed");
         assert_eq!([checkpoint(), checkpoint()], [3, 3]);

@@ -266,6 +266,7 @@ impl GroupIo<'_> {
             Event::Written(io) => raft.written(now, io, self),
             Event::SnapshotInstalled(manifest) => {
                 self.group.log.purge(manifest.last);
+                self.group.set_refusing(false);
                 raft.snapshot_installed(manifest.meta(), self);
                 state.next_snapshot = None;
             }
@@ -342,8 +343,9 @@ impl GroupIo<'_> {
         let is_alive = |broker| self.group.context.transport.is_alive(broker);
         // Without a majority the entry would only stay uncommitted in the log.
         let can_write = raft.has_recent_quorum(now, LEASE) || raft.members().majority(is_alive);
-        let written =
-            (can_write && !self.group.log.is_full()).then(|| raft.propose(now, payloads, self));
+        let is_full =
+            self.group.log.rejects_proposals() && payloads.iter().any(Payload::takes_space);
+        let written = (can_write && !is_full).then(|| raft.propose(now, payloads, self));
         match written {
             Some(Ok(first)) => self.group.proposers.register(first, proposers),
             Some(Err(_)) | None => {

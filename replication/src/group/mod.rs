@@ -295,7 +295,9 @@ impl RaftGroup {
     pub fn is_caught_up(&self) -> bool {
         let is_alive = |leader| self.context.transport.is_alive(leader);
         let applied = self.machine.applied_end();
-        self.leader().0.is_some_and(is_alive) && self.inspect(|raft| raft.is_caught_up(applied))
+        self.leader().0.is_some_and(is_alive)
+            && !self.waits_for_disk()
+            && self.inspect(|raft| raft.is_caught_up(applied))
     }
 
     /// Queues a command. In a partition, the order of calls is the order in the log.

@@ -1,6 +1,7 @@
 //! Installs a snapshot from the leader by copying all data that the replica is missing.
 
 use super::RaftGroup;
+use super::checkpoint::abort_after_failed_sync;
 use super::state_machine::{Machine, Manifest, stopped};
 use crate::catch_up::{Recipient, Transfer, Urgency, retry_while_disk_full};
 use crate::ids::BrokerId;
@@ -8,6 +9,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use tidelog_storage::error::StorageError;
 use tidelog_storage::log::PartitionLog;
 
 impl RaftGroup {
@@ -82,6 +84,7 @@ impl RaftGroup {
             term: self.log.vote().map_or(0, |vote| vote.term),
             is_rebuild: is_voter && self.guard.is_lost(),
             urgency: Box::new(urgency),
+            journal: self.log.journal().clone(),
         }
     }
 
@@ -97,6 +100,13 @@ impl RaftGroup {
         self.log.set_applied(manifest.last.index);
         // The leader will count this replica as matching up to the snapshot, so it must be durable.
         self.checkpoint().await?;
+        if let Machine::Partition(log) = &self.machine.machine {
+            let log = log.clone();
+            let settled = (self.context.transport.host).spawn_blocking(move || log.settle_copy());
+            if let Err(error) = settled.await? {
+                tracing::debug!("cannot remove the mark of a finished copy: {error}");
+            }
+        }
         self.machine.waiters.wake();
         Ok(())
     }
@@ -128,10 +138,18 @@ impl RaftGroup {
         let checkpointed = retry_while_disk_full(
             &self.context.transport.host,
             self.id,
-            || !self.log.is_closed() && !self.machine.is_stopping(),
+            |error| {
+                self.log.journal().record_error(error);
+                !self.log.is_closed() && !self.machine.is_stopping()
+            },
             move || machine.checkpoint(&log),
         );
-        checkpointed.await?.map_err(io::Error::other)?;
+        match checkpointed.await? {
+            Err(error @ StorageError::Io { .. }) if !self.log.is_closed() => {
+                abort_after_failed_sync(&error)
+            }
+            checkpointed => checkpointed.map_err(io::Error::other)?,
+        }
         let log = self.log.clone();
         let synced = self
             .context

@@ -24,6 +24,17 @@ const GROUP_STATE_VERSION: u32 = 1;
 /// How long the Raft core waits for an apply step, which normally ends much sooner.
 const MANIFEST_WAIT: Duration = Duration::from_millis(10);
 
+/// An error is a [`StorageError::DiskFull`], after which the call must be repeated.
+type Retriable<T> = Result<T, StorageError>;
+
+/// Separates the errors that are worth a retry from those that stop the replica.
+fn retriable<T>(result: Result<T, StorageError>) -> io::Result<Retriable<T>> {
+    match result {
+        Ok(_) | Err(StorageError::DiskFull { .. }) => Ok(result),
+        Err(error) => Err(io::Error::other(error)),
+    }
+}
+
 /// The state machine is in the middle of a change.
 pub struct Busy;
 
@@ -290,9 +301,8 @@ impl GroupMachine {
         Ok(())
     }
 
-    /// Applies a run of entries and returns the replies in order. `None` means that the disk is
-    /// full and the call must be repeated.
-    pub(crate) fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Option<Vec<Reply>>> {
+    /// Applies a run of entries, or as many of the first as the disk takes, and returns their replies.
+    pub(crate) fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Retriable<Vec<Reply>>> {
         let _changing = self.changing.lock();
         let mut replies = Vec::with_capacity(run.len());
         let mut next = 0;
@@ -307,12 +317,11 @@ impl GroupMachine {
                     | Command::Marker { .. },
                 ) => {
                     let count = produce_run(&run[next..]);
-                    let Some(more) = self.append(&run[next..next + count])? else {
-                        if next == 0 {
-                            return Ok(None);
-                        }
+                    let more = match self.append(&run[next..next + count])? {
+                        Ok(more) => more,
+                        Err(error) if next == 0 => return Ok(Err(error)),
                         // The earlier entries are applied; only the rest is retried.
-                        break;
+                        Err(_) => break,
                     };
                     let applied_now = more.len();
                     replies.extend(more);
@@ -323,13 +332,18 @@ impl GroupMachine {
                     }
                     continue;
                 }
-                Payload::Normal(Command::LogStart(offset)) => self.log_start(*offset)?,
+                Payload::Normal(Command::LogStart(offset)) => {
+                    match retriable(self.log_start(*offset))? {
+                        Ok(reply) => reply,
+                        Err(error) if next == 0 => return Ok(Err(error)),
+                        Err(_) => break,
+                    }
+                }
                 Payload::Normal(Command::MirrorState(change)) => {
-                    match self.log().map(|log| log.apply_mirror(*change)).transpose() {
+                    match retriable(self.log().map(|log| log.apply_mirror(*change)).transpose())? {
                         Ok(_) => Reply::None,
-                        Err(StorageError::DiskFull { .. }) if next == 0 => return Ok(None),
-                        Err(StorageError::DiskFull { .. }) => break,
-                        Err(error) => return Err(io::Error::other(error)),
+                        Err(error) if next == 0 => return Ok(Err(error)),
+                        Err(_) => break,
                     }
                 }
                 Payload::Normal(Command::ExpireProducers(expiry)) => {
@@ -368,7 +382,7 @@ impl GroupMachine {
             }
             self.advance(last);
         }
-        Ok(Some(replies))
+        Ok(Ok(replies))
     }
 
     fn advance(&self, entry: &RaftEntry) {
@@ -404,9 +418,9 @@ impl GroupMachine {
         Ok(Reply::Metadata { index, reply })
     }
 
-    fn append(&self, run: &[RaftEntry]) -> io::Result<Option<Vec<Reply>>> {
+    fn append(&self, run: &[RaftEntry]) -> io::Result<Retriable<Vec<Reply>>> {
         let Machine::Partition(log) = &self.machine else {
-            return Ok(Some(vec![Reply::None; run.len()]));
+            return Ok(Ok(vec![Reply::None; run.len()]));
         };
         let batches: Vec<AppendBatch> = run
             .iter()
@@ -423,38 +437,30 @@ impl GroupMachine {
                 _ => None,
             })
             .collect();
-        let outcomes = match log.append(&batches) {
+        let outcomes = match retriable(log.append(&batches))? {
             Ok(outcomes) => outcomes,
-            Err(StorageError::DiskFull { .. }) => return Ok(None),
-            Err(error) => return Err(io::Error::other(error)),
+            Err(error) => return Ok(Err(error)),
         };
         let log_start_offset = log.log_start_offset();
-        Ok(Some(
-            outcomes
-                .into_iter()
-                .map(|outcome| match outcome {
-                    AppendOutcome::Appended { base_offset, .. }
-                    | AppendOutcome::Duplicate { base_offset, .. } => Reply::Appended {
-                        base_offset,
-                        log_start_offset,
-                    },
-                    AppendOutcome::Rejected(rejection) => Reply::Rejected(rejection),
-                    AppendOutcome::Fenced => Reply::Fenced,
-                })
-                .collect(),
-        ))
+        Ok(Ok(outcomes
+            .into_iter()
+            .map(|outcome| match outcome {
+                AppendOutcome::Appended { base_offset, .. }
+                | AppendOutcome::Duplicate { base_offset, .. } => Reply::Appended {
+                    base_offset,
+                    log_start_offset,
+                },
+                AppendOutcome::Rejected(rejection) => Reply::Rejected(rejection),
+                AppendOutcome::Fenced => Reply::Fenced,
+            })
+            .collect()))
     }
 
-    fn log_start(&self, offset: i64) -> io::Result<Reply> {
+    fn log_start(&self, offset: i64) -> Result<Reply, StorageError> {
         let Machine::Partition(log) = &self.machine else {
             return Ok(Reply::None);
         };
-        // Never past the high watermark: the command was checked when proposed, and the end of the
-        // log can only have grown since.
-        let offset = offset.min(log.log_end_offset());
-        if offset > log.log_start_offset() {
-            log.set_log_start_offset(offset).map_err(io::Error::other)?;
-        }
+        log.delete_below(offset)?;
         Ok(Reply::Appended {
             base_offset: -1,
             log_start_offset: log.log_start_offset(),

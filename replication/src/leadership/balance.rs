@@ -5,7 +5,6 @@ use crate::connectivity::Fitness;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
-use crate::registry::disks::WriteFault;
 use crate::tasks;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -45,6 +44,8 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
     let mut lagging = HashMap::new();
     let mut idle_rounds = 0;
     let mut unwritable_since = None;
+    // When each peer's disk last had a fault, if that is recent. Only that peer must wait for it.
+    let mut faulty_at = HashMap::new();
     let mut maintenance = shared.maintenance.subscribe();
     let me = shared.transport.identity.broker;
     loop {
@@ -55,7 +56,7 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
         };
         let now = Instant::now();
         let affected = shared.transport.connectivity().affected().clone();
-        let can_write = |broker| shared.disks.of(broker).fault.is_none();
+        let can_write = |broker| !shared.disks.of(broker).faults.any();
         let may_be_unfit =
             !can_write(me) || affected.contains(&me) || maintenance.borrow().contains(&me);
         unwritable_since = (!can_write(me)).then(|| unwritable_since.unwrap_or(now));
@@ -67,7 +68,7 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
             .transport
             .peers()
             .into_iter()
-            .filter(|peer| peer.is_alive() && can_write(peer.id));
+            .filter(|peer| peer.is_alive());
         let alive: HashSet<BrokerId> = alive.map(|peer| peer.id).collect();
         if alive != live_brokers || affected != was_affected {
             (live_brokers, was_affected) = (alive, affected);
@@ -77,6 +78,11 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
         let stable = rebalance.is_some_and(|stable| now.duration_since(stable_since) >= stable);
         changed |= stable != std::mem::replace(&mut was_stable, stable);
         let peers = shared.transport.peers();
+        let faulty = peers.iter().filter(|peer| !can_write(peer.id));
+        faulty_at.extend(faulty.map(|peer| (peer.id, now)));
+        let faulty_before = faulty_at.len();
+        faulty_at.retain(|_, at| now - *at < rebalance.unwrap_or_default());
+        changed |= faulty_at.len() < faulty_before;
         let catching_up = peers
             .iter()
             .filter(|peer| peer.is_alive() && peer.is_catching_up());
@@ -115,6 +121,7 @@ pub async fn balance(shared: Arc<NodeShared>, rebalance: Option<Duration>) {
                     stable
                         && *preferred != me
                         && !catching_up.contains(preferred)
+                        && !faulty_at.contains_key(preferred)
                         && shared.fitness(*preferred, &group) == Fitness::Fit
                         && shared.transport.is_available(*preferred)
                         && group.is_ready_leader()
@@ -164,9 +171,8 @@ fn fitter_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerId>
                 false => shared.transport.is_alive(r),
             }
     };
-    // A leader whose disk hangs may never apply its first entry.
-    let is_settled =
-        group.is_ready_leader() || shared.disks.of(me).fault == Some(WriteFault::SyncsHang);
+    // A leader whose disk has a fault may never apply its first entry.
+    let is_settled = group.is_ready_leader() || shared.disks.of(me).faults.any();
     if !is_settled || !group.inspect(|raft| raft.members().majority(can_vote)) {
         return None;
     }

@@ -120,7 +120,7 @@ pub async fn send_heartbeats(shared: &NodeShared) {
         .has_copying_voter(Instant::now());
     for peer in shared.transport.peers() {
         // An older build would keep returning leadership, but not to a broker that is stopping.
-        let ignores_fault = disk.fault.is_some()
+        let ignores_fault = disk.faults.any()
             && peer.supported_metadata_version() < Some(FIRST_VERSION_WITH_WRITE_FAULTS);
         peer.send_heartbeat(wire::Heartbeat {
             sent_at_us: shared.transport.now_ms() * 1000,

@@ -8,7 +8,6 @@ use crate::connectivity::Fitness;
 use crate::group::RaftGroup;
 use crate::ids::BrokerId;
 use crate::registry::NodeShared;
-use crate::registry::disks::WriteFault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +45,7 @@ pub async fn run(shared: Arc<NodeShared>) {
 }
 
 fn hangs(shared: &NodeShared, broker: BrokerId) -> bool {
-    shared.disks.of(broker).fault == Some(WriteFault::SyncsHang)
+    shared.disks.of(broker).faults.hangs
 }
 
 /// A healthy cluster has none, and its groups are not scanned.

@@ -78,7 +78,7 @@ pub(super) fn start(shared: &Arc<NodeShared>, metadata: &Arc<RaftGroup>) {
     }
     transport
         .tasks
-        .periodic("timelines", transport, store_timelines);
+        .periodic("timelines", shared, store_timelines);
     let (shared, metadata) = (shared.clone(), metadata.clone());
     transport.tasks.essential("directory-check", async move {
         let transport = &shared.transport;
@@ -175,7 +175,8 @@ async fn set_duplicate(transport: &Transport, is_duplicate: bool) {
     }
 }
 
-async fn store_timelines(transport: Arc<Transport>) {
+async fn store_timelines(shared: Arc<NodeShared>) {
+    let transport = &shared.transport;
     // When the first write that is not durable must be.
     let mut sync_at: Option<Instant> = None;
     let mut has_failed = false;
@@ -189,9 +190,13 @@ async fn store_timelines(transport: Arc<Transport>) {
         let is_durable = *sync_at.get_or_insert(now + SYNC_INTERVAL) <= now;
         sync_at = sync_at.filter(|_| !is_durable);
         let timelines = transport.timelines.clone();
-        let stored = transport
-            .host
-            .spawn_blocking(move || timelines.store(is_durable));
+        // A full disk gets no records, so nothing else may show that it also hangs.
+        let is_full = shared.disks.of(transport.identity.broker).faults.is_full;
+        let journal = is_full.then(|| shared.journal.clone());
+        let stored = transport.host.spawn_blocking(move || {
+            let _pending = journal.map(|journal| journal.track_data_write());
+            timelines.store(is_durable)
+        });
         if let Ok(Err(error)) = stored.await
             && !std::mem::replace(&mut has_failed, true)
         {

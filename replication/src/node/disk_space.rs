@@ -52,7 +52,7 @@ impl Cache {
     }
 }
 
-/// Caches the free space, and refreshes it at most a few times per second. Callers never wait for the
+/// Caches the free space, and refreshes it more often near the reserve. Callers never wait for the
 /// refresh, because a volume that hangs may block it.
 pub struct DiskSpace {
     volumes: Volumes,
@@ -65,6 +65,9 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     const REFRESH: Duration = Duration::from_millis(200);
+    /// Within this many bytes of the reserve, writes could use up the reserve between two refreshes.
+    const NEAR_BYTES: u64 = 1 << 30;
+    const NEAR_REFRESH: Duration = Duration::from_millis(10);
 
     pub fn new(config: &NodeConfig, journal: &Journal, host: &Host) -> DiskSpace {
         let volumes = Volumes {
@@ -80,12 +83,19 @@ impl DiskSpace {
         }
     }
 
+    /// The data directory, and the journal's volume if it has its own.
+    pub fn dirs(&self) -> impl Iterator<Item = &Path> {
+        let journal = self.volumes.journal.iter().map(|volume| volume.dir());
+        journal.chain([&*self.volumes.data_dir])
+    }
+
     /// Starts a refresh if one is due.
     pub fn refresh(&self) -> Option<JoinHandle<()>> {
-        let is_old = |at: &Instant| at.elapsed() >= Self::REFRESH;
         // Every produced batch comes here, and must not exclude the others.
-        self.cache.read().sampled_at.filter(is_old)?;
-        self.cache.write().sampled_at.take_if(|at| is_old(at))?;
+        self.is_due(&self.cache.read()).then_some(())?;
+        let mut cache = self.cache.write();
+        self.is_due(&cache).then(|| cache.sampled_at = None)?;
+        drop(cache);
         let (volumes, cache) = (self.volumes.clone(), self.cache.clone());
         let refresh = move || {
             let sample = volumes.sample();
@@ -96,6 +106,15 @@ impl DiskSpace {
             return None;
         };
         Some(runtime.spawn_blocking(refresh))
+    }
+
+    fn is_due(&self, cache: &Cache) -> bool {
+        let near = self.reserve_bytes.saturating_add(Self::NEAR_BYTES);
+        let interval = match cache.sample.data.is_some_and(|s| s.free_bytes < near) {
+            true => Self::NEAR_REFRESH,
+            false => Self::REFRESH,
+        };
+        cache.sampled_at.is_some_and(|at| at.elapsed() >= interval)
     }
 
     fn sample(&self) -> Sample {

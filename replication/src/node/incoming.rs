@@ -1,6 +1,7 @@
 //! Handles messages from peers.
 
-use super::{admission, formation, recovery};
+use super::disk_space::DiskSpace;
+use super::{admission, formation, intake, recovery};
 use crate::group::RaftGroup;
 use crate::group::engine::{Input, SurveyRequest};
 use crate::group::lease::CONFIRMATION_TIMEOUT;
@@ -24,19 +25,21 @@ use tokio::time::Instant;
 /// Handles everything except hellos and replies.
 pub struct Incoming {
     shared: Weak<NodeShared>,
+    disk: Weak<DiskSpace>,
 }
 
 impl Incoming {
-    pub fn new(shared: &Arc<NodeShared>) -> Incoming {
+    pub fn new(shared: &Arc<NodeShared>, disk: &Arc<DiskSpace>) -> Incoming {
         Incoming {
             shared: Arc::downgrade(shared),
+            disk: Arc::downgrade(disk),
         }
     }
 }
 
 impl Handler for Incoming {
     fn handle(&self, from: BrokerId, group: u64, body: Body, to: ReplyTo) {
-        let Some(shared) = self.shared.upgrade() else {
+        let (Some(shared), Some(disk)) = (self.shared.upgrade(), self.disk.upgrade()) else {
             return;
         };
         match body {
@@ -87,7 +90,7 @@ impl Handler for Incoming {
                 to.send(Body::RebuildStateReply(ReplicaState::absent().to_wire()));
             }
             group_message => match shared.group(GroupId(group)) {
-                Some(group) => dispatch_to_group(&shared, &group, from, group_message, to),
+                Some(group) => dispatch_to_group(&shared, &disk, &group, from, group_message, to),
                 None => to.reject(&format!("Raft group {group} is not open on this broker")),
             },
         }
@@ -168,6 +171,7 @@ impl Handler for Incoming {
 /// Delivers messages to a group in order of arrival.
 fn dispatch_to_group(
     shared: &Arc<NodeShared>,
+    disk: &DiskSpace,
     group: &Arc<RaftGroup>,
     from: BrokerId,
     body: Body,
@@ -200,13 +204,8 @@ fn dispatch_to_group(
         Body::Append(_) if shared.is_replacing(group.id, from) => {
             to.reject("this replica is electing a leader that can commit");
         }
-        Body::Append(append)
-            if !append.entries.is_empty() && group.id != METADATA_GROUP && group.log.is_full() =>
-        {
-            to.reject("the disk of this broker does not complete its syncs");
-        }
         Body::Append(append) => match append_from_wire(append) {
-            Ok(append) => group.submit(Input::Append(append, to)),
+            Ok(append) => intake::deliver(shared, disk, group, append, to),
             Err(error) => to.reject(&error.to_string()),
         },
         Body::Vote(vote) => group.submit(Input::Vote(vote_request_from_wire(&vote), to)),

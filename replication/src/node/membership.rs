@@ -66,7 +66,8 @@ pub struct TargetMembers {
 /// How far a replica can be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReplicaStatus {
-    /// Its broker is unreachable or shutting down.
+    /// Its broker is unreachable or shutting down, or its disk keeps it from taking the newest
+    /// configuration entry.
     Unavailable,
     /// The replica lacks the newest configuration entry. It does not know whether it is a voter,
     /// and will not vote if it was not one before.
@@ -249,7 +250,10 @@ impl Node {
             } else if !shared.transport.is_available(broker) {
                 ReplicaStatus::Unavailable
             } else if !has(membership_index) {
-                ReplicaStatus::MissingConfig
+                match shared.disks.of(broker).faults.any() {
+                    true => ReplicaStatus::Unavailable,
+                    false => ReplicaStatus::MissingConfig,
+                }
             } else if !has(round) {
                 ReplicaStatus::Lagging
             } else {

@@ -212,7 +212,7 @@ impl Node {
         let announced = || Some(self.shared().leaders.get(METADATA_GROUP)?.leader);
         let leader = match self.metadata_group().leader().0 {
             // A replica that cannot store its vote learns of no new leader.
-            known if self.write_fault(self.broker()).is_some() => {
+            known if self.disk_faults(self.broker()).any() => {
                 let other = announced().filter(|leader| *leader != self.broker());
                 other.or(known)
             }

@@ -1,18 +1,22 @@
-//! Notices that this broker cannot write, because its disk is full or hangs. The broker then
-//! tells its peers, and hands its leaderships to replicas that can write.
+//! Notices that this broker's disk is full, hangs or keeps failing. The broker then tells its peers,
+//! and hands its leaderships to replicas with sound disks.
 
 use super::Node;
+use super::disk_errors::{DiskErrors, ErrorCounts, PERIOD};
 use super::disk_space::DiskSpace;
+use crate::group::RaftGroup;
 use crate::group::workers::Workers;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::partition::repairs::Repairs;
 use crate::registry::NodeShared;
-use crate::registry::disks::{DiskReport, DiskUse, WriteFault};
+use crate::registry::disks::{DiskFaults, DiskReport, DiskUse};
 use crate::registry::log_purge::TARGET_BYTES_MAX;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tidelog_storage::bad_block::read_faults;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::SyncDelays;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,11 +28,9 @@ const REFRESH_WAIT: Duration = Duration::from_millis(100);
 /// in-sync replicas.
 const COMMIT_DELAY_MAX: Duration = Duration::from_secs(5);
 const CHECKPOINT_DELAY_MAX: Duration = Duration::from_secs(30);
-/// Under heavy load, a sync hangs after this long if this many bytes have accumulated.
+/// After this long a sync is overdue. It hangs if this many bytes have accumulated meanwhile.
 const BUSY_DELAY_MAX: Duration = Duration::from_secs(1);
 const BUSY_WAITING_BYTES: u64 = 256 << 20;
-/// While a sync hangs, partitions accept no entries beyond this many waiting bytes.
-const WAITING_BYTES_MAX: u64 = 64 << 20;
 /// The fault outlasts the last hanging sync by this long, because the next one may hang too.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// How often the log repeats that a sync hangs.
@@ -47,20 +49,24 @@ pub struct Monitor {
     shared: Arc<NodeShared>,
     disk: Arc<DiskSpace>,
     workers: Arc<Workers>,
+    repairs: Arc<Repairs>,
     /// When a sync was last seen to hang, and when that was last logged.
     hung_at: Option<Instant>,
     warned_at: Option<Instant>,
+    errors: DiskErrors,
 }
 
 impl Monitor {
     /// Makes the first report, which the first heartbeats must have.
-    pub fn new(shared: &Arc<NodeShared>, disk: &Arc<DiskSpace>, workers: &Arc<Workers>) -> Monitor {
+    pub fn new(node: &Node) -> Monitor {
         let mut monitor = Monitor {
-            shared: shared.clone(),
-            disk: disk.clone(),
-            workers: workers.clone(),
+            shared: node.shared.clone(),
+            disk: node.disk.clone(),
+            workers: node.context.workers.clone(),
+            repairs: node.repairs.clone(),
             hung_at: None,
             warned_at: None,
+            errors: DiskErrors::default(),
         };
         monitor.check();
         monitor
@@ -79,48 +85,54 @@ impl Monitor {
     }
 
     fn check(&mut self) {
-        let syncs_hang = self.check_syncs();
-        let is_full = !self.disk.has_free_space();
-        // A full disk comes first, because it rejects every produce request.
-        let fault = (is_full.then_some(WriteFault::DiskFull))
-            .or(syncs_hang.then_some(WriteFault::SyncsHang));
-        let transport = &self.shared.transport;
+        let faults = DiskFaults {
+            is_full: !self.disk.has_free_space(),
+            hangs: self.check_syncs(),
+            is_failing: self.errors.check(self.error_counts(), Instant::now()),
+        };
+        let (shared, transport) = (&self.shared, &self.shared.transport);
         let me = transport.identity.broker;
-        match (self.shared.disks.of(me).fault, fault) {
-            (None | Some(WriteFault::SyncsHang), Some(WriteFault::DiskFull)) => tracing::warn!(
-                "the disk is full, so this broker hands its leaderships to in-sync replicas that can \
-                 write, and rejects produce requests for the others; free disk space"
-            ),
-            (Some(_), None) => tracing::info!("this broker can write again"),
-            _ => {}
+        log_changes(shared.disks.of(me).faults, faults);
+        (shared.log_bytes.has_disk_fault).store(faults.any(), Ordering::Relaxed);
+        if faults.any() {
+            // A former leader learns the outcome of its proposals by applying entries, which it may be
+            // unable to do. Its clients must turn to the new leader.
+            let is_stuck = |group: &RaftGroup| faults.hangs || group.waits_for_disk();
+            for group in shared.filter_groups(|group| !group.is_leader() && is_stuck(group)) {
+                group.abandon_proposals();
+            }
         }
         // The messages of a simulation must not depend on the real disk.
         let is_real = matches!(transport.host, Host::System);
         let space = self.disk.space().filter(|_| is_real);
-        self.shared.disks.set(me, DiskReport { fault, space });
+        shared.disks.set(me, DiskReport { faults, space });
     }
 
-    /// Limits the memory while a sync hangs. Returns whether one hangs, or has hung recently.
+    fn error_counts(&self) -> ErrorCounts {
+        let of_dirs = self.disk.dirs().map(|dir| read_faults(dir, PERIOD));
+        let failed_reads = of_dirs.map(|faults| faults.bad_blocks + faults.other_errors);
+        [
+            self.shared.journal.failed_writes(),
+            failed_reads.sum::<usize>() as u64,
+            self.repairs.summary().repaired,
+        ]
+    }
+
+    /// Returns whether a sync hangs, or has hung recently.
     fn check_syncs(&mut self) -> bool {
         let (shared, now) = (&self.shared, Instant::now());
         let mut delays = shared.journal.sync_delays();
         if let Host::Simulated(host) = &shared.transport.host {
             delays.commit = host.sync_stall();
         }
-        // A checkpoint keeps the entries that are applied meanwhile.
+        let is_overdue = delays.commit.max(delays.checkpoint) >= BUSY_DELAY_MAX;
         let usual_bytes = TARGET_BYTES_MAX + shared.transport.follower_memory_bytes() as u64;
-        let kept_bytes = shared.log_bytes.get().saturating_sub(usual_bytes);
-        let waiting_bytes = shared.journal.waiting_bytes().max(kept_bytes);
-        let is_hanging = hangs(delays, waiting_bytes);
-        let is_full = is_hanging && waiting_bytes >= WAITING_BYTES_MAX;
-        shared.log_bytes.is_full.store(is_full, Ordering::Relaxed);
-        if is_hanging {
+        shared
+            .log_bytes
+            .set_overdue(is_overdue.then_some(usual_bytes));
+        let waiting_bytes = shared.log_bytes.waiting(&shared.journal);
+        if hangs(delays, waiting_bytes) {
             self.hung_at = Some(now);
-            // A former leader learns the outcome of its proposals by applying entries, which it cannot
-            // do now. Its clients must turn to the new leader.
-            for group in shared.filter_groups(|group| !group.is_leader()) {
-                group.abandon_proposals();
-            }
             if self.warned_at.is_none_or(|at| now - at >= WARN_INTERVAL) {
                 self.warned_at = Some(now);
                 tracing::warn!(
@@ -135,10 +147,33 @@ impl Monitor {
     }
 }
 
+fn log_changes(before: DiskFaults, faults: DiskFaults) {
+    if faults.is_full && !before.is_full {
+        tracing::warn!(
+            "the disk is full, so this broker hands its leaderships to in-sync replicas that can \
+             write, and takes no more records; free disk space"
+        );
+    }
+    if faults.is_failing && !before.is_failing {
+        tracing::warn!(
+            "the disk keeps failing, so this broker hands its leaderships to in-sync replicas; replace \
+             the disk, as docs/runbooks/disks.md describes"
+        );
+    }
+    if before.any() && !faults.any() {
+        tracing::info!("this broker can write again");
+    }
+}
+
 impl Node {
-    /// Why `broker` cannot write, as it has last reported.
-    pub fn write_fault(&self, broker: BrokerId) -> Option<WriteFault> {
-        self.shared().disks.of(broker).fault
+    /// The faults that `broker` has last reported.
+    pub fn disk_faults(&self, broker: BrokerId) -> DiskFaults {
+        self.shared().disks.of(broker).faults
+    }
+
+    /// Whether `broker` can still store votes and metadata, as it has last reported.
+    pub fn can_sync(&self, broker: BrokerId) -> bool {
+        self.shared().disks.of(broker).can_sync()
     }
 
     /// Whether records may be written to a group that this broker leads. That needs free space here,
@@ -153,18 +188,16 @@ impl Node {
         }
         let in_sync = (self.partition(group)).map_or_else(Vec::new, |p| p.in_sync_replicas());
         // This broker's own report can be older than the check above.
-        let has_space = |id: &&BrokerId| {
-            **id == self.broker() || self.write_fault(**id) != Some(WriteFault::DiskFull)
-        };
+        let has_space = |id: &&BrokerId| **id == self.broker() || !self.disk_faults(**id).is_full;
         let with_space = in_sync.iter().filter(has_space).count();
         with_space == in_sync.len() || Some(with_space) >= self.majority_size(group)
     }
 
-    /// The live brokers that cannot write, including this one.
-    pub fn unwritable_brokers(&self) -> BTreeMap<BrokerId, WriteFault> {
+    /// The live brokers whose disks have a fault, including this one.
+    pub fn unwritable_brokers(&self) -> BTreeMap<BrokerId, DiskFaults> {
         let alive = self.alive_brokers().into_iter();
-        let faults = alive.filter_map(|id| Some((id, self.write_fault(id)?)));
-        faults.collect()
+        let faults = alive.map(|id| (id, self.disk_faults(id)));
+        faults.filter(|(_, faults)| faults.any()).collect()
     }
 
     /// The data volumes of the live brokers that report them, including this one.

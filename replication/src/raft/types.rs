@@ -131,6 +131,18 @@ pub enum Payload {
     Normal(Command),
 }
 
+impl Payload {
+    /// Whether clients can write any amount of such entries. The others are few and small, and a full disk
+    /// must not hold them up, because they include the deletions.
+    pub fn takes_space(&self) -> bool {
+        match self {
+            Payload::Normal(Command::Share(_)) => true,
+            Payload::Normal(command) => command.batch().is_some(),
+            Payload::Blank | Payload::Membership(_) => false,
+        }
+    }
+}
+
 /// An entry of a group's log.
 #[derive(Debug, Clone)]
 pub struct RaftEntry {
@@ -166,6 +178,8 @@ const KIND_REMOTE: u8 = 12;
 const KIND_MIRRORED: u8 = 13;
 const KIND_MIRROR_STATE: u8 = 14;
 const KIND_PRODUCE_CONTINUED: u8 = 15;
+/// The kinds whose body is just a batch of records.
+pub const BATCH_KINDS: [u8; 3] = [KIND_PRODUCE, KIND_PRODUCE_FENCED, KIND_MIRRORED];
 
 /// The display name of a journal entry kind.
 #[must_use]

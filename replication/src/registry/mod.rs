@@ -162,7 +162,7 @@ impl NodeShared {
     /// How suitable `broker` is as the leader of `group`. Takes the group's lock.
     pub fn fitness(&self, broker: BrokerId, group: &RaftGroup) -> Fitness {
         let condition = Condition {
-            has_write_fault: self.disks.of(broker).fault.is_some(),
+            has_write_fault: self.disks.of(broker).faults.any(),
             is_in_maintenance: self.maintenance.borrow().contains(&broker),
         };
         let connectivity = self.transport.connectivity();

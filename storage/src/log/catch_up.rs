@@ -58,17 +58,19 @@ impl PartitionLog {
     }
 
     /// Prepares to copy the batches that `manifest` describes, and returns the missing range
-    /// `[first, end)`. The local data is committed and therefore a prefix of the source log. If the
-    /// source starts after the local end, the local log restarts there. Records that the source has
-    /// left to remote storage are not copied. If [`PartitionLog::needs_refresh`] is true, refresh the
+    /// `[first, end)`. The local data is committed and therefore a prefix of the source log. The
+    /// records that the source has deleted or left to remote storage are freed first, and are not
+    /// copied. If the source starts after the local end, the local log restarts there. If [`PartitionLog::needs_refresh`] is true, refresh the
     /// log first.
     ///
     /// Until [`PartitionLog::end_catch_up`], checkpoints record the log as it was before the
     /// catch-up. The batches of an incomplete copy correspond to no applied index and would
     /// otherwise be applied twice.
     pub fn begin_catch_up(&self, manifest: &[u8]) -> Result<(Offset, Offset), StorageError> {
-        let _guard = self.dir_guard.hold()?;
         let state = LogState::read(manifest, &self.dir)?;
+        self.delete_below(state.start_offset)?;
+        self.drop_uploaded(state.local_start)?;
+        let _guard = self.dir_guard.hold()?;
         self.advance_gone_below(state.gone_below)?;
         let _swap = self.swap_lock.lock();
         let mut writer = self.writer.lock();
@@ -273,6 +275,7 @@ impl PartitionLog {
             self.end.store(first.base_offset, Ordering::Release);
         }
         let pending = self.track_write();
+        self.prepare_copy(bytes.len())?;
         self.append_with_offsets(&batches)?;
         drop(pending);
         let active = self.segments.read().last().cloned();

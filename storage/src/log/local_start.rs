@@ -111,7 +111,43 @@ impl PartitionLog {
         let _guard = self.dir_guard.hold()?;
         let _swap = self.swap_lock.lock();
         let _marked = self.marked_local.lock();
-        let offset = offset.min(self.droppable_offset());
+        self.drop_segments_below(offset.min(self.droppable_offset()))
+    }
+
+    /// The offset below which any replica may drop its segments, because committed changes list their
+    /// records. It stays 0 once tiering is being turned off.
+    pub fn uploaded_offset(&self) -> Offset {
+        let list = &self.remote.read().list;
+        if list.is_disabled { 0 } else { list.end }
+    }
+
+    /// Like [`PartitionLog::drop_local`], for a replica that lags behind and has learned from another one
+    /// that the records below `offset` are uploaded. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Closed`] if the log is deleted, or an I/O error.
+    pub fn drop_uploaded(&self, offset: Offset) -> Result<(), StorageError> {
+        if offset <= self.local_start_offset() {
+            return Ok(());
+        }
+        let _guard = self.dir_guard.hold()?;
+        let _swap = self.swap_lock.lock();
+        let _marked = self.marked_local.lock();
+        {
+            let mut writer = self.writer.lock();
+            if writer.swapping || self.remote.read().list.is_disabled {
+                return Ok(());
+            }
+            let has_records = self.segments.read().last().is_some_and(|s| s.is_on_disk());
+            if has_records && offset >= self.log_end_offset() {
+                writer.on_disk(|| self.roll(0));
+            }
+        }
+        self.drop_segments_below(offset)
+    }
+
+    /// Requires `swap_lock` and `marked_local`.
+    fn drop_segments_below(&self, offset: Offset) -> Result<(), StorageError> {
         let new_start = {
             let segments = self.segments.read();
             let bases = segments.iter().skip(1).map(|s| s.base_offset);

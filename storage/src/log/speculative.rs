@@ -398,11 +398,14 @@ impl PartitionLog {
                 retired.collect::<Vec<_>>(),
             )
         };
+        for segment in retired {
+            self.retire_segment(&mut self.writer.lock(), segment)?;
+        }
         for segment in to_truncate {
             segment.truncate_to_published()?;
             segment.close_file();
         }
-        retired.into_iter().try_for_each(remove)
+        Ok(())
     }
 
     /// Removes the files of a segment that has left the log, immediately or once the journal no
@@ -412,10 +415,16 @@ impl PartitionLog {
         writer: &mut WriterGuard<'_>,
         segment: Arc<Segment>,
     ) -> Result<(), StorageError> {
-        if self.is_unreferenced(&segment) {
-            return writer.on_disk(|| remove(segment));
+        let removed = self
+            .is_unreferenced(&segment)
+            .then(|| writer.on_disk(|| remove(segment.clone())));
+        match removed {
+            // `remove_unreferenced` repeats a removal that the disk has rejected.
+            None | Some(Err(StorageError::DiskFull { .. })) => {
+                writer.speculative.retired.push(segment)
+            }
+            Some(removed) => removed?,
         }
-        writer.speculative.retired.push(segment);
         Ok(())
     }
 }
@@ -431,7 +440,7 @@ fn remove(segment: Arc<Segment>) -> Result<(), StorageError> {
     let indexes = indexes.map(|suffix| File::open(segment.path().with_extension(suffix)));
     let indexes: Vec<File> = indexes.filter_map(Result::ok).collect();
     let removed = segment.remove();
-    removed.map_err(|e| StorageError::io(segment.path(), e))?;
+    removed.map_err(|e| StorageError::write(segment.path(), e))?;
     if is_large {
         let thread = std::thread::Builder::new().name("segment-end".to_owned());
         // If the thread cannot be spawned, the files are closed here.

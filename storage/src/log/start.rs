@@ -70,6 +70,18 @@ impl PartitionLog {
         self.remove_below_start(&mut writer)
     }
 
+    /// Performs a committed deletion of the records below `offset`, as far as this replica has them. It
+    /// needs no free space.
+    ///
+    /// # Errors
+    /// See [`PartitionLog::set_log_start_offset`].
+    pub fn delete_below(&self, offset: Offset) -> Result<(), StorageError> {
+        match offset.min(self.log_end_offset()) {
+            offset if offset > self.log_start_offset() => self.set_log_start_offset(offset),
+            _ => Ok(()),
+        }
+    }
+
     /// Counts the segments entirely below `offset`. A segment ends where the next one starts, so
     /// the last one is never counted.
     fn count_below(&self, offset: Offset) -> usize {

@@ -176,8 +176,12 @@ impl GroupLog {
             left -= 1;
             let first = next.entries.first().map_or(0, |entry| entry.log_id.index);
             let mut written = None;
-            // A snapshot may have overtaken the entries.
-            if next.is_speculative && first > entries.applied {
+            // A snapshot may have overtaken the entries, and the size of kept ones is not at hand.
+            let follows_kept = entries
+                .kept
+                .back()
+                .is_some_and(|r| r.index > entries.applied);
+            if next.is_speculative && first > entries.applied && !follows_kept {
                 let (new, pending) = (next.entries.clone(), entries.pending_before(first));
                 entries.staged.is_writing = true;
                 let write = || self.write_speculatively(&pending, &new);

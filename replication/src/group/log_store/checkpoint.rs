@@ -34,7 +34,10 @@ impl GroupLog {
         }
         match self.journal.write_state(self.group, previous, &state) {
             // The journal reuses its own files, and must go on so that deletions can free space.
-            Err(StorageError::DiskFull { .. }) => Ok(StoredState::Inline(state)),
+            Err(error @ StorageError::DiskFull { .. }) => {
+                self.journal.record_error(&error);
+                Ok(StoredState::Inline(state))
+            }
             written => written.map(StoredState::File),
         }
     }
@@ -106,8 +109,10 @@ impl GroupLog {
     pub fn remove(&self) {
         let mut entries = self.lock_journaled();
         entries.closed = true;
+        self.release_committed(&mut entries, u64::MAX);
         self.total_bytes.sub(entries.bytes);
         entries.queue.clear();
+        self.release_kept(&mut entries);
         entries.bytes = 0;
         self.journal.submit(
             vec![Record::Remove { group: self.group }],
@@ -125,13 +130,22 @@ impl GroupLog {
             state: Some(state),
             state_file: None,
             entries: entries.after(applied).map(entry_to_record).collect(),
+            kept: Vec::from_iter(
+                entries
+                    .kept
+                    .iter()
+                    .filter(|r| r.index >= end_of(applied))
+                    .cloned(),
+            ),
             committed: None,
         };
         self.journal
             .submit(closed.records(self.group), self.discarding_all(&entries));
         entries.closed = true;
+        self.release_committed(&mut entries, u64::MAX);
         self.total_bytes.sub(entries.bytes);
         entries.queue.clear();
+        self.release_kept(&mut entries);
         entries.bytes = 0;
         closed
     }

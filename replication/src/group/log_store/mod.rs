@@ -1,13 +1,16 @@
 //! One group's Raft log: entries in memory, made durable by the shared journal.
 //!
-//! The journal is read only at startup. Entries stay in memory until they are applied and purged; a
+//! The journal is read at startup. Entries stay in memory until they are applied and purged; a
 //! follower that needs older entries catches up from the partition log instead.
 //!
 //! When a partition has many bytes waiting for the disk, its batches are written speculatively to
 //! the segment and the journal stores only references (`append`), which halves the bytes written.
+//! `waiting` counts the entries that wait for the disk, and `kept` loads those that a start has not.
 
 mod append;
 mod checkpoint;
+mod kept;
+mod waiting;
 
 pub use checkpoint::StoredState;
 
@@ -22,7 +25,8 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
+use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::{
     Completion, EntryReference, Journal, Record, RecoveredGroup, StateReference,
@@ -47,11 +51,15 @@ struct Entries {
     deferred_purge: Option<LogId>,
     /// Index of the last applied entry; may lag slightly.
     applied: u64,
+    committed: waiting::Committed,
     /// Set when the group is removed: nothing is journaled any more.
     closed: bool,
     /// Locations of the batches that were written speculatively and are not yet applied, ordered by
     /// index.
     references: VecDeque<EntryReference>,
+    /// Locations of the batches that the start has left in the journal's files, ordered by index. Their
+    /// entries in `queue` have empty batches.
+    kept: VecDeque<EntryReference>,
     staged: Staged,
     /// The reference in the last checkpoint that was submitted.
     state_file: Option<StateReference>,
@@ -95,11 +103,12 @@ impl Entries {
         with_floor(vote_to_bytes(vote), self.floor)
     }
 
-    /// The journal record for an entry: a reference if its batch is already in a segment.
+    /// The journal record for an entry: a reference if its batch is already in a segment, or is kept.
     fn record_of(&self, group: GroupId, entry: &RaftEntry) -> Record {
         let index = entry.log_id.index;
         let reference = self.references.binary_search_by_key(&index, |r| r.index);
         let reference = reference.ok().map(|at| &self.references[at]);
+        let reference = reference.or_else(|| self.kept_at(index));
         match reference.filter(|r| r.term == entry.log_id.term) {
             Some(reference) => Record::Reference {
                 group,
@@ -131,6 +140,7 @@ impl GroupLog {
             entries.vote = recovered.vote.as_deref().map(vote_from_bytes).transpose()?;
             entries.floor = recovered.vote.as_deref().and_then(floor_from_bytes);
             entries.state_file = recovered.state_file;
+            entries.kept = recovered.kept.into();
             for record in recovered.entries {
                 let entry = entry_from_parts(record.index, record.term, record.kind, record.body)?;
                 entries.bytes += entry_bytes(&entry);
@@ -150,20 +160,20 @@ impl GroupLog {
         }))
     }
 
+    pub fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
     /// Bytes of entries in memory.
     pub fn bytes(&self) -> usize {
         self.entries.lock().bytes
-    }
-
-    /// Whether the broker has no memory for further entries, because its syncs hang.
-    pub fn is_full(&self) -> bool {
-        self.total_bytes.is_full.load(Ordering::Relaxed)
     }
 
     /// Records the index of the last applied entry.
     pub fn set_applied(&self, index: u64) {
         let mut entries = self.entries.lock();
         entries.applied = index;
+        self.release_committed(&mut entries, index);
         while entries
             .references
             .pop_front_if(|r| r.index <= index)
@@ -211,6 +221,19 @@ impl GroupLog {
         is_kept.then(|| entries.range(indices).map(entry_bytes).sum())
     }
 
+    /// The largest value that `value_of` finds among the entries with these indices.
+    pub fn max_of<T: Ord>(
+        &self,
+        indices: Range<u64>,
+        value_of: impl Fn(&RaftEntry) -> Option<T>,
+    ) -> Option<T> {
+        self.entries
+            .lock()
+            .range(indices)
+            .filter_map(value_of)
+            .max()
+    }
+
     /// The bytes of the batches in the applied entries from index `from` on.
     pub fn applied_batch_bytes(&self, from: u64) -> usize {
         let entries = self.entries.lock();
@@ -244,28 +267,54 @@ impl GroupLog {
         }
         entries.bytes -= freed;
         self.total_bytes.sub(freed);
+        self.release_kept(entries);
         if entries.queue.is_empty() {
             entries.queue.shrink_to(16);
         }
     }
 
     /// The entries in `start..end`, up to `bytes_max` but at least one. `None` if the first is
-    /// purged or the group is removed.
+    /// purged or unreadable, or the group is removed.
     pub fn read(&self, start: u64, end: u64, bytes_max: usize) -> Option<Vec<RaftEntry>> {
+        self.try_read(start, end, bytes_max).ok().flatten()
+    }
+
+    /// Like [`GroupLog::read`]. Blocks on the disk, and can fail, only for entries that are kept.
+    pub fn try_read(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+    ) -> Result<Option<Vec<RaftEntry>>, StorageError> {
+        let Some((mut run, kept)) = self.select(start, end, bytes_max) else {
+            return Ok(None);
+        };
+        self.load_kept(&mut run, &kept).map(|()| Some(run))
+    }
+
+    fn select(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+    ) -> Option<(Vec<RaftEntry>, Vec<EntryReference>)> {
         let entries = self.entries.lock();
         let first = entries.queue.front().map(|e| e.log_id.index);
         let skipped = start.checked_sub(first?)?;
         if entries.closed {
             return None;
         }
-        let mut bytes = 0;
+        let (mut bytes, mut kept) = (0, Vec::new());
         let fits = |entry: &&RaftEntry| {
-            let is_first = bytes == 0;
-            bytes += entry_bytes(entry);
-            entry.log_id.index < end && (is_first || bytes <= bytes_max)
+            let (is_first, reference) = (bytes == 0, entries.kept_at(entry.log_id.index));
+            bytes += entry_bytes(entry) + reference.map_or(0, |r| r.body_bytes() as usize);
+            let fits = entry.log_id.index < end && (is_first || bytes <= bytes_max);
+            kept.extend(reference.filter(|_| fits).cloned());
+            fits
         };
         let requested = entries.queue.iter().skip(skipped as usize);
-        Some(requested.take_while(fits).cloned().collect())
+        let run = requested.take_while(fits).cloned().collect();
+        Some((run, kept))
     }
 
     /// Whether a vote is stored, and the floor that is stored with it.
@@ -315,6 +364,7 @@ impl GroupLog {
         }
         entries.bytes -= freed;
         while entries.references.pop_back_if(|r| r.index >= end).is_some() {}
+        self.release_kept(&mut entries);
         let after = end.checked_sub(1);
         entries.staged.record_truncation(end);
         self.total_bytes.sub(freed);
@@ -338,6 +388,7 @@ impl GroupLog {
         let mut entries = self.entries.lock();
         entries.queue.shrink_to_fit();
         entries.references.shrink_to_fit();
+        entries.committed.shrink_to_fit();
         entries.staged.shrink();
     }
 

@@ -70,6 +70,15 @@ fn an_empty_replica_catches_up() {
 }
 
 #[test]
+fn a_copy_frees_the_deleted_records_before_it_writes() {
+    let dirs = (scratch(), scratch());
+    let (from, to) = (source(dirs.0.path(), 80), source(dirs.1.path(), 0));
+    let before = to.size_bytes();
+    to.begin_catch_up(&from.manifest()).expect("begun");
+    assert!(to.size_bytes() == from.size_bytes() && to.size_bytes() < before);
+}
+
+#[test]
 fn a_lagging_replica_copies_only_missing_batches() {
     for start in [0, 10, 40] {
         let dirs = (scratch(), scratch());

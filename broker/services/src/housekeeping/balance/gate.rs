@@ -1,5 +1,5 @@
 //! Applies the check of space to the copies that this broker receives: to its rebuild, which no plan
-//! has checked, and to moves, during which the disk may fill up.
+//! has checked, and to moves, during which the disk may fill up. Catching up only keeps the reserve.
 
 use super::capacity::{limit_in_progress, replica_capacity};
 use parking_lot::Mutex;
@@ -134,8 +134,13 @@ impl SpaceGate {
 
     fn admits(&self, cluster: &Cluster, need: &CopyNeed) -> bool {
         let (total_bytes, free_bytes) = cluster.disk_space();
-        if total_bytes == 0 || !(need.is_rebuild || need.is_learner) {
+        if total_bytes == 0 {
             return true;
+        }
+        if !(need.is_rebuild || need.is_learner) {
+            // Like a follower, it stops at the reserve, unless a part of that restores a majority.
+            return cluster.node.disk_has_free_space()
+                || need.is_urgent && need.remaining_bytes < free_bytes / 2;
         }
         let limit = DiskLimit(cluster.settings().broker.balance_disk_max_percent);
         let mut state = self.0.lock();
