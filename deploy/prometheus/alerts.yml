@@ -81,6 +81,40 @@ groups:
           summary: "The syncs of {{ $labels.instance }} hang"
           description: "The broker has handed over its leaderships where it could. Check its volumes."
 
+      - alert: TidelogDiskFailing
+        expr: max_over_time(tidelog_disk_failing[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          runbook: docs/runbooks/disks.md
+          summary: "The disk of {{ $labels.instance }} keeps failing"
+          description: "Reads or writes have failed repeatedly within the last hour. Replace the disk."
+
+      - alert: TidelogDamageUnrepaired
+        expr: tidelog_damage_unrepaired > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          runbook: docs/runbooks/damaged-files.md#damage-that-remains
+          summary: "{{ $labels.instance }} cannot repair damaged records"
+          description: "No other replica has provided them. `tidelog cluster scrub --status` lists their offsets."
+
+      - alert: TidelogDamageRepaired
+        expr: increase(tidelog_damage_repaired_total[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          runbook: docs/runbooks/damaged-files.md#verify-all-records
+          summary: "{{ $labels.instance }} has repaired damaged data"
+          description: "Nothing is lost, but its disk may be failing. Check the disk."
+
+      - alert: TidelogScrubOverdue
+        expr: tidelog_scrub_overdue > 0
+        for: 6h
+        labels: {severity: ticket}
+        annotations:
+          runbook: docs/runbooks/damaged-files.md#verify-all-records
+          summary: "{{ $labels.instance }} has not verified its records in time"
+          description: "Damage may go unnoticed. `tidelog cluster scrub --status` shows the progress."
+
       - alert: TidelogUnderReplicated
         expr: sum by (job) (tidelog_under_replicated_partitions) > 0
         for: 5m

@@ -86,6 +86,45 @@ tests:
       - alertname: TidelogTaskPanicked
         eval_time: 12m
 
+  - name: a disk fails for a minute, and is reported for an hour
+    interval: 1m
+    input_series:
+      - series: 'tidelog_disk_failing{job="tidelog", instance="a"}'
+        values: '0 1 0x70'
+    alert_rule_test:
+      - alertname: TidelogDiskFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: tidelog, instance: a}
+            exp_annotations:
+              runbook: docs/runbooks/disks.md
+              summary: The disk of a keeps failing
+              description: Reads or writes have failed repeatedly within the last hour. Replace the disk.
+      - alertname: TidelogDiskFailing
+        eval_time: 65m
+
+  - name: damage is repaired on one broker, remains on another, and a third one does not scrub
+    interval: 1m
+    input_series:
+      - series: 'tidelog_damage_repaired_total{job="tidelog", instance="a"}'
+        values: '4x329 5x200'
+      - series: 'tidelog_damage_unrepaired{job="tidelog", instance="b"}'
+        values: '0x349 1x20 0x160'
+      - series: 'tidelog_scrub_overdue{job="tidelog", instance="c"}'
+        values: '1x400 0x130'
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 365m
+        exp_samples:
+          - labels: '{alertname="TidelogDamageRepaired", instance="a"}'
+            value: 1
+          - labels: '{alertname="TidelogDamageUnrepaired", instance="b"}'
+            value: 1
+          - labels: '{alertname="TidelogScrubOverdue", instance="c"}'
+            value: 1
+      - expr: count(ALERTS)
+        eval_time: 420m
+
   - name: syncs hang, and a partition without another replica rejects writes
     interval: 1m
     input_series:

@@ -33,7 +33,7 @@ pub struct Sources<'a> {
 /// Name, help text, value.
 type Scalar = (&'static str, &'static str, fn(&Sources<'_>) -> u64);
 
-pub const GAUGES: [Scalar; 35] = [
+pub const GAUGES: [Scalar; 36] = [
     (
         "ready",
         "Whether this broker is ready, as reported by /readyz",
@@ -86,8 +86,15 @@ pub const GAUGES: [Scalar; 35] = [
         "Whether a sync of this broker has not returned for seconds",
         |sources| {
             let cluster = &sources.broker.cluster;
-            let fault = cluster.node.write_fault(cluster.id);
-            (fault == Some(tidelog_replication::WriteFault::SyncsHang)).into()
+            cluster.node.disk_faults(cluster.id).hangs.into()
+        },
+    ),
+    (
+        "disk_failing",
+        "Whether the disk of this broker keeps failing, and must be replaced",
+        |sources| {
+            let cluster = &sources.broker.cluster;
+            cluster.node.disk_faults(cluster.id).is_failing.into()
         },
     ),
     (

@@ -12,7 +12,7 @@ pub const TAG: i32 = 10_004;
 pub const RECOVERY_ONLY: &[u8] = b"recovery";
 
 /// The name of each check, and the runbook that says what to do about its findings.
-pub const CHECKS: [(&str, &str); 33] = [
+pub const CHECKS: [(&str, &str); 38] = [
     (
         "replicas",
         "docs/runbooks/risks.md#one-failure-would-stop-writes",
@@ -28,8 +28,22 @@ pub const CHECKS: [(&str, &str); 33] = [
     ),
     ("disk-full", "docs/runbooks/disks.md"),
     ("disk-hangs", "docs/runbooks/disks.md"),
+    ("disk-failing", "docs/runbooks/disks.md"),
+    (
+        "unrepaired",
+        "docs/runbooks/damaged-files.md#damage-that-remains",
+    ),
+    (
+        "repaired",
+        "docs/runbooks/damaged-files.md#verify-all-records",
+    ),
+    (
+        "scrub-overdue",
+        "docs/runbooks/damaged-files.md#verify-all-records",
+    ),
     ("network", "docs/runbooks/network-faults.md"),
     ("network-pair", "docs/runbooks/network-faults.md"),
+    ("network-tunnel", "docs/runbooks/network-faults.md"),
     ("tls", "docs/runbooks/risks.md#a-port-is-not-secured"),
     (
         "certificates",

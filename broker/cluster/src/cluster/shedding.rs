@@ -5,7 +5,7 @@ use super::Cluster;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::PartitionMeta;
-use tidelog_replication::{BrokerId, LeaderInfo, METADATA_GROUP, WriteFault};
+use tidelog_replication::{BrokerId, LeaderInfo, METADATA_GROUP};
 use tokio::time::Instant;
 
 /// A fault of this broker that the majority of the cluster may not have.
@@ -67,7 +67,7 @@ impl Cluster {
         if self.node.is_impaired(broker) {
             return Some(LocalFault::Impaired);
         }
-        let hangs = self.node.write_fault(broker) == Some(WriteFault::SyncsHang);
+        let hangs = self.node.disk_faults(broker).hangs;
         hangs.then_some(LocalFault::DiskHangs)
     }
 

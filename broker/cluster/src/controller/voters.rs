@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_replication::{BrokerId, METADATA_GROUP, Members, TargetMembers, WriteFault};
+use tidelog_replication::{BrokerId, METADATA_GROUP, Members, TargetMembers};
 use tokio::time::{Instant, sleep_until};
 
 /// The interval between the steps of a change.
@@ -51,7 +51,7 @@ async fn step(cluster: &Cluster, image: &MetadataImage) -> bool {
     };
     let mut alive = cluster.node.alive_brokers();
     // Such a broker cannot vote, so it gets no seat, and no other voter gives one up meanwhile.
-    alive.retain(|id| cluster.node.write_fault(*id) != Some(WriteFault::SyncsHang));
+    alive.retain(|id| !cluster.node.disk_faults(*id).hangs);
     let target = target_members(image, &members, &alive, &cluster.dead_brokers());
     if removes_voter_next(&members, &target) && !has_live_majority(cluster, image, &target).await {
         return false;

@@ -1,10 +1,11 @@
 //! The data directory: its owner, and the lock that keeps other broker processes out.
 //!
 //! [`set_aside`] empties a directory that is an older copy, and [`consent`] lets an empty one replace
-//! its predecessor. [`verify`] finds corrupt state files.
+//! its predecessor. [`verify`] finds corrupt state files, and `listing` reads the names of all files.
 
 pub mod consent;
 mod identity;
+mod listing;
 pub mod set_aside;
 pub mod verify;
 
@@ -91,6 +92,7 @@ pub struct DataDir {
     /// The locked `journal.dir`, if it is set.
     pub journal_volume: Option<Arc<JournalVolume>>,
     identity: Mutex<Identity>,
+    listing: Arc<listing::Listing>,
     /// Released when the process exits, also after a crash.
     _lock: FileLock,
 }
@@ -150,6 +152,7 @@ impl DataDir {
             incarnation: identity.incarnation,
             journal_volume,
             identity: Mutex::new(identity),
+            listing: listing::Listing::new(path),
             _lock: lock,
         })
     }

@@ -56,13 +56,17 @@ impl DataDir {
 
     /// The names of the older copies and corrupt journals that have been set aside and not deleted.
     pub fn set_aside_names(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(&self.path).into_iter().flatten();
-        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let mut names =
-            Vec::from_iter(names.filter(|name| {
-                name.starts_with(PREFIX) || name.starts_with(CORRUPT_JOURNAL_PREFIX)
-            }));
-        names.sort_unstable();
+        let mut names = self.unused_names();
+        names.retain(|name| name != LOST);
+        names
+    }
+
+    /// Like [`DataDir::set_aside_names`], followed by [`LOST`] if it exists.
+    pub fn unused_names(&self) -> Vec<String> {
+        let mut names = self.listing.names();
+        let has_lost = names.iter().any(|name| name == LOST);
+        names.retain(|name| name.starts_with(PREFIX) || name.starts_with(CORRUPT_JOURNAL_PREFIX));
+        names.extend(has_lost.then(|| LOST.to_owned()));
         names
     }
 }

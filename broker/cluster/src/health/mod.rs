@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_proto_recovery::MetadataOutcome;
-use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, METADATA_GROUP, WriteFault};
+use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, METADATA_GROUP};
 use tidelog_values::escape::printable;
 
 /// The most partitions listed by name in one line.
@@ -102,6 +102,7 @@ impl Health {
         let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
         notes.extend(journal_volume_note(cluster));
         notes.extend(hanging_syncs_note(cluster));
+        notes.extend(failing_disk_note(cluster));
         if let Some(shedding) = cluster.shedding() {
             let line = format!("shedding clients: {}", shedding.fault);
             // A load balancer must stop sending clients that the broker refuses.
@@ -402,9 +403,17 @@ fn panic_notes(cluster: &Cluster) -> impl Iterator<Item = String> {
 
 /// The note for a disk that does not complete its syncs.
 fn hanging_syncs_note(cluster: &Cluster) -> Option<String> {
-    (cluster.node.write_fault(cluster.id) == Some(WriteFault::SyncsHang)).then(|| {
+    cluster.node.disk_faults(cluster.id).hangs.then(|| {
         "syncs of this broker hang, so it leads only partitions that no other broker can; check its \
          volumes"
+            .to_owned()
+    })
+}
+
+fn failing_disk_note(cluster: &Cluster) -> Option<String> {
+    cluster.node.disk_faults(cluster.id).is_failing.then(|| {
+        "the disk keeps failing and must be replaced, so this broker leads only partitions that no \
+         other broker can; see docs/runbooks/disks.md"
             .to_owned()
     })
 }

@@ -7,7 +7,7 @@ use crate::rpc::TopicIndex;
 use std::collections::BTreeMap;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_broker_metadata::topic_name::is_internal;
-use tidelog_replication::{BrokerId, WriteFault};
+use tidelog_replication::{BrokerId, DiskFaults};
 
 /// The most under-replicated partitions that are listed by name.
 const MAX_LISTED_UNDER_REPLICATED: usize = 20;
@@ -32,10 +32,12 @@ impl Partitions {
     pub fn of(cluster: &Cluster, image: &MetadataImage) -> Partitions {
         let (node, settings) = (&cluster.node, cluster.settings());
         let mut found = Partitions::default();
-        let faults = node.unwritable_brokers();
+        let mut faults = node.unwritable_brokers();
+        // A disk that fails here and there may still take the writes.
+        faults.retain(|_, faults| faults.is_full || faults.hangs);
         // Coordinators write into the reserve of a full disk.
         let mut hangs = faults.clone();
-        hangs.retain(|_, fault| *fault == WriteFault::SyncsHang);
+        hangs.retain(|_, faults| faults.hangs);
         // Reports name only the first few partitions, and operators know their own topics best.
         let topics = image.topics.values();
         let (own, system): (Vec<_>, Vec<_>) = topics.partition(|t| !t.name.starts_with('_'));
@@ -123,9 +125,9 @@ impl Partitions {
 fn lacks_disk(
     cluster: &Cluster,
     partition: &PartitionMeta,
-    faults: &BTreeMap<BrokerId, WriteFault>,
+    faults: &BTreeMap<BrokerId, DiskFaults>,
 ) -> bool {
-    if faults.get(&cluster.id) == Some(&WriteFault::DiskFull) {
+    if faults.get(&cluster.id).is_some_and(|own| own.is_full) {
         return true;
     }
     if !partition.replicas.iter().any(|id| faults.contains_key(id)) {

@@ -1,7 +1,8 @@
 //! Expires idempotent producers that have been inactive for `producer.id.expiration.ms`. That period
 //! is shorter while the partition, or the broker of any of its replicas, is near its limit of states.
 //! The leader decides by its own clock and writes a command to the partition's Raft log, so that all
-//! replicas expire the same producers at the same log position.
+//! replicas expire the same producers at the same log position. A replica that cannot apply that
+//! command has no say, because nothing that the leader does would relieve it.
 
 use super::steady_clock::SteadyClock;
 use crate::producer_states::ProducerStates;
@@ -71,9 +72,15 @@ impl ExpiryTask {
             .iter()
             .map(|r| r.log().producer_count() as u64)
             .sum();
-        let pressure = policy::pressure(count, self.states.limit, || {
+        let mut pressure = policy::pressure(count, self.states.limit, || {
             Vec::from_iter(replicas.iter().flat_map(|r| r.log().evictable_producers()))
         });
+        if pressure.is_full {
+            // The states of a replica that is stuck neither grow nor go, and must not block the others.
+            let current = replicas.iter().filter(|r| r.is_caught_up());
+            let count: u64 = current.map(|r| r.log().producer_count() as u64).sum();
+            pressure.is_full = count >= self.states.limit;
+        }
         self.states.record_report(self.cluster.id, pressure);
         if self.was_crowded || pressure.is_crowded {
             let mut peers = self.cluster.node.alive_brokers();
@@ -102,16 +109,20 @@ impl ExpiryTask {
         let corrects_future = is_trusted && image.metadata_version() >= FIRST_WITH_CORRECTED_TIMERS;
         let recent = 0..periods.tick_ms(false);
         self.ticked.retain(|_, at| recent.contains(&(now_ms - *at)));
-        let reports = self.states.reports();
+        let node = &self.cluster.node;
+        let mut reports = self.states.reports();
+        reports.retain(|id, report| {
+            report.is_crowded && (*id == self.cluster.id || !node.disk_faults(*id).any())
+        });
         let mut full = BTreeSet::new();
         for meta in image.topics.values().flat_map(|t| &t.partitions) {
             let Some(partition) = self.cluster.node.partition(meta.group) else {
                 continue;
             };
-            let of_brokers = meta
-                .replicas
-                .iter()
-                .filter_map(|id| reports.get(id).copied());
+            let has_report = meta.replicas.iter().any(|id| reports.contains_key(id));
+            let in_sync = has_report.then(|| partition.in_sync_replicas());
+            let of_brokers = in_sync.iter().flatten();
+            let of_brokers = of_brokers.filter_map(|id| reports.get(id).copied());
             let pressure = of_brokers.fold(self.pressure_of(&partition), policy::strictest);
             let expiry = ProducerExpiry {
                 now_ms,

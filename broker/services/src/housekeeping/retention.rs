@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_replication::tasks;
-use tidelog_replication::{Partition, Role, WriteFault};
+use tidelog_replication::{Partition, Role};
 use tidelog_values::clock::now_ms;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ pub async fn run(cluster: Arc<Cluster>) {
 /// A full broker hands its leaderships over, so only the other brokers can apply retention for it.
 fn has_full_broker(cluster: &Cluster) -> bool {
     let faults = cluster.node.unwritable_brokers();
-    faults.values().any(|fault| *fault == WriteFault::DiskFull)
+    faults.values().any(|faults| faults.is_full)
 }
 
 /// Whether free space is below twice `disk.reserve.bytes`.
@@ -99,12 +99,18 @@ fn scan(cluster: &Cluster, began: Instant, check: bool) -> Vec<(Arc<Partition>, 
             };
             let log = partition.log();
             log.maybe_roll(now);
+            if let Err(error) = log.resume_swap() {
+                tracing::warn!("cannot finish a compaction yet: {error}");
+            }
             if check {
                 let lead_max_ms = match config.log_append_time {
                     true => 0,
                     false => config.timestamp_after_max_ms,
                 };
                 log.notice_future_times((began.into_std(), now), lead_max_ms);
+                if let Err(error) = log.free_former() {
+                    tracing::debug!("cannot free former segments: {error}");
+                }
             }
             log.count_time(began.into_std());
             if !check || !config.delete || is_mirror {

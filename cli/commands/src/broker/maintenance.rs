@@ -1,7 +1,7 @@
 //! `tidelog broker maintenance`: moves leadership off a broker before a restart and keeps it off.
 
 use crate::cluster::check;
-use crate::cluster::diagnosis::{self, DISK_FULL, DISK_HANGS};
+use crate::cluster::diagnosis::{self, DISK_FAULTS};
 use anyhow::{Result, bail, ensure};
 use clap::ValueEnum;
 use serde_json::json;
@@ -105,7 +105,7 @@ pub async fn switch(
 /// Such a broker is ready and may be in sync, but does not count towards a majority.
 async fn unwritable_broker(admin: &Admin, id: i32) -> Option<String> {
     let mut findings = diagnosis::recovery(admin).await.unwrap_or_default();
-    findings.retain(|finding| [DISK_FULL, DISK_HANGS].contains(&finding.check.as_str()));
+    findings.retain(|finding| DISK_FAULTS.contains(&finding.check.as_str()));
     let mut brokers = findings.iter().flat_map(|finding| &finding.brokers);
     let other = brokers.find(|other| **other != id)?;
     Some(format!(

@@ -20,8 +20,9 @@ const BROKERS_ASKED_MAX: usize = 2;
 /// A setting that every Tidelog broker has and no Apache Kafka broker has.
 const ONLY_IN_TIDELOG: &str = "peer.listener";
 /// The checks that report the brokers which cannot write.
-pub const DISK_FULL: &str = "disk-full";
-pub const DISK_HANGS: &str = "disk-hangs";
+pub const DISK_FAULTS: [&str; 3] = [DISK_FULL, DISK_HANGS, "disk-failing"];
+const DISK_FULL: &str = "disk-full";
+const DISK_HANGS: &str = "disk-hangs";
 const LEADER_DOES_NOT_RESPOND: &str = "the metadata leader does not respond";
 
 /// Problems other than partitions without a leader.

@@ -310,7 +310,9 @@ impl<'a> Status<'a> {
         }
         // The replicas of such a broker may be in sync, but count towards no majority.
         for finding in &self.diagnosis.recovery {
-            if [diagnosis::DISK_FULL, diagnosis::DISK_HANGS, "rebuild"].contains(&&*finding.check) {
+            if diagnosis::DISK_FAULTS.contains(&&*finding.check)
+                || ["rebuild", "network-tunnel"].contains(&&*finding.check)
+            {
                 problems.push(finding.problem.clone());
             }
         }
@@ -380,9 +382,8 @@ impl<'a> Status<'a> {
     fn print_json(&self, out: &mut impl Write) -> Result<()> {
         let findings = self.diagnosis.recovery.iter();
         let (held, recovery): (Vec<_>, Vec<_>) = findings.partition(|found| found.check == "held");
-        let (disks, recovery): (Vec<_>, Vec<_>) = (recovery.into_iter()).partition(|found| {
-            [diagnosis::DISK_FULL, diagnosis::DISK_HANGS].contains(&&*found.check)
-        });
+        let (disks, recovery): (Vec<_>, Vec<_>) = (recovery.into_iter())
+            .partition(|found| diagnosis::DISK_FAULTS.contains(&&*found.check));
         let (network, recovery): (Vec<_>, Vec<_>) =
             (recovery.into_iter()).partition(|found| found.check.starts_with("network"));
         let (maintenance, recovery): (Vec<_>, Vec<_>) =

@@ -25,7 +25,7 @@ use tidelog_broker_metadata::metadata::command::{AlterCatalog, Command, TopicRec
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
 use tidelog_messaging::catalog::{Kind, QueueId};
 use tidelog_messaging::{Error, Result};
-use tidelog_replication::{BrokerId, WriteFault};
+use tidelog_replication::BrokerId;
 use tidelog_values::clock::now_ms;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -209,11 +209,11 @@ pub async fn wait_for_live_brokers(cluster: &Cluster, index: u64) {
 
 #[boxed]
 async fn wait_for_broker(cluster: &Cluster, broker: BrokerId, index: u64) {
-    // A broker that has not registered serves no clients. One whose disk hangs may be unable to apply
+    // A broker that has not registered serves no clients. One that cannot sync may be unable to apply
     // the change, and sends its clients to the others.
     while cluster.metadata.load().brokers.contains_key(&broker)
         && cluster.node.alive_brokers().contains(&broker)
-        && cluster.node.write_fault(broker) != Some(WriteFault::SyncsHang)
+        && cluster.node.can_sync(broker)
     {
         let call = PeerCall::AwaitMetadata(index);
         match rpc::send(cluster, broker, call, 2 * APPLY_WAIT).await {

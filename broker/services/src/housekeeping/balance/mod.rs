@@ -60,8 +60,6 @@ pub struct Balancer {
     rates: Mutex<WriteRates>,
     /// [`survey::file_system_of`] the data directory.
     file_system: String,
-    /// The older copies and corrupt journals, which only a start sets aside.
-    set_aside: Vec<String>,
     gate: Arc<SpaceGate>,
     unrelieved_disks: AtomicU64,
 }
@@ -117,7 +115,6 @@ impl Balancer {
     pub fn new(cluster: Arc<Cluster>) -> Balancer {
         Balancer {
             file_system: survey::file_system_of(cluster.data_dir()),
-            set_aside: cluster.data_dir.set_aside_names(),
             gate: SpaceGate::install(&cluster),
             cluster,
             history: Mutex::default(),

@@ -10,7 +10,6 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_cluster::data_dir::set_aside::LOST;
 use tidelog_broker_cluster::rpc::{self, DiskRecord, GroupSize, PeerCall, PeerReply, ReplicaSizes};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::platform::boot_id;
@@ -106,9 +105,7 @@ impl Balancer {
     /// This broker's reply to [`ReplicaSizes`].
     pub fn local_report(&self) -> PeerReply {
         blocking(|| {
-            let mut set_aside = self.set_aside.clone();
-            set_aside.push(LOST.to_owned());
-            set_aside.retain(|name| self.cluster.data_dir().join(name).exists());
+            let set_aside = self.cluster.data_dir.unused_names();
             let waiting = self.gate.waiting();
             let rates = self.rates.lock();
             let size = |replica: &Arc<Partition>| GroupSize {

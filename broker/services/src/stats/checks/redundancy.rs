@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_api::stats::Finding;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_replication::{BrokerId, METADATA_GROUP, WriteFault};
+use tidelog_replication::{BrokerId, METADATA_GROUP};
 
 /// The first loss after which a Raft group could not be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -175,8 +175,7 @@ fn quorum_reserve(cluster: &Cluster) -> Option<Finding> {
     let node = &cluster.node;
     let voters = node.members(METADATA_GROUP)?.configs.pop()?;
     let alive = node.alive_brokers();
-    let can_vote =
-        |id: &BrokerId| alive.contains(id) && node.write_fault(*id) != Some(WriteFault::SyncsHang);
+    let can_vote = |id: &BrokerId| alive.contains(id) && !node.disk_faults(*id).hangs;
     let down = voters.iter().filter(|id| !can_vote(id));
     let down: Vec<i32> = down.map(|id| id.0).collect();
     let live = voters.len() - down.len();

@@ -56,10 +56,11 @@ fn is_repetition(cluster: &Cluster, line: &str) -> bool {
 
 /// Some notes describe no outage. If their cause stops a partition, another note says so.
 fn severity_of(note: &str) -> Severity {
-    const BEGINNINGS: [&str; 6] = [
+    const BEGINNINGS: [&str; 7] = [
         "the data disk is nearly full",
         "the journal volume is",
         "syncs of this broker hang",
+        "the disk keeps failing",
         "replicas are catching up",
         "the cluster was restored from copies",
         "data.dir holds",
