@@ -10,8 +10,8 @@
 //! `cancellation` drops the calls of the Rust client, and `metadata` runs the metadata group on both
 //! Raft engines at once.
 //!
-//! `shape` draws a cluster from the seed. `formation`, `recovery` and `liveness` are each a `script`, which
-//! starts and kills whole brokers as a cluster test does, and can read their `logs`.
+//! `shape` draws a cluster from the seed. `formation`, `recovery`, `liveness` and `storage_faults` are each a
+//! `script`, which starts and kills whole brokers as a cluster test does, and can read their `logs`.
 //!
 //! It is only a test, and may depend on any crate. It needs Linux, where `entropy` can replace functions
 //! of the C library.
@@ -37,6 +37,7 @@ mod replication;
 mod run;
 mod script;
 mod shape;
+mod storage_faults;
 mod world;
 
 use processes::{Environment, RunOutcome, SimulationKind, env_number, run_in_process, run_many};
@@ -117,6 +118,18 @@ fn seeds_of_lasting_faults_hold() {
     assert_seeds_pass(SimulationKind::Liveness, liveness::FAULTS.len() as u64);
 }
 
+/// Like [`seeds_hold`], with each case of faulty disks in turn.
+#[test]
+#[ignore = "run by .ci/full simulation"]
+fn seeds_of_storage_faults_hold() {
+    if storage_faults::is_available() {
+        assert_seeds_pass(
+            SimulationKind::StorageFaults,
+            storage_faults::CASES.len() as u64,
+        );
+    }
+}
+
 fn assert_seeds_pass(kind: SimulationKind, default_seeds: u64) {
     let first = env_number("SIMULATION_SEED").unwrap_or(1);
     let seeds = env_number("SIMULATION_SEEDS").unwrap_or(default_seeds);
@@ -140,6 +153,14 @@ fn a_seed_of_brokers_replays_exactly() {
 #[ignore = "run by .ci/full simulation"]
 fn a_seed_of_recoveries_replays_exactly() {
     replays_exactly(SimulationKind::Recoveries);
+}
+
+#[test]
+#[ignore = "run by .ci/full simulation"]
+fn a_seed_of_storage_faults_replays_exactly() {
+    if storage_faults::is_available() {
+        replays_exactly(SimulationKind::StorageFaults);
+    }
 }
 
 fn replays_exactly(kind: SimulationKind) {

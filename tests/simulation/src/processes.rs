@@ -3,7 +3,7 @@
 
 use crate::entropy;
 use crate::world::{Options, PANICKED, Report, STEPS, TICK};
-use crate::{broker, formation, liveness, logs, recovery, replication, script};
+use crate::{broker, formation, liveness, logs, recovery, replication, script, storage_faults};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -37,10 +37,12 @@ pub enum SimulationKind {
     Restores,
     /// Clients are served while a fault stays in place.
     Liveness,
+    /// Disks fail, rot or fill.
+    StorageFaults,
 }
 
 impl SimulationKind {
-    const ALL: [SimulationKind; 11] = [
+    const ALL: [SimulationKind; 12] = [
         SimulationKind::Replication,
         SimulationKind::MixedEngines,
         SimulationKind::Brokers,
@@ -52,6 +54,7 @@ impl SimulationKind {
         SimulationKind::LostMajorities,
         SimulationKind::Restores,
         SimulationKind::Liveness,
+        SimulationKind::StorageFaults,
     ];
 
     fn name(self) -> &'static str {
@@ -67,6 +70,7 @@ impl SimulationKind {
             SimulationKind::LostMajorities => "lost-majorities",
             SimulationKind::Restores => "restores",
             SimulationKind::Liveness => "liveness",
+            SimulationKind::StorageFaults => "storage-faults",
         }
     }
 
@@ -84,6 +88,7 @@ impl SimulationKind {
             SimulationKind::LostMajorities => "seeds_of_lost_majorities_hold",
             SimulationKind::Restores => "seeds_of_restores_hold",
             SimulationKind::Liveness => "seeds_of_lasting_faults_hold",
+            SimulationKind::StorageFaults => "seeds_of_storage_faults_hold",
         }
     }
 }
@@ -249,6 +254,7 @@ pub fn run_here() {
             SimulationKind::LostMajorities => script::run(&options, recovery::any_loss::run),
             SimulationKind::Restores => script::run(&options, recovery::snapshots::run),
             SimulationKind::Liveness => script::run(&options, liveness::run),
+            SimulationKind::StorageFaults => script::run(&options, storage_faults::run),
         }
     });
     let outcome = thread.join();

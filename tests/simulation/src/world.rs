@@ -149,11 +149,9 @@ pub fn unready_reasons(broker: &Broker) -> Vec<String> {
 
 /// Checks a broker's current state against all earlier observations.
 pub fn observe(history: &mut History, broker: usize, node: &Node) {
+    observe_leaders(history, broker, node);
     for partition in node.partitions() {
         let group = partition.spec().group;
-        if let Role::Leader { epoch, .. } = partition.role() {
-            history.record_leader(group, epoch, id(broker));
-        }
         let log = partition.log();
         if is_cleaned(&partition) {
             continue;
@@ -162,6 +160,15 @@ pub fn observe(history: &mut History, broker: usize, node: &Node) {
             for (offset, stored) in read(&partition, from.max(log.local_start_offset()), end) {
                 history.record_batch(group, id(broker), offset, stored);
             }
+        }
+    }
+}
+
+/// The part of [`observe`] that reads no file.
+pub fn observe_leaders(history: &mut History, broker: usize, node: &Node) {
+    for partition in node.partitions() {
+        if let Role::Leader { epoch, .. } = partition.role() {
+            history.record_leader(partition.spec().group, epoch, id(broker));
         }
     }
 }

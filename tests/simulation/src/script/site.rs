@@ -27,6 +27,8 @@ pub struct Site {
     pub shape: Shape,
     /// Further settings, which apply from each broker's next start.
     pub settings: Vec<(&'static str, String)>,
+    /// Those of single brokers.
+    pub own_settings: Vec<(i32, &'static str, String)>,
     pub store: Option<MemoryStore>,
     /// A broker's host has the broker's id plus this number.
     host_offset: usize,
@@ -40,6 +42,7 @@ impl Site {
             testbed,
             shape,
             settings: Vec::new(),
+            own_settings: Vec::new(),
             store: None,
             host_offset: 0,
         }
@@ -137,7 +140,13 @@ impl Site {
         let settings = (own.into_iter())
             .chain(common.map(|(setting, value)| (setting, value.to_owned())))
             .chain(self.shape.settings(broker as usize))
-            .chain(self.settings.clone());
+            .chain(self.settings.clone())
+            .chain(
+                self.own_settings
+                    .iter()
+                    .filter(|own| own.0 == broker)
+                    .map(|own| (own.1, own.2.clone())),
+            );
         let mut config = BrokerConfig::default();
         for (setting, value) in settings {
             config.put(setting, &value, Source::Set).expect("a setting");
@@ -211,11 +220,16 @@ impl Site {
             .context("the broker has exited without an error")
     }
 
+    pub fn check_ready(&self, broker: i32) -> Result<()> {
+        let reasons = self.process(broker)?.state.unready_reasons();
+        ensure!(reasons.is_empty(), "broker {broker}: {reasons:?}");
+        Ok(())
+    }
+
     async fn await_ready(&self, brokers: &[i32]) -> Result<()> {
         until("the brokers are ready", async || {
             for broker in brokers {
-                let reasons = self.process(*broker)?.state.unready_reasons();
-                ensure!(reasons.is_empty(), "broker {broker}: {reasons:?}");
+                self.check_ready(*broker)?;
             }
             self.testbed.note(&format!("{brokers:?} are ready"));
             Ok(())

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_broker::config::BrokerConfig;
 use tidelog_broker::{Broker, RunningBroker};
 use tidelog_remote::ObjectStore;
@@ -60,6 +61,7 @@ pub struct Testbed {
     pub(super) processes: Mutex<BTreeMap<usize, Process>>,
     /// The hosts whose data directories belong to another history than the one that is checked.
     pub(super) unobserved: Mutex<BTreeSet<usize>>,
+    spares_logs: AtomicBool,
     random: Mutex<Random>,
     pub machines: BTreeMap<usize, Arc<Machine>>,
     switches: Mutex<Vec<(usize, Power)>>,
@@ -74,6 +76,7 @@ impl Testbed {
             links: hosts.links.clone(),
             processes: Mutex::default(),
             unobserved: Mutex::default(),
+            spares_logs: AtomicBool::new(false),
             random: Mutex::new(Random::new(options.seed, 2)),
             machines: hosts.machines.clone(),
             switches: Mutex::default(),
@@ -83,6 +86,11 @@ impl Testbed {
     /// A new generator that derives from the seed.
     pub fn random(&self) -> Random {
         Random::new(self.random.lock().next(), 0)
+    }
+
+    /// Keeps the checks from reading the replicas, which would meet their damage before any broker does.
+    pub fn spare_logs(&self) {
+        self.spares_logs.store(true, Ordering::Relaxed);
     }
 
     pub fn note(&self, event: &str) {
@@ -207,7 +215,10 @@ impl run::Cluster for Testbed {
         let mut history = self.history.lock();
         for (broker, node) in self.nodes() {
             history.record_removals(&node);
-            world::observe(&mut history, broker, &node);
+            match self.spares_logs.load(Ordering::Relaxed) {
+                true => world::observe_leaders(&mut history, broker, &node),
+                false => world::observe(&mut history, broker, &node),
+            }
         }
     }
 }
