@@ -146,7 +146,12 @@ impl storage::Site for Brokers {
             .into();
             let admin = self.site.admin().await?;
             let response = admin
-                .call_tagged("scrub", false, (TAG, field), |_| Ok(()))
+                .call_tagged(
+                    "scrub",
+                    action == Action::Describe,
+                    (TAG, field),
+                    |_| Ok(()),
+                )
                 .await?;
             let response = ScrubResponse::decode(response.context("a response")?)?;
             ensure!(response.brokers.len() == BROKERS.len(), "{response:?}");

@@ -97,6 +97,8 @@ impl<S: Site> Trial<'_, S> {
                 self.leave_free(RESERVE_BYTES - MIB)?;
                 self.await_report(&[Symptom::DiskFull]).await;
                 self.set_state(self.pick(&[State::WritesHang, State::AllHangs]))?;
+                // A full broker takes no records, and notices a hang only when it uses its disk.
+                self.configure(BULK, &[("retention.ms", "-1")]).await?;
                 self.await_report(&[Symptom::DiskFull, Symptom::DiskHangs])
                     .await;
                 Ok(())

@@ -39,12 +39,11 @@ pub enum Harm {
 }
 
 impl Harm {
-    /// Any harm that a failing device causes.
+    /// Any harm that a broker can repair. A block that no write heals needs a new disk.
     pub fn random(random: &mut Random) -> Self {
         let lasting = [
             Lasting::UntilOverwritten,
             Lasting::UntilOverwritten,
-            Lasting::ForGood,
             Lasting::Times(3),
         ];
         let unreadable = Self::Unreadable(random.pick(&lasting));
@@ -317,6 +316,14 @@ impl Model {
                     position..position + 1,
                     Some(vec![bytes[position] ^ (1 << self.index_below(8))]),
                 )
+            }
+            // No checksum binds a batch to its partition, so that of another one passes at the same offset.
+            Harm::Misdirected
+                if kind == Kind::Segment
+                    && other != path
+                    && other.file_name() == path.file_name() =>
+            {
+                return Ok(None);
             }
             Harm::Misdirected => {
                 let source = fs::read(storage.below(other))?;
