@@ -2,6 +2,9 @@
 //!
 //! Both return `EIO`. A block is bad only if it fails twice, and another block of its file system can
 //! be read from the device after each failure. Every read of stored data goes through [`checked`].
+//!
+//! The page cache reads up to 2 MiB as one folio, which fails as a whole. Only direct reads show which of
+//! its blocks are bad.
 
 use crate::error::StorageError;
 use crate::platform;
@@ -10,6 +13,7 @@ use rustix::io::Errno;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -21,6 +25,7 @@ const MEDIUM_ERRORS: [Errno; 4] = [Errno::IO, Errno::NODATA, Errno::BADMSG, Errn
 /// The probe tries this many files in each of this many directories, from the failed file upwards.
 const PROBED_FILES: usize = 4;
 const PROBED_DIRECTORIES: usize = 3;
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
 const FAULTS_MAX: usize = 1024;
 
 /// The latest failed reads, oldest first.
@@ -74,6 +79,10 @@ pub fn is_bad_block(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<BadBlock>())
 }
 
+fn is_of_medium(error: &io::Error) -> bool {
+    Errno::from_io_error(error).is_some_and(|errno| MEDIUM_ERRORS.contains(&errno))
+}
+
 /// Runs `read`, which reads the file at `path` from `position` on, and repeats it after an error of the
 /// disk.
 ///
@@ -85,8 +94,6 @@ pub fn checked<T>(
     position: u64,
     mut read: impl FnMut() -> io::Result<T>,
 ) -> io::Result<T> {
-    let is_of_medium =
-        |error: &io::Error| Errno::from_io_error(error).is_some_and(|e| MEDIUM_ERRORS.contains(&e));
     let mut is_repeated = false;
     loop {
         let error = match read() {
@@ -122,29 +129,10 @@ pub fn read_exact_at(
     buffer: &mut [u8],
     position: u64,
 ) -> Result<(), StorageError> {
-    let mut done = 0;
-    while done < buffer.len() {
-        // A read ends before a block that fails, so the position of the error is that of the block.
-        let at = position + done as u64;
-        match checked(path, at, || file.read_at(&mut buffer[done..], at)) {
-            Ok(0) => {
-                return Err(StorageError::corrupt(
-                    path,
-                    format!("the file ends before byte {at}"),
-                ));
-            }
-            Ok(count) => done += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if is_bad_block(&error) => {
-                return Err(StorageError::corrupt(
-                    path,
-                    format!("at byte {at}: {error}"),
-                ));
-            }
-            Err(error) => return Err(StorageError::io(path, error)),
-        }
+    if read_cached(file, path, buffer, position)? {
+        return Ok(());
     }
-    Ok(())
+    parts(buffer, position).try_for_each(|(part, at)| read_part(file, path, part, at))
 }
 
 /// Like [`read_exact_at`], but reads zeros for the blocks that are bad or missing. Returns the position of
@@ -158,24 +146,92 @@ pub fn read_around(
     buffer: &mut [u8],
     position: u64,
 ) -> Result<Option<u64>, StorageError> {
-    if file.read_exact_at(buffer, position).is_ok() {
-        return Ok(None);
-    }
-    let (mut done, mut first_bad) = (0, None);
-    while done < buffer.len() {
-        let at = position + done as u64;
-        let end = buffer
-            .len()
-            .min(done + (BLOCK_BYTES - at % BLOCK_BYTES) as usize);
-        let block = &mut buffer[done..end];
-        block.fill(0);
-        match read_exact_at(file, path, block, at) {
-            Err(StorageError::Corrupt { .. }) => first_bad = first_bad.or(Some(at)),
-            other => other?,
+    let mut first_bad = None;
+    if !read_cached(file, path, buffer, position)? {
+        for (part, at) in parts(buffer, position) {
+            part.fill(0);
+            match read_part(file, path, part, at) {
+                Err(StorageError::Corrupt { .. }) => first_bad = first_bad.or(Some(at)),
+                other => other?,
+            }
         }
-        done = end;
     }
     Ok(first_bad)
+}
+
+/// Returns false if the blocks have to be read one by one.
+fn read_cached(
+    file: &File,
+    path: &Path,
+    buffer: &mut [u8],
+    position: u64,
+) -> Result<bool, StorageError> {
+    match file.read_exact_at(buffer, position) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+        Err(error) if is_of_medium(&error) => {
+            // A failed folio would also fail the sending of its intact blocks, and the repair's write.
+            let from = position - position % FOLIO_BYTES_MAX;
+            let to = (position + buffer.len() as u64).next_multiple_of(FOLIO_BYTES_MAX);
+            platform::evict(file, from, NonZeroU64::new(to - from));
+            Ok(false)
+        }
+        Err(error) => Err(StorageError::io(path, error)),
+    }
+}
+
+/// Splits the `buffer` for `position` at the boundaries of blocks.
+fn parts(buffer: &mut [u8], position: u64) -> impl Iterator<Item = (&mut [u8], u64)> {
+    let first = buffer
+        .len()
+        .min((BLOCK_BYTES - position % BLOCK_BYTES) as usize);
+    let (first, rest) = buffer.split_at_mut(first);
+    let later = (position + first.len() as u64..).step_by(BLOCK_BYTES as usize);
+    std::iter::once((first, position)).chain(rest.chunks_mut(BLOCK_BYTES as usize).zip(later))
+}
+
+/// Fills `part`, which lies within one block, as far as the file reaches.
+fn read_part(file: &File, path: &Path, part: &mut [u8], at: u64) -> Result<(), StorageError> {
+    let (mut block, skipped) = (Block::EMPTY, (at % BLOCK_BYTES) as usize);
+    let read = checked(path, at, || block.read(file, path, at - skipped as u64));
+    let length = read.map_err(|error| match is_bad_block(&error) {
+        true => StorageError::corrupt(path, format!("at byte {at}: {error}")),
+        false => StorageError::io(path, error),
+    })?;
+    let count = part.len().min(length.saturating_sub(skipped));
+    part[..count].copy_from_slice(&block.0[skipped..][..count]);
+    match count == part.len() {
+        true => Ok(()),
+        false => Err(StorageError::corrupt(
+            path,
+            format!("the file ends before byte {}", at + count as u64),
+        )),
+    }
+}
+
+#[repr(align(4096))]
+struct Block([u8; BLOCK_BYTES as usize]);
+
+impl Block {
+    const EMPTY: Block = Block([0; BLOCK_BYTES as usize]);
+
+    /// Bypasses the page cache, if the file system allows that and `file` is still at `path`.
+    fn read(&mut self, file: &File, path: &Path, position: u64) -> io::Result<usize> {
+        let mut options = File::options();
+        options
+            .read(true)
+            .custom_flags(platform::DIRECT_IO.unwrap_or(0));
+        let inode = file.metadata()?.ino();
+        let is_same = |direct: &File| direct.metadata().is_ok_and(|found| found.ino() == inode);
+        if let Some(direct) = options.open(path).ok().filter(is_same) {
+            match direct.read_at(&mut self.0, position) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                read => return read,
+            }
+        }
+        platform::evict(file, position, NonZeroU64::new(BLOCK_BYTES));
+        file.read_at(&mut self.0, position)
+    }
 }
 
 /// Whether the device delivers the first block of `path`, or of a file near it.
@@ -212,27 +268,10 @@ fn is_file_system_readable(path: &Path) -> bool {
         .any(|file| read_first_block(&file).is_ok())
 }
 
-/// Bypasses the page cache, which outlives a detached volume, if the file system allows that.
+/// The page cache outlives a detached volume, and must not answer.
 fn read_first_block(path: &Path) -> io::Result<usize> {
-    #[repr(align(4096))]
-    struct Block([u8; BLOCK_BYTES as usize]);
-
-    let mut block = Block([0; BLOCK_BYTES as usize]);
-    let mut options = File::options();
-    options
-        .read(true)
-        .custom_flags(platform::DIRECT_IO.unwrap_or(0));
-    match options
-        .open(path)
-        .and_then(|file| file.read_at(&mut block.0, 0))
-    {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-            let file = File::open(path)?;
-            platform::evict(&file, 0, None);
-            file.read_at(&mut block.0, 0)
-        }
-        read => read,
-    }
+    let mut block = Block::EMPTY;
+    block.read(&File::open(path)?, path, 0)
 }
 
 #[cfg(test)]

@@ -126,3 +126,21 @@ pub(crate) async fn read_batches(
         gone_below: reply.gone_below,
     })
 }
+
+/// Reads up to `max_bytes` of the corrupt batch that `source` has at `offset`.
+pub(crate) async fn read_corrupt_bytes(
+    transport: &Weak<Transport>,
+    source: BrokerId,
+    group: GroupId,
+    (offset, max_bytes): (i64, u32),
+) -> io::Result<Vec<u8>> {
+    let read = wire::ReadLog {
+        from_offset: offset,
+        end_offset: offset + 1,
+        max_bytes,
+        wants_corrupt_bytes: true,
+        ..Default::default()
+    };
+    let request = Request::send(transport, source, group, read)?;
+    Ok(request.reply(offset).await?.batches.into())
+}

@@ -139,6 +139,12 @@ impl Partition {
         read: &wire::ReadLog,
         max_bytes: usize,
     ) -> Result<wire::ReadLogReply, StorageError> {
+        if read.wants_corrupt_bytes {
+            return Ok(wire::ReadLogReply {
+                batches: self.log.corrupt_bytes(read.from_offset, max_bytes)?.into(),
+                ..Default::default()
+            });
+        }
         let max_bytes = self.log.prefetch_evicted(read.from_offset, max_bytes);
         let batches = self
             .log

@@ -1,6 +1,6 @@
 //! Repairs corrupt records with the batches of the other replicas and of remote storage.
 
-use crate::catch_up::{blocking, read_batches};
+use crate::catch_up::{blocking, read_batches, read_corrupt_bytes};
 use crate::group::checkpoint::checkpoint_durably;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
@@ -11,12 +11,14 @@ use std::time::Duration;
 use std::{fmt, io};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{PartitionLog, RemoteBatches, Repair};
+use tidelog_storage::log::{PartitionLog, RemoteBatches, Repair, merge_copies};
 use tokio::time::timeout;
 
 /// A consumer may be waiting, so the next source is asked after this long. The sources then get a second
 /// turn without a limit.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The largest batch that is merged from corrupt copies: the most that a source sends at a time.
+const MERGED_BYTES_MAX: u32 = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
@@ -116,6 +118,7 @@ impl<'a> Attempt<'a> {
             // Even an attempt that has failed may have reached intact batches within the range.
             if let Some((_, result)) = last.take_if(|(before, _)| *before == missing) {
                 result?;
+                self.partition.group.log.journal().record_failed_write();
                 return Err(io::Error::other("the disk does not keep what is written"));
             }
             last = Some((missing, self.complete(repair).await));
@@ -165,10 +168,47 @@ impl<'a> Attempt<'a> {
                 Err(_) => turns.push((source, Duration::MAX)),
             }
         }
+        if let Some(batch) = self.merge(offsets.start).await? {
+            return Ok(batch);
+        }
         let (offset, errors) = (offsets.start, errors.concat());
         Err(io::Error::other(format!(
             "no other replica provides offset {offset}{errors}"
         )))
+    }
+
+    /// Combines the corrupt copies of the batch at `offset`.
+    async fn merge(&mut self, offset: i64) -> io::Result<Option<RemoteBatches>> {
+        let (transport, group) = (
+            Arc::downgrade(&self.partition.transport),
+            self.partition.spec.group,
+        );
+        let (mut copies, mut used) = (Vec::new(), Vec::new());
+        for source in &self.sources {
+            if let Source::Replica(broker) = *source
+                && let Ok(copy) =
+                    read_corrupt_bytes(&transport, broker, group, (offset, MERGED_BYTES_MAX)).await
+                && !copy.is_empty()
+            {
+                copies.push(copy);
+                used.push(*source);
+            }
+        }
+        if copies.is_empty() {
+            return Ok(None);
+        }
+        let merge = move |log: &PartitionLog| {
+            copies.push(log.corrupt_bytes(offset, MERGED_BYTES_MAX as usize)?);
+            Ok(merge_copies(offset, &copies))
+        };
+        Ok(self.on_disk(merge).await?.map(|(header, bytes)| {
+            self.used.extend(used);
+            RemoteBatches {
+                bytes,
+                until: header.last_offset() + 1,
+                ..RemoteBatches::default()
+            }
+        }))
     }
 
     async fn fetch_from(&self, source: Source, offsets: Range<i64>) -> io::Result<RemoteBatches> {

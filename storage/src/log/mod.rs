@@ -13,7 +13,7 @@
 //! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
 //!   `txn_index` aborted ones, `epochs` leader epochs and `shares` the progress of share groups.
 //! - Replication: `catch_up` copies the log from another replica.
-//! - Corruption: `scan` finds it, `corruption` reports it, and `repair` replaces it, using `overwrite`.
+//! - Corruption: `scan` finds it, `corruption` reports it, and `repair` replaces it, using `overwrite` and `merge`.
 //!   `opening` and `length_check` look for it at a start. `former` keeps the records of an unfinished copy.
 //! - Cluster linking: `mirror` restricts the batches that the log accepts.
 //! - Cleanup: `start` deletes old records and `compaction` removes superseded ones. `ages` measures
@@ -44,6 +44,7 @@ mod lazy_index;
 mod length_check;
 mod local_start;
 mod lookup;
+mod merge;
 mod mirror;
 mod opening;
 mod overwrite;
@@ -88,6 +89,7 @@ pub use flush::{FlushTicket, LogOutline};
 pub use index::INDEX_STEP_MAX;
 pub use local_start::LocalSegment;
 pub use lookup::TimestampedOffset;
+pub use merge::merge_copies;
 pub use mirror::{LogMode, MirrorChange, MirrorLag, MirrorStatus, ModeChange};
 pub use producers::{BatchOrigin, ProducedBatch, ProducerExpiry, ProducerRejection};
 pub use read::LogRead;

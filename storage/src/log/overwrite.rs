@@ -6,7 +6,9 @@ use super::PartitionLog;
 use super::segment::{Segment, preserving_mtime};
 use crate::bad_block::{self, BLOCK_BYTES};
 use crate::error::StorageError;
+use crate::platform;
 use std::fs::File;
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -75,6 +77,14 @@ impl PartitionLog {
             true => self.writer.lock().on_disk(write)?,
             false => write()?,
         }
-        file.sync_data().map_err(io)
+        file.sync_data().map_err(io)?;
+        // Not every disk remaps a bad sector when it is written.
+        platform::evict(&file, from, NonZeroU64::new(to - from));
+        match bad_block::read_around(&file, path, &mut vec![0; bytes.len()], position)? {
+            Some(at) => Err(io(std::io::Error::other(format!(
+                "the block at byte {at} stays unreadable"
+            )))),
+            None => Ok(()),
+        }
     }
 }

@@ -9,6 +9,7 @@ use super::compaction::SegmentRewrite;
 use super::index::Lookup;
 use super::scan::{Boundary, Found, Scan, unless_corrupt};
 use super::segment::Segment;
+use crate::bad_block;
 use crate::batch::{BatchHeader, batch_crc};
 use crate::error::StorageError;
 use crate::ids::Offset;
@@ -65,6 +66,29 @@ impl PartitionLog {
             }
         }
         Ok(corrupt.map(|range| Repair(Method::InPlace(segment.clone(), range))))
+    }
+
+    /// Up to `max_bytes` of the corrupt range that begins at `offset`, for [`merge_copies`](super::merge_copies).
+    /// Empty if none does, or if compaction may have changed the batches. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Returns an I/O error.
+    pub fn corrupt_bytes(&self, offset: Offset, max_bytes: usize) -> Result<Vec<u8>, StorageError> {
+        let mut bytes = Vec::new();
+        if let Some(Repair(Method::InPlace(segment, Range { start, end }))) =
+            self.begin_repair(offset)?
+            && start.offset == offset
+            && !segment.is_sparse()
+        {
+            bytes.resize(max_bytes.min((end.position - start.position) as usize), 0);
+            bad_block::read_around(
+                &**segment.file()?,
+                segment.path(),
+                &mut bytes,
+                start.position,
+            )?;
+        }
+        Ok(bytes)
     }
 
     /// Adds `batches`, and returns the repair unless it is complete. `checkpoint` must take a checkpoint

@@ -81,8 +81,8 @@ async fn topics_that_differ_in_case_share_no_files() -> Result<()> {
     .await
 }
 
-#[test]
-fn a_file_system_without_shared_mappings_is_refused() -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_system_without_shared_mappings_is_refused() -> Result<()> {
     let options = Options {
         refuses_shared_mappings: true,
         ..Options::default()
@@ -94,18 +94,12 @@ fn a_file_system_without_shared_mappings_is_refused() -> Result<()> {
         disk.data_dir().display().to_string(),
         dev::free_base_port()?.to_string(),
     );
-    let output = dev::run(&[
-        "dev",
-        "--brokers",
-        "1",
-        "--data",
-        &data,
-        "--base-port",
-        &port,
-    ])?;
-    let printed = String::from_utf8(output.stderr)?;
+    let out = tempfile::NamedTempFile::new()?;
+    let args = ["--brokers", "1", "--data", &data, "--base-port", &port];
+    let mut dev = Dev::start(&args, out.path())?;
+    let (status, printed) = (dev.wait_for_exit(RECOVERY_TIMEOUT).await?, dev.printed());
     ensure!(
-        !output.status.success() && printed.contains("cannot map files"),
+        !status.success() && printed.contains("cannot map files"),
         "{printed}"
     );
     Ok(())

@@ -23,6 +23,11 @@ async fn an_unreadable_block_is_repaired_on_every_replica() -> Result<()> {
         .await?;
         let (segment, position) = (fixture.segment(broker), fixture.position_of(150));
         fixture.fail_block(&segment, position)?;
+        if broker == 2 {
+            fixture
+                .disk
+                .fail_block(Operation::Read, &segment, position, Lasting::ForGood)?;
+        }
         if broker == 3 {
             fixture
                 .disk
@@ -48,6 +53,10 @@ async fn replicas_that_are_all_corrupt_at_different_records_repair_each_other() 
         fixture
             .disk
             .flip(&segment, fixture.position_of(56 - shift) + 500, 1)?;
+        // One batch is corrupt on all replicas, in different places.
+        fixture
+            .disk
+            .flip(&segment, fixture.position_of(70) + 50 * byte, 1)?;
         let block = (25 + 2 * shift.unsigned_abs()) * BLOCK_BYTES;
         fixture
             .disk
