@@ -86,7 +86,7 @@ proptest! {
         suffix in prop::sample::select(vec!["log", "log", "index", "timeindex"]),
         place: prop::sample::Index,
         header_byte in prop::option::of(0..21_usize),
-        bit in 0..8,
+        bit in 0..8_u8,
     ) {
         let dir = scratch();
         let log = filled(dir.path());
@@ -106,7 +106,7 @@ proptest! {
             }
         }
         let file = std::fs::File::options().write(true).open(&path).expect("opened");
-        file.write_all_at(&[bytes[position] ^ (1 << bit)], position as u64).expect("written");
+        file.write_all_at(&[bytes[position] ^ (1_u8 << bit)], position as u64).expect("written");
         prop_assert_eq!(scrub(&log, 0).0.first().copied(), Some(expected));
     }
 }

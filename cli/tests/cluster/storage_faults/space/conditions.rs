@@ -60,6 +60,8 @@ async fn a_follower_that_cannot_evict_producers_blocks_no_new_ones() -> Result<(
     }
     wait_for_metric(&cluster, FAULTY, "producer_states", 3).await?;
     disk.set_state(State::WritesHang)?;
+    // The evictions wait behind these records.
+    write(&cluster, 1, &mut History::default()).await?;
     wait::until("a new producer's write", RECOVERY_TIMEOUT, async || {
         Ok(is_admitted(3).await?.then_some(()))
     })

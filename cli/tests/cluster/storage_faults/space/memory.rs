@@ -1,7 +1,7 @@
 //! One bound for the entries that wait for the data disk, whatever they wait for, and at a start.
 
 use super::*;
-use crate::journal_dir::{configure, volume};
+use crate::journal_dir::configure;
 use crate::verify_topic_history;
 use anyhow::ensure;
 use tidelog_tests::faulty_disk::{FaultyDisk, Lasting, Operation, Options, State};
@@ -20,7 +20,8 @@ async fn memory_is_bounded_during(fault: impl Fn(&FaultyDisk) -> Result<()>) -> 
     let mut cluster = start(vec![(FAULTY, disk.data_dir())], &[IN_JOURNAL]).await?;
     demote(&cluster)?;
     cluster.broker_mut(FAULTY).stop().await?;
-    configure(&cluster, FAULTY, Some(&volume(&cluster, FAULTY)))?;
+    let volume = cluster.broker(FAULTY).config_path.with_extension("volume");
+    configure(&cluster, FAULTY, Some(&volume))?;
     let config = cluster.broker(FAULTY).config_path.to_string_lossy();
     ensure!(
         dev::run(&["journal", "move", "--config", &config])?
@@ -93,13 +94,14 @@ async fn a_start_loads_only_the_bound_and_loses_no_entry() -> Result<()> {
     if let Ok(status) = std::fs::read_to_string(format!("/proc/{pid}/status")) {
         let line = status
             .lines()
-            .find_map(|line| line.strip_prefix("RssAnon:"));
+            .find_map(|line| line.strip_prefix("VmHWM:"));
         let kib: u64 = line
             .context("the memory")?
             .replace("kB", "")
             .trim()
             .parse()?;
-        ensure!(kib < 180 << 10, "the start has taken {kib} KiB");
+        // The bound, its copy in a checkpoint, and an idle broker.
+        ensure!(kib < 400 << 10, "the start has taken {kib} KiB");
     }
     // The checkpoint of this stop references the batches that were not loaded.
     cluster.broker_mut(1).stop().await?;
