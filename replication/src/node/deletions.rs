@@ -32,21 +32,23 @@ pub async fn run(shared: Arc<NodeShared>) {
         behind.sort_unstable_by_key(|partition| partition.group.id);
         stream::iter(behind)
             .for_each_concurrent(REQUESTS_MAX, async |partition| {
-                let id = partition.group.id;
-                if faults.is_full || shared.copy_scheduler.backlogs.lock().waits_for_space(id) {
-                    let log = partition.log().clone();
-                    free(&shared, id, move || log.drop_former().map(drop)).await;
+                let (id, log) = (partition.group.id, partition.log().clone());
+                let lacks_space =
+                    faults.is_full || shared.copy_scheduler.backlogs.lock().waits_for_space(id);
+                if !lacks_space && log.local_start_offset() >= log.log_end_offset() {
+                    return;
                 }
-                let log = partition.log();
-                if log.local_start_offset() < log.log_end_offset() {
-                    follow_leader(&shared, partition, faults.is_full).await;
+                // Without a leader, the former segments may be the last copy of their records.
+                let has_leader = follow_leader(&shared, partition, faults.is_full).await;
+                if has_leader.is_some() && lacks_space {
+                    free(&shared, id, move || log.drop_former().map(drop)).await;
                 }
             })
             .await;
     }
 }
 
-/// Uploaded records are dropped only if `is_full`, because local retention may want them.
+/// `None` if no leader responds. Uploaded records are dropped only if `is_full`, because local retention may want them.
 async fn follow_leader(
     shared: &NodeShared,
     partition: Arc<Partition>,
@@ -66,6 +68,9 @@ async fn follow_leader(
     };
     let machine = group.machine.clone();
     let delete = move || {
+        if log.local_start_offset() >= log.log_end_offset() {
+            return Ok(());
+        }
         log.delete_below(reply.log_start_offset)?;
         // The entries in between may have turned tiering off.
         match is_full && machine.applied_index() == applied {

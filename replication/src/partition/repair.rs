@@ -39,6 +39,8 @@ impl fmt::Display for Source {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Known {
     Nothing,
+    /// Something in the block, but perhaps not this batch.
+    Block,
     Batch,
     Indexes,
 }
@@ -48,6 +50,11 @@ impl Partition {
     /// again. Returns false if that has failed; it is then retried in the background.
     pub async fn repair(self: &Arc<Self>, offset: i64) -> bool {
         self.repairs.attempt(self, offset, Known::Batch).await
+    }
+
+    /// Like [`Partition::repair`], for a batch that may be intact although its block is not.
+    pub async fn repair_block(self: &Arc<Self>, offset: i64) -> bool {
+        self.repairs.attempt(self, offset, Known::Block).await
     }
 
     /// Like [`Partition::repair`], for the indexes of the segment that holds `offset`.
@@ -89,6 +96,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns whether anything had to be repaired.
     pub async fn run(mut self, offset: i64, known: Known) -> io::Result<bool> {
+        self.check_suspects(offset).await?;
         let has_replaced = self.replace_batches(offset).await?;
         let spec = &self.partition.spec;
         let name = format!("{}-{}", spec.topic, spec.partition);
@@ -96,11 +104,9 @@ impl<'a> Attempt<'a> {
             let sources = Vec::from_iter(self.used.iter().map(Source::to_string)).join(" and ");
             tracing::warn!("{name}: corrupt records at offset {offset} repaired from {sources}");
         }
-        let is_forced = known == Known::Batch && !has_replaced;
-        if self
-            .on_disk(move |log| log.restore_batch(offset, is_forced))
-            .await?
-        {
+        let is_forced = matches!(known, Known::Block | Known::Batch) && !has_replaced;
+        let restore = move |log: &PartitionLog| log.restore_batch(offset, is_forced);
+        if self.on_disk(restore).await? && known != Known::Block {
             tracing::warn!("{name}: the corrupt batch at offset {offset} was written again");
             self.steps += 1;
         }
@@ -109,6 +115,36 @@ impl<'a> Attempt<'a> {
             _ => log.restore_indexes(offset),
         };
         Ok(self.on_disk(restore).await? || self.steps > 0)
+    }
+
+    /// Has the batches before a corrupt one repaired too if a source has others. Readers wait for this
+    /// comparison, unless every source has responded and none has those batches.
+    async fn check_suspects(&mut self, offset: i64) -> io::Result<()> {
+        let Some(suspects) = self.on_disk(move |log| log.suspects(offset)).await? else {
+            return Ok(());
+        };
+        let (log, transport) = (&self.partition.log, &self.partition.transport);
+        let is_down =
+            |source: &Source| matches!(source, Source::Replica(id) if !transport.is_alive(*id));
+        let has_silent_source = self.sources.iter().any(is_down);
+        let (from, until) = (
+            suspects.offsets().start.max(log.log_start_offset()),
+            suspects.offsets().end,
+        );
+        if from < until {
+            match self.fetch(from..until).await {
+                Ok(batches) => {
+                    self.used.clear();
+                    let compare =
+                        move |log: &PartitionLog| log.compare_suspects(&suspects, from, batches);
+                    return self.on_disk(compare).await;
+                }
+                Err(error) if has_silent_source => return Err(error),
+                Err(_) => {}
+            }
+        }
+        log.trust(&suspects);
+        Ok(())
     }
 
     async fn replace_batches(&mut self, offset: i64) -> io::Result<bool> {

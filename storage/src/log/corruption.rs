@@ -3,6 +3,7 @@
 use super::PartitionLog;
 use super::scan::Boundary;
 use super::segment::Segment;
+use crate::bad_block::BLOCK_BYTES;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use std::collections::BTreeSet;
@@ -47,6 +48,10 @@ impl PartitionLog {
     /// Reports the corrupt range that a scan has found at `start`, and returns its error.
     pub(super) fn report_range(&self, segment: &Segment, start: Boundary) -> StorageError {
         self.report(start.offset);
+        // The first block may be another log's, and its offsets would then lead the repair astray.
+        if start.position < BLOCK_BYTES {
+            self.report(segment.base_offset);
+        }
         segment.corrupt_batch(
             start.position,
             "the batch is corrupt, unreadable or missing",

@@ -13,7 +13,8 @@
 //! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
 //!   `txn_index` aborted ones, `epochs` leader epochs and `shares` the progress of share groups.
 //! - Replication: `catch_up` copies the log from another replica.
-//! - Corruption: `scan` finds it, `corruption` reports it, and `repair` replaces it, using `overwrite` and `merge`.
+//! - Corruption: `scan` finds it, `corruption` reports it, and `repair` replaces it, using `overwrite`, `merge`
+//!   and `suspects`.
 //!   `opening` and `length_check` look for it at a start. `former` keeps the records of an unfinished copy.
 //! - Cluster linking: `mirror` restricts the batches that the log accepts.
 //! - Cleanup: `start` deletes old records and `compaction` removes superseded ones. `ages` measures
@@ -67,6 +68,7 @@ mod slice;
 mod speculative;
 mod split_sync;
 mod start;
+mod suspects;
 mod synced;
 mod transactions;
 mod txn_index;
@@ -108,6 +110,7 @@ pub use shares::{
 };
 pub use slice::{Mapped, Outgoing, ReadForm, Slice};
 pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};
+pub use suspects::Suspects;
 pub use transactions::TxnStatus;
 pub use txn_index::AbortedTransaction;
 pub use watermarks::Watermarks;
@@ -205,6 +208,8 @@ pub struct PartitionLog {
     swap_lock: Mutex<()>,
     /// No lock of the log is taken while it is held.
     reports: Mutex<Reports>,
+    /// The first batches of those [`Suspects`] that readers may have.
+    trusted: Mutex<Vec<suspects::Identity>>,
 }
 
 /// Producer state, as shown by admin tools.
@@ -328,6 +333,7 @@ impl PartitionLog {
             compacting: Mutex::new(()),
             swap_lock: Mutex::new(()),
             reports: Mutex::new(Reports::Kept(corrupt_offsets)),
+            trusted: Mutex::default(),
         };
         log.restore_lost_indexes()?;
         Ok(log)

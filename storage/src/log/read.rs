@@ -140,7 +140,18 @@ impl PartitionLog {
                 max_bytes: left,
                 allow_oversized,
             };
+            let first = read.next_offset;
             let continues = self.read_segment(&segment, limits, &mut read, &mut part);
+            if matches!(continues, Err(StorageError::Corrupt { .. })) && first < read.next_offset {
+                let until = self.trusted_until(&segment, first..read.next_offset)?;
+                if until < read.next_offset {
+                    self.report(until);
+                    return match until > from {
+                        true => self.read_as(from, until, max_bytes, min_one_batch),
+                        false => continues.map(|_| read),
+                    };
+                }
+            }
             part.into_iter().for_each(|part| read.add(part));
             match self.reporting(read.next_offset, continues) {
                 Ok(true) => {}
@@ -214,6 +225,9 @@ impl PartitionLog {
         let mut buffer = CopyBuffer::new(segment, first.saturating_add(max_bytes as u64))?;
         let (mut position, mut epochs) = (first, self.epoch_check());
         while position < end {
+            if read.next_offset >= segment.end_offset() {
+                return Err(segment.corrupt_batch(position, "the offsets end before the file"));
+            }
             if read.next_offset >= upper {
                 return Ok(false);
             }

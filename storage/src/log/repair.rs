@@ -210,7 +210,10 @@ impl PartitionLog {
     }
 
     /// The segment that holds `offset`, with its index loaded, and its exact end.
-    fn segment_of(&self, offset: Offset) -> Result<Option<(Arc<Segment>, Boundary)>, StorageError> {
+    pub(super) fn segment_of(
+        &self,
+        offset: Offset,
+    ) -> Result<Option<(Arc<Segment>, Boundary)>, StorageError> {
         self.check_open()?;
         let found = self.segments_from(offset).into_iter().next();
         let holds = |s: &Arc<Segment>| (s.base_offset..s.end_offset()).contains(&offset);
@@ -224,7 +227,10 @@ impl PartitionLog {
     }
 
     /// Returns the headers of `batches`, and corrects their leader epochs.
-    fn verify_remote(&self, mut batches: &mut [u8]) -> Result<Vec<BatchHeader>, StorageError> {
+    pub(super) fn verify_remote(
+        &self,
+        mut batches: &mut [u8],
+    ) -> Result<Vec<BatchHeader>, StorageError> {
         let (mut headers, mut epochs) = (Vec::new(), self.epoch_check());
         while !batches.is_empty() {
             let mut header = BatchHeader::parse(batches)?;

@@ -645,13 +645,15 @@ impl Segment {
 
 /// Removes a segment's files with the given suffixes, if they exist. `path` is its log file.
 pub fn remove_files(path: &Path, suffixes: &[&str]) -> io::Result<()> {
-    for suffix in suffixes {
-        match std::fs::remove_file(path.with_extension(suffix)) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-            _ => {}
-        }
+    (suffixes.iter()).try_for_each(|suffix| remove_file(&path.with_extension(suffix)))
+}
+
+/// A missing file is no error.
+pub fn remove_file(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
     }
-    Ok(())
 }
 
 /// Runs `change`, which adds no newer records, and preserves the file's modification time. That

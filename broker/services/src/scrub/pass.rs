@@ -184,9 +184,13 @@ impl Walker<'_> {
             let ScrubStep {
                 bytes,
                 damage,
+                suspect,
                 loose,
             } = step;
             replica.confirm_offsets(loose).await;
+            if let Some(offset) = suspect {
+                replica.repair_block(offset).await;
+            }
             match damage {
                 None => {}
                 Some(Damage::Index(offset)) => {

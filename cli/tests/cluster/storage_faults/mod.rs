@@ -1,4 +1,4 @@
 //! Disks that are full, return errors or return wrong bytes.
 
-mod reads;
-mod space;
+mod damage;
+mod writes;

@@ -22,7 +22,7 @@ use clap::ValueEnum;
 use super::disk::has_own_network;
 use super::liveness::time_of_day;
 use crate::check::liveness::Violation;
-use crate::check::storage::violations;
+use crate::check::storage::{Goal, violations};
 pub use plan::{Case, Disks, Plan};
 use processes::Processes;
 pub use trial::{BROKERS, Site, Trial};
@@ -108,17 +108,26 @@ async fn run_case(options: &Options, plan: Plan, dir: &Path) -> Result<Vec<Viola
     let mut seen = trial.seen.take();
     seen.mistakes
         .extend(site.unexplained_lines().map(|line| ("log", line)));
-    let longest = seen.waits.iter().max_by_key(|wait| wait.took);
-    let longest = longest.map_or("under 1s".to_owned(), |wait| {
-        format!("{:.1?} until {}", wait.took, wait.what)
-    });
+    let longest = |goal: Goal| {
+        let waits = seen.waits.iter().filter(|wait| wait.goal == goal);
+        let wait = waits.max_by_key(|wait| wait.took)?;
+        Some(format!("{:.1?} until {}; ", wait.took, wait.what))
+    };
+    let goals = [
+        Goal::Client,
+        Goal::Start,
+        Goal::Space,
+        Goal::Work,
+        Goal::Scrub,
+    ];
+    let longest = String::from_iter(goals.into_iter().filter_map(longest));
     let growth = seen
         .memory_bytes
         .values()
         .map(|bytes| bytes.end - bytes.start)
         .max();
     site.note(&format!(
-        "longest wait: {longest}; most growth of memory: {} MiB",
+        "longest waits: {longest}most growth of memory: {} MiB",
         growth.unwrap_or(0) >> 20
     ));
     let found = violations(&seen);

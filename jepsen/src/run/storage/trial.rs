@@ -106,14 +106,12 @@ impl<'a, S: Site> Trial<'a, S> {
             began.elapsed(),
             result.as_ref().err().map(|error| format!("{error:#}")),
         );
-        if took >= Duration::from_secs(1) || error.is_some() {
-            self.seen.borrow_mut().waits.push(Wait {
-                goal,
-                what: what.to_owned(),
-                took,
-                error,
-            });
-        }
+        self.seen.borrow_mut().waits.push(Wait {
+            goal,
+            what: what.to_owned(),
+            took,
+            error,
+        });
         result
     }
 

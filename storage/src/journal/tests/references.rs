@@ -169,7 +169,7 @@ fn a_changed_or_missing_body_is_corruption() {
 }
 
 #[test]
-fn a_start_on_a_full_disk_fails_and_loses_nothing() {
+fn a_start_on_a_full_disk_loses_nothing() {
     const DISK: usize = 1024 * 1024;
     let Some(disk) = SmallDisk::new(DISK) else {
         return;
@@ -188,11 +188,9 @@ fn a_start_on_a_full_disk_fails_and_loses_nothing() {
         .sum();
     let ballast = disk.path().join("ballast");
     std::fs::write(&ballast, vec![1; DISK - used as usize - 80 * 1024]).expect("ballast");
-    let full = Journal::open(config(&journal_dir)).map(|_| ());
-    assert!(
-        matches!(full, Err(StorageError::DiskFull { .. })),
-        "{full:?}"
-    );
+    let (journal, recovered) = open(&journal_dir);
+    assert_eq!(recovered.groups[&GroupId(1)].entries.len(), bodies.len());
+    journal.close();
     std::fs::remove_file(&ballast).expect("removed");
     let (journal, recovered) = open(&journal_dir);
     assert_eq!(recovered.corruption, None);

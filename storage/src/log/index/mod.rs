@@ -406,6 +406,8 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, StorageError> {
 pub(super) fn append(path: &Path, bytes: &[u8], at: usize) -> Result<File, StorageError> {
     let write = || -> std::io::Result<File> {
         let file = if at == 0 {
+            // A new file leaves a bad block of the old one behind.
+            super::segment::remove_file(path)?;
             File::create(path)?
         } else {
             OpenOptions::new().write(true).open(path)?

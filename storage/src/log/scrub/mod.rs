@@ -31,6 +31,8 @@ pub struct ScrubStep {
     /// The bytes of batches that the step has verified.
     pub bytes: u64,
     pub damage: Option<Damage>,
+    /// The first offset in the block of a damaged batch, if that whole block may be another log's.
+    pub suspect: Option<Offset>,
     /// The batches whose base offsets only another replica can confirm.
     pub loose: Vec<LooseBatch>,
 }
@@ -93,15 +95,19 @@ impl Scrub {
             Err(_) => Ok(()),
         };
         self.offset = walk.as_ref().map_or(self.offset, Walk::offset);
+        let suspect = walk.as_ref().ok().and_then(Walk::suspect);
         match walk.and_then(|walk| walked.map(|()| walk)) {
             Ok(walk) => self.walk = Some(walk),
             // Compaction or retention may have replaced or removed the files meanwhile.
             Err(_) if !self.log.has_segment(&segment) => {}
-            Err(StorageError::Corrupt { .. }) => step.damage = Some(Damage::Batch(self.offset)),
+            Err(StorageError::Corrupt { .. }) => {
+                self.offset = self.offset.min(end - 1).max(start);
+                (step.damage, step.suspect) = (Some(Damage::Batch(self.offset)), suspect);
+            }
             Err(error) => return Err(error),
         }
         if !self.log.has_segment(&segment) {
-            step.damage = None;
+            (step.damage, step.suspect) = (None, None);
         }
         Ok(step)
     }

@@ -44,6 +44,8 @@ pub struct Walk {
     /// Whether no batch has been passed, so that the next one may begin below `next`.
     is_first: bool,
     begun: Option<Begun>,
+    /// The offset with which the current block begins, unless a batch crosses into it.
+    block_offset: Option<Offset>,
     /// The last intact batch of a compacted segment, with its position and the offset after its
     /// predecessor.
     previous: Option<(BatchHeader, u64, Offset)>,
@@ -56,18 +58,20 @@ impl Walk {
             let reason = "the preceding segment is missing";
             return Err(StorageError::corrupt(segment.path(), reason));
         }
+        let file = UncachedFile::open(segment.path())?;
         let position = match offset == segment.base_offset {
             true => 0,
             false => segment.position_of(offset)?.unwrap_or(segment.bytes()),
         };
         Ok(Walk {
             segment: Arc::downgrade(segment),
-            file: UncachedFile::open(segment.path())?,
+            file,
             indexes: Indexes::read(segment, position, segment.relative(offset))?,
             position,
             next: offset,
-            is_first: position > 0,
+            is_first: offset > segment.base_offset,
             begun: None,
+            block_offset: position.is_multiple_of(BLOCK_BYTES).then_some(offset),
             previous: None,
         })
     }
@@ -79,6 +83,11 @@ impl Walk {
     /// The records below this offset are verified.
     pub fn offset(&self) -> Offset {
         self.next
+    }
+
+    /// The first of the verified batches that are [suspect](crate::log::Suspects) if the next is corrupt.
+    pub fn suspect(&self) -> Option<Offset> {
+        self.block_offset.filter(|offset| *offset < self.next)
     }
 
     /// Verifies about `bytes` of the segment, which holds the offsets below `end`.
@@ -169,6 +178,10 @@ impl Walk {
                     .is_sparse()
                     .then_some((batch.header, batch.position, room_start));
             (self.next, self.is_first) = (last + 1, false);
+            if batch.position / BLOCK_BYTES < self.position / BLOCK_BYTES {
+                let begins_block = self.position.is_multiple_of(BLOCK_BYTES);
+                self.block_offset = begins_block.then_some(self.next);
+            }
             step.bytes += size;
         }
     }

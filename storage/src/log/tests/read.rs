@@ -233,6 +233,7 @@ fn a_corrupt_byte_is_detected_at_any_position() {
             file.read_exact_at(&mut byte, position).expect("a byte");
             file.write_all_at(&[!byte[0]], position)
                 .expect("corrupt a byte");
+            super::repair::trust_suspects(&log, offset);
             let read = log.read(0, Offset::MAX, 1 << 20, false);
             match offset {
                 0 => assert!(matches!(read, Err(StorageError::Corrupt { .. }))),

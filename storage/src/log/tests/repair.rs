@@ -42,6 +42,32 @@ fn filled(dir: &Path) -> PartitionLog {
 
 /// Makes one attempt as a broker does. Returns whether `offset` is intact afterwards.
 pub(super) fn repair(log: &PartitionLog, offset: Offset, sources: &[&PartitionLog]) -> bool {
+    let supply = |from, until, source: &PartitionLog| {
+        let read = source.read(from, until, 700, true).ok()?;
+        Some(RemoteBatches {
+            bytes: read.slices.concat(),
+            until: read.next_offset,
+            is_sparse: read.sparse,
+            gone_below: source.gone_below(),
+        })
+    };
+    let fetch = |from, until| {
+        sources
+            .iter()
+            .find_map(|source| supply(from, until, source))
+    };
+    if let Some(suspects) = log.suspects(offset).expect("a scan") {
+        let (from, until) = (
+            suspects.offsets().start.max(log.log_start_offset()),
+            suspects.offsets().end,
+        );
+        match fetch(from, until).filter(|_| from < until) {
+            Some(batches) => log
+                .compare_suspects(&suspects, from, batches)
+                .expect("compared"),
+            None => log.trust(&suspects),
+        }
+    }
     let mut last = None;
     while let Some(repair) = log.begin_repair(offset).expect("a scan") {
         if last.replace(repair.missing()) == Some(repair.missing()) {
@@ -51,17 +77,8 @@ pub(super) fn repair(log: &PartitionLog, offset: Offset, sources: &[&PartitionLo
         while let Some(repair) = next.take() {
             let missing = repair.missing();
             let from = missing.start.max(log.log_start_offset());
-            let supply = |source: &&PartitionLog| {
-                let read = source.read(from, missing.end, 700, true).ok()?;
-                Some(RemoteBatches {
-                    bytes: read.slices.concat(),
-                    until: read.next_offset,
-                    is_sparse: read.sparse,
-                    gone_below: source.gone_below(),
-                })
-            };
             let batches = match from < missing.end {
-                true => sources.iter().find_map(supply),
+                true => fetch(from, missing.end),
                 false => Some(RemoteBatches {
                     until: missing.end,
                     ..RemoteBatches::default()
@@ -75,6 +92,12 @@ pub(super) fn repair(log: &PartitionLog, offset: Offset, sources: &[&PartitionLo
         }
     }
     log.restore_batch(offset, false).is_ok() && log.restore_indexes(offset).is_ok()
+}
+
+/// Does what a broker without a source does for the batches before the corrupt one at `offset`.
+pub(super) fn trust_suspects(log: &PartitionLog, offset: Offset) {
+    let suspects = log.suspects(offset).expect("a scan");
+    suspects.iter().for_each(|suspects| log.trust(suspects));
 }
 
 /// Reads the whole log, and attempts a repair of all that is reported. Returns whether nothing was.
@@ -121,7 +144,8 @@ fn corrupt_records_are_never_served_and_can_be_repaired() {
                 matches!(error, Err(StorageError::Corrupt { .. })),
                 "byte {at} of the batch of {offset}: {error:?}"
             );
-            // Earlier batches are still readable.
+            // Earlier batches are still readable, even without a source.
+            trust_suspects(&log, offset);
             let read = log.read(0, Offset::MAX, 1 << 20, true);
             assert!(offset == 0 || read.is_ok_and(|r| r.next_offset <= offset));
             assert!(repair(&log, offset, &[&peer]));
@@ -161,8 +185,12 @@ fn corruption_below_the_log_start_needs_no_source() {
 
 /// One segment with the default index interval, whose batches hold one record of `bytes`.
 fn uniform(dir: &Path, bytes: usize, fill: u8) -> PartitionLog {
+    uniform_of(dir, bytes, fill, 100)
+}
+
+fn uniform_of(dir: &Path, bytes: usize, fill: u8, count: usize) -> PartitionLog {
     let log = open_with(dir, LogConfig::default(), None).expect("the log opens");
-    for _ in 0..100 {
+    for _ in 0..count {
         let mut sample = Sample::of(1, 0, 1);
         sample.records[0].2 = Some(vec![fill; bytes]);
         append(&log, &sample, 1);
@@ -182,6 +210,35 @@ fn the_batches_in_a_block_of_another_log_are_not_kept() {
     std::fs::write(file(&log), bytes).expect("written");
     repair_all(&log, &[&peer]);
     assert!(bytes_from(&log, 0) == bytes_from(&peer, 0));
+}
+
+#[test]
+fn the_first_block_of_another_log_is_never_served() {
+    // The other log has smaller, equal or larger batches, or more in that block than this one has at all.
+    for (own, foreign, count) in [
+        (300, 100, 100),
+        (300, 300, 100),
+        (300, 900, 100),
+        (900, 10, 10),
+    ] {
+        let dirs = [scratch(), scratch(), scratch()];
+        let [log, peer] = [0, 1].map(|n| uniform_of(dirs[n].path(), own, 1, count));
+        let other = uniform(dirs[2].path(), foreign, 2);
+        let file = |log: &PartitionLog| log.segments().remove(0).path;
+        let mut bytes = std::fs::read(file(&log)).expect("the segment");
+        let block = ..BLOCK_BYTES as usize;
+        bytes[block].copy_from_slice(&std::fs::read(file(&other)).expect("the segment")[block]);
+        std::fs::write(file(&log), bytes).expect("written");
+        for from in 0..4 {
+            let read = log.read(from, Offset::MAX, 1 << 20, true);
+            assert!(
+                matches!(read, Err(StorageError::Corrupt { .. })),
+                "{foreign}, {from}"
+            );
+        }
+        repair_all(&log, &[&peer]);
+        assert!(bytes_from(&log, 0) == bytes_from(&peer, 0));
+    }
 }
 
 #[test]

@@ -39,11 +39,11 @@ pub enum Harm {
 }
 
 impl Harm {
-    /// Any harm that a broker can repair. A block that no write heals needs a new disk.
+    /// Any harm that a block can suffer.
     pub fn random(random: &mut Random) -> Self {
         let lasting = [
             Lasting::UntilOverwritten,
-            Lasting::UntilOverwritten,
+            Lasting::ForGood,
             Lasting::Times(3),
         ];
         let unreadable = Self::Unreadable(random.pick(&lasting));
@@ -317,18 +317,25 @@ impl Model {
                     Some(vec![bytes[position] ^ (1 << self.index_below(8))]),
                 )
             }
-            // No checksum binds a batch to its partition, so that of another one passes at the same offset.
-            Harm::Misdirected
-                if kind == Kind::Segment
-                    && other != path
-                    && other.file_name() == path.file_name() =>
-            {
-                return Ok(None);
-            }
             Harm::Misdirected => {
                 let source = fs::read(storage.below(other))?;
                 let mut wrong = source[self.index_below(source.len()) / BLOCK * BLOCK..].to_vec();
                 wrong.resize(block.len(), 0);
+                // Only a batch that crosses an edge of a block binds that block to its file.
+                let is_crossed = |edge| {
+                    batches
+                        .iter()
+                        .any(|(it, _)| it.start < edge && edge < it.end)
+                };
+                let own = files::batches(&wrong);
+                let is_whole = own.last().is_some_and(|(it, _)| it.end == block.len());
+                if kind == Kind::Segment
+                    && is_whole
+                    && !is_crossed(block.start)
+                    && !is_crossed(block.end)
+                {
+                    return Ok(None);
+                }
                 (block, Some(wrong))
             }
         };

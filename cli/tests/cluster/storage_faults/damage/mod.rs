@@ -90,13 +90,17 @@ impl Fixture {
 }
 
 async fn write(cluster: &Cluster, numbers: std::ops::Range<i64>) -> Result<()> {
+    write_to(cluster, TOPIC, numbers).await
+}
+
+async fn write_to(cluster: &Cluster, topic: &str, numbers: std::ops::Range<i64>) -> Result<()> {
     let mut next = numbers.start;
     wait::until("the records to be written", RECOVERY_TIMEOUT, async || {
-        let leader = cluster.broker(topics::leader_of(cluster, TOPIC, 0).await?);
+        let leader = cluster.broker(topics::leader_of(cluster, topic, 0).await?);
         let mut wire = Wire::connect(leader.kafka).await?;
         while next < numbers.end {
             let batch = produce::batch([Bytes::from(format!("{next:<1000}"))])?;
-            let produced = produce::produce(&mut wire, TOPIC, 0, batch).await?;
+            let produced = produce::produce(&mut wire, topic, 0, batch).await?;
             ensure!(produced.error_code == 0, "error {}", produced.error_code);
             next += 1;
         }

@@ -98,3 +98,32 @@ async fn a_failed_repair_is_repeated_without_a_reader() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn the_first_block_of_another_partition_is_not_served() -> Result<()> {
+    let Some(mut fixture) = Fixture::start().await? else {
+        return Ok(());
+    };
+    fixture.cluster.start_all().await?;
+    topics::create(&fixture.cluster, "other", 1, 3).await?;
+    write_to(&fixture.cluster, "other", 1_000..1_010).await?;
+    for id in BROKERS {
+        read::read_replica(fixture.cluster.broker(id).kafka, "other", 0, 10).await?;
+    }
+    for id in BROKERS {
+        fixture.cluster.broker_mut(id).stop().await?;
+    }
+    let other = segments::partition_dir(fixture.cluster.broker(1), "other", 0);
+    let other = other.join(format!("{:020}.log", 0));
+    for broker in [1, 2] {
+        let segment = fixture.segment(broker);
+        fixture.disk.misdirect(&segment, 0, &other, 0)?;
+        fixture.disk.evict(&segment)?;
+    }
+    fixture.cluster.start_all().await?;
+    for broker in BROKERS {
+        fixture.wait_for_repair(broker, RECORDS).await?;
+    }
+    Ok(())
+}

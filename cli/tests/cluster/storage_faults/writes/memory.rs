@@ -92,9 +92,7 @@ async fn a_start_loads_only_the_bound_and_loses_no_entry() -> Result<()> {
     .await?;
     let pid = cluster.broker(1).pid().context("a process")?;
     if let Ok(status) = std::fs::read_to_string(format!("/proc/{pid}/status")) {
-        let line = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmHWM:"));
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
         let kib: u64 = line
             .context("the memory")?
             .replace("kB", "")

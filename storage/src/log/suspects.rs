@@ -1,0 +1,133 @@
+//! Finds the batches that may belong to another log, although their checksums are right.
+//!
+//! No checksum names a batch's partition, and the first block of every partition begins with the same
+//! offset. A batch that crosses an edge of a block shows that the block is this file's. If a block begins
+//! with a batch and ends in corruption, only another replica can tell whose batches it has.
+
+use super::PartitionLog;
+use super::repair::RemoteBatches;
+use super::scan::{Boundary, Found, Scan};
+use super::segment::Segment;
+use crate::bad_block::BLOCK_BYTES;
+use crate::batch::BatchHeader;
+use crate::error::StorageError;
+use crate::ids::Offset;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The base offset and the checksum of a batch.
+pub(super) type Identity = (Offset, u32);
+
+/// The intact batches at the beginning of a block whose end is corrupt.
+pub struct Suspects {
+    segment: Arc<Segment>,
+    range: Range<Boundary>,
+    batches: Vec<Identity>,
+}
+
+impl Suspects {
+    pub fn offsets(&self) -> Range<Offset> {
+        self.range.start.offset..self.range.end.offset.min(self.segment.end_offset())
+    }
+}
+
+/// The first corruption that ends after `offsets.start`, and begins no later than in the block of
+/// `offsets.end`. Returns its suspects, which may be none.
+fn first_corruption(
+    segment: &Arc<Segment>,
+    offsets: Range<Offset>,
+) -> Result<Option<Suspects>, StorageError> {
+    let mut scan = Scan::before(segment, offsets.start)?;
+    scan.search_bytes_max = 2 * BLOCK_BYTES;
+    let (mut start, mut batches) = (None, Vec::new());
+    loop {
+        if scan.next.position.is_multiple_of(BLOCK_BYTES) {
+            start = Some(scan.next);
+            batches.clear();
+        }
+        start = start.filter(|start| scan.next.position < start.position + BLOCK_BYTES);
+        if start.unwrap_or(scan.next).offset > offsets.end {
+            return Ok(None);
+        }
+        match scan.step(None)? {
+            None => return Ok(None),
+            Some(Found::Batch(_, header)) => batches.push((header.base_offset, header.crc)),
+            Some(Found::Corrupt(range)) if range.end.offset <= offsets.start => start = None,
+            Some(Found::Corrupt(range)) => {
+                let reaches_edge = |start: &Boundary| {
+                    range.end.position >= scan.end.position.min(start.position + BLOCK_BYTES)
+                };
+                let start = start.filter(reaches_edge);
+                batches.retain(|_| start.is_some());
+                return Ok(Some(Suspects {
+                    segment: segment.clone(),
+                    range: start.unwrap_or(range.start)..range.start,
+                    batches,
+                }));
+            }
+        }
+    }
+}
+
+impl PartitionLog {
+    /// The offset up to which a reader may use the `offsets` that it has read before corruption.
+    pub(super) fn trusted_until(
+        &self,
+        segment: &Arc<Segment>,
+        offsets: Range<Offset>,
+    ) -> Result<Offset, StorageError> {
+        let Some(found) = first_corruption(segment, offsets.clone())? else {
+            return Ok(offsets.end);
+        };
+        let first = found.batches.first();
+        let until = match first.is_some_and(|first| self.trusted.lock().contains(first)) {
+            true => found.range.end,
+            false => found.range.start,
+        };
+        Ok(until.offset.clamp(offsets.start, offsets.end))
+    }
+
+    /// The suspects in the block of `offset`. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Returns an I/O error.
+    pub fn suspects(&self, offset: Offset) -> Result<Option<Suspects>, StorageError> {
+        let Some((segment, _)) = self.segment_of(offset)? else {
+            return Ok(None);
+        };
+        Ok(first_corruption(&segment, offset..offset)?.filter(|found| !found.batches.is_empty()))
+    }
+
+    /// Lets readers have `suspects`, because no source has other batches.
+    pub fn trust(&self, suspects: &Suspects) {
+        let mut trusted = self.trusted.lock();
+        let first = suspects.batches.first().filter(|it| !trusted.contains(it));
+        trusted.extend(first);
+    }
+
+    /// Compares `suspects` with a source's `batches` from the offset `from` on. If they differ, they are
+    /// erased, so that the repair of the corrupt range includes them. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Corrupt`] if the batches cannot be used, or an I/O error.
+    pub fn compare_suspects(
+        &self,
+        suspects: &Suspects,
+        from: Offset,
+        mut batches: RemoteBatches,
+    ) -> Result<(), StorageError> {
+        let theirs = self.verify_remote(&mut batches.bytes)?;
+        let identity = |header: &BatchHeader| (header.base_offset, header.crc);
+        let is_compared = |(offset, _): &Identity| (from..batches.until).contains(offset);
+        let ours = suspects.batches.iter().copied().filter(is_compared);
+        if ours.eq(theirs.iter().map(identity).filter(is_compared)) {
+            self.trust(suspects);
+            return Ok(());
+        }
+        let Range { start, end } = suspects.range;
+        let zeros = vec![0; (end.position - start.position) as usize];
+        self.overwrite(&suspects.segment, start.position, &zeros)?;
+        self.report(start.offset);
+        Ok(())
+    }
+}
