@@ -28,7 +28,7 @@ const BROKER: &[(&str, Option<&str>)] = &[
     ("broker", Some("exposition rpc_handlers frontend http adapters start")),
 ];
 const REPLICATION: &str = "
-    ids error tasks host file_lock open_files slices waiters remote_reader state_files status raft copies lineage
+    ids error tasks host file_lock open_files slices waiters remote_reader replica_dir state_files status raft copies lineage
     connectivity transport journal_volume config catch_up group partition registry leadership rebuild forced node";
 
 /// The folders whose crates the crates of each folder may depend on. The first match applies.

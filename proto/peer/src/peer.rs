@@ -361,7 +361,7 @@ pub struct Heartbeat {
     /// The sender is about to stop: leadership must not be transferred to it.
     #[prost(bool, tag = "2")]
     pub stopping: bool,
-    /// Why the sender cannot write: 0 if it can, 1 for a full disk, and 2 for syncs that hang.
+    /// For builds that lack the fields from `is_disk_full` on: 1 for a disk that is only full, and 2 for any other fault.
     #[prost(uint32, tag = "3")]
     pub write_fault: u32,
     /// The size of the sender's data volume, or 0 if it is unknown.
@@ -772,10 +772,11 @@ pub struct ReadLogReply {
     /// Tombstones and transaction markers below this offset may have been removed from the sender's log.
     #[prost(int64, tag = "6")]
     pub gone_below: i64,
-    /// With an error: `from_offset` is deleted, and the sender's log starts here. Otherwise 0.
+    /// With an error: `from_offset` is deleted, and the sender's log starts here. Also set for `omits_batches`.
     #[prost(int64, tag = "7")]
     pub log_start_offset: i64,
-    /// With an error: `from_offset` is only in remote storage, and the sender's segments start here. Otherwise 0.
+    /// With an error: `from_offset` is only in remote storage, and the sender's segments start here.
+    /// For `omits_batches`: the records below this offset are in remote storage.
     #[prost(int64, tag = "8")]
     pub local_start_offset: i64,
     /// Older builds send none, and ignore the fields of ReadLog from `continues` on.

@@ -146,12 +146,25 @@ impl Outgoing {
     pub fn to_bytes(&self) -> io::Result<Bytes> {
         match self {
             Outgoing::Memory(bytes) => Ok(bytes.clone()),
-            Outgoing::File(mapped) => {
+            Outgoing::File(_) => {
                 let mut bytes = vec![0; self.len()];
-                mapped.file.read_exact_at(&mut bytes, mapped.position)?;
-                Ok(bytes.into())
+                self.copy_to(0, &mut bytes).map(|()| bytes.into())
             }
         }
+    }
+
+    /// Fills `buffer` with the bytes from `from` on, of which there must be enough.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read.
+    pub fn copy_to(&self, from: usize, buffer: &mut [u8]) -> io::Result<()> {
+        match self {
+            Outgoing::Memory(bytes) => buffer.copy_from_slice(&bytes[from..][..buffer.len()]),
+            Outgoing::File(Mapped { file, position, .. }) => {
+                file.read_exact_at(buffer, position + from as u64)?;
+            }
+        }
+        Ok(())
     }
 
     /// Skips the first `count` bytes.

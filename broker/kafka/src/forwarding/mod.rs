@@ -369,7 +369,8 @@ async fn execute(
         ApiError::new(ResponseError::RequestTimedOut, reason)
     })??;
     let reply = reply.unwrap_or_default();
-    let Part { bytes, left } = Part::of(&reply, LENGTH_BYTES);
+    let Part { bytes, left } = Part::of(&reply, LENGTH_BYTES)
+        .map_err(|error| ApiError::new(ResponseError::KafkaStorageError, error.to_string()))?;
     if left > 0 && !forwarded.accepts_parts {
         return Err(too_large("a response", reply.len(), MESSAGE_BYTES_MAX));
     }

@@ -6,8 +6,8 @@ use crate::wire::response::EncodedResponse;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::io;
 use std::time::{Duration, Instant};
-use tidelog_storage::log::Outgoing;
 
 /// How long a response is kept without its next part being fetched.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -35,29 +35,24 @@ pub struct Part {
 
 impl Part {
     /// The part of `reply` that starts at byte `from`.
-    pub fn of(reply: &EncodedResponse, from: usize) -> Part {
+    ///
+    /// # Errors
+    /// Fails if fetched records cannot be read from their file.
+    pub fn of(reply: &EncodedResponse, from: usize) -> io::Result<Part> {
         let left = reply.len().saturating_sub(from);
-        let mut bytes = BytesMut::with_capacity(left.min(MESSAGE_BYTES_MAX));
-        let mut skip = from;
+        let mut bytes = BytesMut::zeroed(left.min(MESSAGE_BYTES_MAX));
+        let (mut skip, mut rest) = (from, &mut bytes[..]);
         for piece in &reply.slices {
-            let Outgoing::Memory(piece) = piece else {
-                unreachable!("a fetch is never forwarded");
-            };
-            let piece = piece.get(skip..).unwrap_or_else(|| {
-                skip -= piece.len();
-                &[]
-            });
-            if piece.is_empty() {
-                continue;
-            }
-            skip = 0;
-            let capacity = MESSAGE_BYTES_MAX - bytes.len();
-            bytes.extend_from_slice(&piece[..piece.len().min(capacity)]);
+            let skipped = skip.min(piece.len());
+            let filled;
+            (filled, rest) = rest.split_at_mut(rest.len().min(piece.len() - skipped));
+            piece.copy_to(skipped, filled)?;
+            skip -= skipped;
         }
-        Part {
+        Ok(Part {
             left: left - bytes.len(),
             bytes: bytes.freeze(),
-        }
+        })
     }
 }
 
@@ -79,12 +74,12 @@ impl PendingResponses {
     }
 
     /// The part of a response that starts at byte `from`. Fetching the last part removes the
-    /// response. Returns `None` if it is no longer kept.
+    /// response. Returns `None` if it is no longer kept, or cannot be read.
     pub fn part(&self, number: u64, from: usize) -> Option<Part> {
         let mut kept = self.0.lock();
         let (reply, used) = kept.responses.get_mut(&number)?;
         *used = Instant::now();
-        let part = Part::of(reply, from);
+        let part = Part::of(reply, from).ok()?;
         if part.left == 0 {
             kept.responses.remove(&number);
         }

@@ -22,7 +22,7 @@ const MODULES: &[(&str, &str)] = &[
     (
         "services",
         "broker dead_letters housekeeping inspection metrics produce producer_states recovery \
-         shares state_topic stats telemetry tiering traces",
+         scrub shares state_topic stats telemetry tiering traces",
     ),
 ];
 

@@ -203,14 +203,14 @@ settings! {
     /// default for the topic setting retention.ms
     log_retention_ms: i64 = 604800000, OR_NONE, "log.retention.ms";
 
-    /// time within which each broker verifies all its stored records, and repairs the damaged ones
-    log_scrub_interval_ms: i64 = 1209600000, Kind::Int(1000, i64::MAX), "log.scrub.interval.ms";
-
     /// default for the topic setting segment.jitter.ms
     log_roll_jitter_ms: i64 = 0, NOT_NEGATIVE, "log.roll.jitter.ms";
 
     /// default for the topic setting segment.ms
     log_roll_ms: i64 = 604800000, POSITIVE, "log.roll.ms";
+
+    /// time within which each broker verifies all its stored records, and repairs the damaged ones
+    log_scrub_interval_ms: i64 = 1209600000, Kind::Int(1000, i64::MAX), "log.scrub.interval.ms";
 
     /// default for the topic setting segment.bytes
     log_segment_bytes: u64 = 1073741824, Kind::Int(1048576, i32::MAX as i64), "log.segment.bytes";
