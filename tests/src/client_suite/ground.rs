@@ -8,11 +8,6 @@ use tidelog_client::{
     Admin, ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, GroupConfig, Isolation,
     NewTopic, Producer, ProducerConfig, Record, StartPosition,
 };
-use tokio::sync::Mutex;
-
-/// Held while the released example that doubles numbers runs, whose group and transactional ID are
-/// fixed.
-pub static DOUBLER: Mutex<()> = Mutex::const_new(());
 
 /// Returns a unique name.
 #[must_use]

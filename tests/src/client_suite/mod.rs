@@ -9,8 +9,7 @@
 //! - [`security`]: TLS and SASL.
 //! - [`shares`]: share groups.
 //! - [`examples`]: the client's examples.
-//! - [`released`]: the examples as released, which must keep working.
-//! - [`released_v6`]: the examples added in the release with `metadata.version` 6.
+//! - [`released`]: the examples of the latest release, which must keep working.
 //! - [`ground`]: fixtures for topics and records.
 
 pub mod admin;
@@ -19,30 +18,9 @@ pub mod examples;
 pub mod ground;
 pub mod groups;
 pub mod interruptions;
-#[allow(
-    warnings,
-    reason = "released code is never edited, even if it uses deprecated items"
-)]
-#[path = "../../released/examples.rs"]
+#[allow(warnings, reason = "released code does not follow later lints")]
+#[path = "../../released/programs/examples.rs"]
 pub mod released;
-#[allow(
-    warnings,
-    reason = "released code is never edited, and this module is only compiled"
-)]
-#[path = "../../released/api.rs"]
-mod released_api;
-#[allow(
-    warnings,
-    reason = "released code is never edited, even if it uses deprecated items"
-)]
-#[path = "../../released/v6/examples.rs"]
-pub mod released_v6;
-#[allow(
-    warnings,
-    reason = "released code is never edited, and this module is only compiled"
-)]
-#[path = "../../released/v6/api.rs"]
-mod released_v6_api;
 pub mod security;
 pub mod shares;
 pub mod transactions;
@@ -185,7 +163,7 @@ checks! {
     "shares": examples {
         example_queue,
     }
-    "shares": released_v6 {
+    "shares": released {
         released_queue,
     }
     "nextgen": groups {

@@ -1,7 +1,8 @@
-//! Runs the commands of the released manuals verbatim.
+//! Runs the recorded commands of the latest release verbatim.
 
 use std::fs;
-use std::path::Path;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -16,7 +17,11 @@ use crate::tour::{Step, cluster_and_dir, matches, run, steps};
 /// The prefix of an error message in a manual page.
 const ERROR_PREFIX: &str = "tidelog: ";
 /// Messages that begin like an error, although their command succeeds.
-const WARNINGS: [&str; 2] = ["it has 2 partitions, not 3", "there was no topic"];
+const WARNINGS: [&str; 2] = ["it has 2 partitions, not 3", "topic \"copy\" did not exist"];
+
+fn recorded(name: &str) -> PathBuf {
+    fixtures_dir().join("programs/commands").join(name)
+}
 
 fn is_error(line: &str) -> bool {
     let message = line.strip_prefix(ERROR_PREFIX);
@@ -74,7 +79,7 @@ fn check_page_with(
 ) -> Result<()> {
     let export = |(name, value): &(&str, String)| format!("export {name}='{value}'; ");
     let exports: String = variables.iter().map(export).collect();
-    let steps = steps(&fs::read_to_string(fixtures_dir().join(page))?);
+    let steps = steps(&fs::read_to_string(recorded(page))?);
     ensure!(steps.len() >= at_least, "only {} steps", steps.len());
     for Step { command, expected } in steps {
         let (succeeds, printed) = run(&format!("{exports}{command}"), dir, bootstrap)?;
@@ -103,28 +108,14 @@ fn check_page_with(
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]
-async fn commands_of_older_manuals_still_work() -> Result<()> {
+async fn the_released_tour_still_works() -> Result<()> {
     let (cluster, dir) = cluster_and_dir().await?;
-    check_page("cli.md", 40, dir.path(), &cluster.bootstrap())
+    check_page("tour.md", 85, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]
 async fn json_output_keeps_its_released_fields() -> Result<()> {
-    let (cluster, dir) = cluster_and_dir().await?;
-    check_page("json.md", 36, dir.path(), &cluster.bootstrap())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
-async fn the_tour_of_version_6_still_works() -> Result<()> {
-    let (cluster, dir) = cluster_and_dir().await?;
-    check_page("v6/cli.md", 85, dir.path(), &cluster.bootstrap())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
-async fn the_json_output_of_version_6_keeps_its_fields() -> Result<()> {
     let authorizer = "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
     let settings = [
         ("authorizer.class.name", authorizer),
@@ -138,12 +129,15 @@ async fn the_json_output_of_version_6_keeps_its_fields() -> Result<()> {
     })
     .await?;
     let dir = TempDir::new()?;
-    check_page("v6/json.md", 25, dir.path(), &cluster.bootstrap())
+    let data = dir.path().join("tidelog-data");
+    fs::create_dir(&data)?;
+    symlink(&cluster.broker(1).data_dir, data.join("1"))?;
+    check_page("json.md", 70, dir.path(), &cluster.bootstrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<()> {
+async fn the_released_messaging_commands_still_work() -> Result<()> {
     let (fixture, receiver) = (Fixture::unpack(7)?, Receiver::start(|_| status(200)).await?);
     let targets = format!("'{}'", receiver.address);
     let options = || {
@@ -180,13 +174,12 @@ async fn the_commands_of_version_7_still_work_and_keep_their_fields() -> Result<
         ),
     ];
     let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
-    check_page_with("v7/cli.md", 34, dir.path(), &bootstrap, &variables)?;
-    check_page_with("v7/json.md", 55, dir.path(), &bootstrap, &variables)
+    check_page_with("messaging.md", 83, dir.path(), &bootstrap, &variables)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<()> {
+async fn the_released_recovery_commands_still_work() -> Result<()> {
     let fixture = Fixture::unpack(8)?;
     let options = || {
         let settings = [
@@ -216,12 +209,12 @@ async fn the_commands_of_version_8_still_work_and_keep_their_fields() -> Result<
         ("STANDBY", standby.bootstrap()),
     ];
     let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
-    check_page_with("v8/cli.md", 20, dir.path(), &bootstrap, &variables)
+    check_page_with("recovery.md", 20, dir.path(), &bootstrap, &variables)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
-async fn the_commands_of_version_9_still_work_and_keep_their_fields() -> Result<()> {
+async fn the_released_operator_commands_still_work() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         settings: vec![("offsets.topic.num.partitions".into(), "1".into())],
@@ -236,17 +229,17 @@ async fn the_commands_of_version_9_still_work_and_keep_their_fields() -> Result<
         ("DATA", broker.data_dir.display().to_string()),
     ];
     let (dir, bootstrap) = (TempDir::new()?, cluster.bootstrap());
-    check_page_with("v9/cli.md", 18, dir.path(), &bootstrap, &variables)?;
+    check_page_with("running.md", 18, dir.path(), &bootstrap, &variables)?;
     cluster.broker_mut(1).stop().await?;
-    check_page_with("v9/stopped.md", 7, dir.path(), &bootstrap, &variables)?;
+    check_page_with("stopped.md", 7, dir.path(), &bootstrap, &variables)?;
     cluster.restart(1).await?;
     super::v9::finished_report(&cluster).await?;
-    check_page_with("v9/held.md", 3, dir.path(), &bootstrap, &variables)
+    check_page_with("held.md", 3, dir.path(), &bootstrap, &variables)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]
-async fn the_commands_of_version_10_still_work_and_keep_their_fields() -> Result<()> {
+async fn the_released_declaration_commands_still_work() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
         settings: vec![("offsets.topic.num.partitions".into(), "1".into())],
@@ -254,11 +247,8 @@ async fn the_commands_of_version_10_still_work_and_keep_their_fields() -> Result
     })
     .await?;
     let dir = TempDir::new()?;
-    fs::copy(
-        fixtures_dir().join("v10/shop.toml"),
-        dir.path().join("shop.toml"),
-    )?;
-    check_page("v10/cli.md", 15, dir.path(), &cluster.bootstrap())
+    fs::copy(recorded("shop.toml"), dir.path().join("shop.toml"))?;
+    check_page("declarations.md", 15, dir.path(), &cluster.bootstrap())
 }
 
 #[test]

@@ -1,8 +1,11 @@
-//! Backward compatibility: data directories of older releases open without loss, and the commands
-//! in older manuals still work as documented. Both fixtures are in `tests/released`. The client
-//! programs there run in the client's test suite.
+//! Backward compatibility: the data directories of all releases open without loss, and the commands
+//! and programs of the latest release still work. The fixtures are in `tests/released`. The client's
+//! examples there run in the client's test suite.
 
 mod access;
+#[allow(warnings, reason = "this released code is only compiled")]
+#[path = "../../../../tests/released/programs/api/mod.rs"]
+mod api;
 mod commands;
 mod descriptions;
 mod peers;
@@ -10,39 +13,9 @@ mod queues;
 mod steps;
 pub(crate) mod tiering;
 mod v10;
-#[allow(
-    warnings,
-    reason = "released code is never edited, and this module is only compiled"
-)]
-#[path = "../../../../tests/released/v10/api.rs"]
-mod v10_api;
 mod v7;
-#[allow(
-    warnings,
-    reason = "released code is never edited, and this module is only compiled"
-)]
-#[path = "../../../../tests/released/v7/api.rs"]
-mod v7_api;
 mod v8;
-#[allow(
-    warnings,
-    reason = "released code is never edited, and this module is only compiled"
-)]
-#[path = "../../../../tests/released/v8/api.rs"]
-mod v8_api;
-#[allow(
-    warnings,
-    reason = "released code is never edited, even if it uses deprecated items"
-)]
-#[path = "../../../../tests/released/v8/examples.rs"]
-mod v8_examples;
 mod v9;
-#[allow(
-    warnings,
-    reason = "released code is never edited, and this module is only compiled"
-)]
-#[path = "../../../../tests/released/v9/api.rs"]
-mod v9_api;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

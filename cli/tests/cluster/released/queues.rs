@@ -1,4 +1,4 @@
-//! Partly consumed queues of an older release, and that release's example queue client.
+//! Partly consumed queues of an older release, and the latest release's example of a queue.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use tidelog_client::{ShareConfig, ShareConsumer};
 use tidelog_tests::Cluster;
 use tidelog_tests::client_suite::ground::client;
-use tidelog_tests::client_suite::released_v6::released_queue;
+use tidelog_tests::client_suite::released::released_queue;
 use tokio::time::timeout;
 
 use super::text;
@@ -61,7 +61,7 @@ async fn drain(cluster: &Cluster, queue: &str, depth: usize) -> Result<BTreeSet<
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/run slow"]
-async fn the_queue_example_of_version_6_still_works() -> Result<()> {
+async fn the_released_queue_example_still_works() -> Result<()> {
     let cluster = Cluster::start().await?;
     timeout(RECOVERY_TIMEOUT, released_queue(&cluster.bootstrap())).await?
 }

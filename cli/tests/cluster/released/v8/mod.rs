@@ -19,7 +19,7 @@ use tidelog_tests::{Cluster, ClusterOptions};
 
 use super::steps::{fails, raise_and_kill, run};
 use super::v7::STAGES;
-use super::{Fixture, descriptions, v8_examples};
+use super::{Fixture, descriptions};
 use crate::amqp::client::Client as Amqp;
 use crate::amqp::run_all;
 
@@ -100,28 +100,4 @@ async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<
         checked.await.map_err(|error| error.context(stage))?;
     }
     Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
-async fn the_examples_of_version_8_still_work() -> Result<()> {
-    let cluster = Cluster::start_with(ClusterOptions {
-        brokers: 1,
-        settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
-        ..ClusterOptions::default()
-    })
-    .await?;
-    let bootstrap = &cluster.bootstrap();
-    run_all(vec![
-        ("group", Box::pin(v8_examples::example_group(bootstrap))),
-        (
-            "once",
-            Box::pin(v8_examples::example_exactly_once(bootstrap)),
-        ),
-        ("outbox", Box::pin(v8_examples::example_outbox(bootstrap))),
-        ("queue", Box::pin(v8_examples::example_queue(bootstrap))),
-        ("retry", Box::pin(v8_examples::example_retry_dlq(bootstrap))),
-        ("saga", Box::pin(v8_examples::example_saga(bootstrap))),
-    ])
-    .await
 }
