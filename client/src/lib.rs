@@ -35,7 +35,6 @@ mod durations;
 mod error;
 mod error_code;
 mod error_kind;
-mod former_names;
 mod frames;
 mod group;
 mod metadata;
@@ -94,8 +93,6 @@ pub use consumer::{
 pub use dead_letters::{DeadLetters, Handled};
 pub use error::{Error, ErrorCode, Result};
 pub use error_kind::ErrorKind;
-#[doc(hidden)]
-pub use former_names::*;
 pub use group::{Assignor, CommittedOffset};
 pub use metadata::{BrokerInfo, PartitionInfo, TopicInfo};
 pub use offsets::StartPosition;
