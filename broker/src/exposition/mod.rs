@@ -12,7 +12,6 @@ mod quotas;
 mod records;
 mod registry;
 mod remote;
-mod renamed;
 mod rest;
 mod scalars;
 mod scrub;

@@ -1,8 +1,8 @@
 //! Renders the response of `/metrics`.
 
 use super::{
-    authentication, budget, copies, links, peers, process, quotas, records, registry, remote,
-    renamed, rest, scalars, scrub, shares, status, tls, transactions,
+    authentication, budget, copies, links, peers, process, quotas, records, registry, remote, rest,
+    scalars, scrub, shares, status, tls, transactions,
 };
 use tidelog_broker_cluster::health::Detail;
 use tidelog_broker_services::broker::Broker;
@@ -64,9 +64,6 @@ pub fn render_with_detail(broker: &Broker, detail: Detail) -> String {
         links::collect(&mut scrape, &service.stats());
     }
     process::collect(&mut scrape);
-    for (current, former) in renamed::RENAMED {
-        scrape.add_alias(current, former);
-    }
     match detail {
         Detail::Names => broker.telemetry.collect(&mut scrape),
         Detail::Counts => scrape.keep_labels(&PUBLIC_LABELS),

@@ -77,15 +77,6 @@ fn the_metrics_reference_is_current() {
 }
 
 #[test]
-fn every_renamed_metric_exists_under_its_current_name() {
-    let known = names();
-    for (current, former) in renamed::RENAMED {
-        assert!(known.contains(&format!("tidelog_{current}")), "{current}");
-        assert!(!known.contains(&format!("tidelog_{former}")), "{former}");
-    }
-}
-
-#[test]
 fn dashboard_and_alerts_use_existing_metrics() {
     let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
     let name = Regex::new(r"\b(?:tidelog|process)_\w+").expect("valid");

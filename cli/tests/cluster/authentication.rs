@@ -159,9 +159,9 @@ async fn only_valid_credentials_authenticate() -> Result<()> {
     ensure!(sasl_broker.connect(bob()).await.is_err());
     let (_, metrics) = http_get(sasl_broker.cluster.broker(1).http, "/metrics").await?;
     for counted in [
-        "tidelog_refused_logins_total{listener=\"LOGIN\"} ",
-        "tidelog_renewed_logins_total{listener=\"SHORT\"} ",
-        "tidelog_expired_logins_total{listener=\"SHORT\"} ",
+        "tidelog_failed_authentications_total{listener=\"LOGIN\"} ",
+        "tidelog_reauthentications_total{listener=\"SHORT\"} ",
+        "tidelog_expired_authentications_total{listener=\"SHORT\"} ",
     ] {
         let count = metrics.lines().find_map(|line| line.strip_prefix(counted));
         ensure!(count.is_some_and(|count| count != "0"), "{counted}");

@@ -41,7 +41,7 @@ async fn metrics_count_client_activity() -> Result<()> {
         "tidelog_journal_bytes_total",
         "tidelog_peer_bytes_out_total",
         "tidelog_leader_changes_total",
-        "tidelog_groups_led",
+        "tidelog_raft_groups_led",
         "tidelog_disk_free_bytes",
     ] {
         ensure!(value(&metrics, series)? > 0.0, "{series} is 0:\n{metrics}");

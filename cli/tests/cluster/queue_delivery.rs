@@ -318,6 +318,6 @@ async fn jobs_that_retention_deletes_are_counted_without_a_worker() -> Result<()
     ground::write(&cluster.bootstrap(), TOPIC, 1, 1..8).await?;
     cluster.command(&["topic", "alter", TOPIC, "--config", "retention.ms=1"])?;
     let labels = "group=\"workers\",topic=\"jobs\",how=\"lost\"";
-    let lost = format!("tidelog_share_group_done_total{{{labels}}} 7");
+    let lost = format!("tidelog_share_group_completed_total{{{labels}}} 7");
     wait_for_metric(&cluster, &lost).await
 }

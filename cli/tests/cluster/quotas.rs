@@ -226,8 +226,9 @@ async fn only_clients_over_their_quota_are_throttled() -> Result<()> {
         "controller_mutation_rate",
     ];
     for quota in quotas {
-        let series =
-            format!("tidelog_quota_pause_seconds_total{{quota=\"{quota}\",client_id=\"{WIRE}\"}}");
+        let series = format!(
+            "tidelog_quota_throttle_seconds_total{{quota=\"{quota}\",client_id=\"{WIRE}\"}}"
+        );
         ensure!(metrics.contains(&series), "{series} in:\n{metrics}");
     }
 
@@ -292,7 +293,7 @@ async fn produce_and_connection_rates_are_enforced() -> Result<()> {
     let (_, metrics) = http_get(cluster.broker(1).http, "/metrics").await?;
     let throttled_seconds = |client_id: &str| {
         let labels = format!("quota=\"producer_byte_rate\",client_id=\"{client_id}\"");
-        let series = format!("tidelog_quota_pause_seconds_total{{{labels}}} ");
+        let series = format!("tidelog_quota_throttle_seconds_total{{{labels}}} ");
         let value = metrics.lines().find_map(|line| line.strip_prefix(&series));
         value.map(str::parse::<f64>).transpose()
     };

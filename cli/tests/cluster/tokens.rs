@@ -228,7 +228,7 @@ async fn an_oauth_token_authenticates_its_subject() -> Result<()> {
         RECOVERY_TIMEOUT,
         async || {
             let (_, metrics) = http_get(http, "/metrics").await?;
-            let counted = "tidelog_refused_logins_total{listener=\"SASL_PLAINTEXT\"} 1\n";
+            let counted = "tidelog_failed_authentications_total{listener=\"SASL_PLAINTEXT\"} 1\n";
             Ok(metrics.contains(counted).then_some(()))
         },
     )

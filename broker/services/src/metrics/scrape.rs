@@ -86,7 +86,7 @@ impl Value {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Family {
     name: String,
     kind: MetricType,
@@ -141,15 +141,6 @@ impl Scrape {
                 .iter()
                 .map(|(labels, source)| (labels.clone(), read(source)));
             self.add((name, kind, help), series);
-        }
-    }
-
-    /// Repeats a metric of the broker under a second name.
-    pub fn add_alias(&mut self, name: &str, alias: &str) {
-        let has_name = |family: &&Family| family.name.strip_prefix(PREFIX) == Some(name);
-        if let Some(mut family) = self.families.iter().find(has_name).cloned() {
-            family.name = format!("{PREFIX}{alias}");
-            self.families.push(family);
         }
     }
 
@@ -229,18 +220,12 @@ mod tests {
             ("new", MetricType::Counter, "Help"),
             [(Labels::NONE, 3.0), (labels, 1.5)],
         );
-        scrape.add_alias("empty", "vacant");
-        scrape.add_alias("new", "old");
-        let family = |name: &str| {
-            format!(
-                "# HELP tidelog_{name} Help.\n# TYPE tidelog_{name} counter\n\
-                 tidelog_{name}_total 3\n\
-                 tidelog_{name}_total{{user=\"a\\\"\u{fffd}\\n\",client_id=\"\"}} 1.5\n"
-            )
-        };
         assert_eq!(
             scrape.into_text(),
-            family("new") + &family("old") + "# EOF\n"
+            "# HELP tidelog_new Help.\n# TYPE tidelog_new counter\n\
+             tidelog_new_total 3\n\
+             tidelog_new_total{user=\"a\\\"\u{fffd}\\n\",client_id=\"\"} 1.5\n\
+             # EOF\n"
         );
     }
 }

@@ -145,8 +145,8 @@ async fn each_acknowledge_type_takes_effect() -> Result<()> {
         "tidelog_share_group_lag{group=\"g\",topic=\"jobs\"} 3\n",
         "tidelog_share_group_in_flight{group=\"g\",topic=\"jobs\"} 3\n",
         "tidelog_share_group_redeliveries_total{group=\"g\",topic=\"jobs\"} 4\n",
-        "tidelog_share_group_done_total{group=\"g\",topic=\"jobs\",how=\"acknowledged\"} 6\n",
-        "tidelog_share_group_done_total{group=\"g\",topic=\"jobs\",how=\"rejected\"} 1\n",
+        "tidelog_share_group_completed_total{group=\"g\",topic=\"jobs\",how=\"acknowledged\"} 6\n",
+        "tidelog_share_group_completed_total{group=\"g\",topic=\"jobs\",how=\"rejected\"} 1\n",
     ] {
         ensure!(page.contains(line), "{line} in {page}");
     }
