@@ -247,18 +247,18 @@ mod tests {
     }
 
     #[test]
-    fn current_and_former_spellings_are_accepted() {
+    fn short_and_alternative_spellings_are_accepted() {
         for line in [
             "profile list --json",
             "profile describe prod",
             "config show --json",
             "log list data --json",
             "log dump data -o 5 -n 1",
-            "log dump data --from 5 --limit 1",
+            "log dump data --offset 5 --limit 1",
             "topic show orders",
             "consume orders --since 1h --until 5m",
             "txn list --longer-than 5m",
-            "txn list --longer-than-ms 60000",
+            "txn list --longer-than 60000",
         ] {
             let parsed = command().try_get_matches_from(format!("tidelog {line}").split(' '));
             assert!(parsed.is_ok(), "{line}: {parsed:?}");

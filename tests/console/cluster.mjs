@@ -38,6 +38,6 @@ export const fill = async ({ tidelog }) => {
   await tidelog(["produce", "hostile", "--tombstone", "--key", "gone"]);
   await tidelog(["consume", "orders", "--from-beginning", "--group", "billing", "-n", "100"]);
   await tidelog(["consume", "hostile", "--from-beginning", "--group", HOSTILE, "-n", "1"]);
-  await tidelog(["group", "alter", "jobs", "--set", "share.auto.offset.reset=earliest"]);
+  await tidelog(["group", "alter", "jobs", "--config", "share.auto.offset.reset=earliest"]);
   await tidelog(["queue", "take", "jobs", "--topic", "orders", "-n", "5"]);
 };

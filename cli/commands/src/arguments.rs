@@ -3,15 +3,13 @@
 use std::ffi::OsStr;
 
 /// The connection and output options shared by all commands that talk to a cluster.
-const SHARED: [&str; 18] = [
+const SHARED: [&str; 17] = [
     "--bootstrap",
     "--registry",
     "--profile",
     "--output",
     "--command-config",
     "--tls-ca",
-    // The former spelling of `--tls-ca`.
-    "--tls-authorities",
     "--tls-certificate",
     "--tls-key",
     "--sasl-mechanism",
@@ -89,10 +87,6 @@ mod tests {
             (
                 "tidelog --tls-ca a.pem topic list",
                 "tidelog topic --tls-ca a.pem list",
-            ),
-            (
-                "tidelog --tls-authorities a.pem topic list",
-                "tidelog topic --tls-authorities a.pem list",
             ),
             ("tidelog --json topic list", "tidelog topic --json list"),
             ("tidelog -b", "tidelog -b"),

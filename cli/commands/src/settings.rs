@@ -60,13 +60,13 @@ pub fn print_conversions(set: &[Assignment]) {
 pub struct Changes {
     /// Set NAME to VALUE. Can be repeated. Durations and sizes may have units: 7d, 1h30m, 10MB,
     /// 1GiB
-    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
     /// Reset a setting to its default. Can be repeated
-    #[arg(long, alias = "delete", value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
     /// Only validate the changes
-    #[arg(long, alias = "validate-only")]
+    #[arg(long)]
     dry_run: bool,
 }
 

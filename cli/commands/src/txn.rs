@@ -62,11 +62,7 @@ struct Filters {
     producer: Vec<i64>,
     /// Only transactions open for longer than this, such as 90s or 5m; a plain number is in
     /// milliseconds
-    #[arg(
-        long = "longer-than",
-        alias = "longer-than-ms",
-        value_name = "DURATION"
-    )]
+    #[arg(long = "longer-than", value_name = "DURATION")]
     #[arg(value_parser = units::milliseconds)]
     longer_than_ms: Option<u64>,
     /// Regular expression that must match the whole transactional id

@@ -25,7 +25,7 @@ pub enum Cert {
              and ca.key, with which anyone could impersonate a broker: keep it off the broker \
              machines."
     )]
-    #[command(name = "ca", alias = "authority")]
+    #[command(name = "ca")]
     Authority(NewCa),
     /// Create a broker certificate
     #[command(

@@ -23,7 +23,7 @@ fn run(dir: &Path, words: &[&str]) -> Result<()> {
 fn a_ca_signs_broker_and_client_certificates() {
     let temp_dir = tempfile::tempdir().expect("temporary directory");
     let dir = temp_dir.path().join("certs");
-    run(&dir, &["authority", "--days", "30"]).expect("create the CA");
+    run(&dir, &["ca", "--days", "30"]).expect("create the CA");
     run(&dir, &["broker", "b.example", "10.0.0.1", "::1"]).expect("create the broker certificate");
     run(&dir, &["client", "Ann B"]).expect("create the client certificate");
     for (file, mode) in [
@@ -87,11 +87,11 @@ fn existing_files_are_not_overwritten() {
     assert!(error_for(&["client", "ann"]).contains("`tidelog cert ca` creates"));
     // If one CA file exists, the other is not created.
     fs::write(dir.join("ca.pem"), "mine").expect("written");
-    assert!(error_for(&["authority"]).contains("already exists"));
+    assert!(error_for(&["ca"]).contains("already exists"));
     assert!(!dir.join("ca.key").exists());
     fs::remove_file(dir.join("ca.pem")).expect("removed");
 
-    run(dir, &["authority"]).expect("create the CA");
+    run(dir, &["ca"]).expect("create the CA");
     run(dir, &["client", "ann"]).expect("create the client certificate");
     let before = fs::read(dir.join("ann.pem")).expect("the file exists");
     assert!(error_for(&["client", "ann"]).contains("ann.pem already exists"));
@@ -106,7 +106,7 @@ fn existing_files_are_not_overwritten() {
     }
 
     let other = tempfile::tempdir().expect("temporary directory");
-    run(other.path(), &["authority"]).expect("create the CA");
+    run(other.path(), &["ca"]).expect("create the CA");
     fs::copy(other.path().join("ca.key"), dir.join("ca.key")).expect("copied");
     assert!(error_for(&["client", "bob"]).contains("does not belong to"));
     fs::copy(dir.join("ann.pem"), dir.join("ca.pem")).expect("copied");

@@ -29,7 +29,7 @@ pub struct Dump {
     #[arg(long)]
     records: bool,
     /// Only batches that end at or after this offset
-    #[arg(long = "offset", short = 'o', alias = "from", value_name = "OFFSET")]
+    #[arg(long = "offset", short = 'o', value_name = "OFFSET")]
     from: Option<i64>,
     /// Stop after this many batches or entries
     #[arg(long, short = 'n', value_name = "N")]

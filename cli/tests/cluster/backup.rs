@@ -139,7 +139,13 @@ async fn fill(bootstrap: &str) -> Result<()> {
     admin.alter_group_offsets("audit", &offsets(&audit)).await?;
     succeeds(
         bootstrap,
-        &["broker", "alter", "1", "--set", "message.max.bytes=2097152"],
+        &[
+            "broker",
+            "alter",
+            "1",
+            "--config",
+            "message.max.bytes=2097152",
+        ],
     )?;
     Ok(())
 }

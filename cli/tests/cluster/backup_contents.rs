@@ -136,7 +136,7 @@ async fn a_restored_queue_delivers_exactly_the_unfinished_jobs() -> Result<()> {
     run(&source, "topic create jobs --partitions 1")?;
     run(
         &source,
-        "group alter workers --set share.auto.offset.reset=earliest",
+        "group alter workers --config share.auto.offset.reset=earliest",
     )?;
     for job in ["deleted", "a", "b", "c", "d"] {
         run(&source, &format!("produce jobs {job}"))?;

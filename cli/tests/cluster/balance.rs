@@ -172,7 +172,7 @@ async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Resu
     ensure!(distribution(&cluster, 1).await? == before);
 
     let timeout = "broker.dead.timeout.ms=4000";
-    cluster.command(&["broker", "alter", "all", "--set", timeout])?;
+    cluster.command(&["broker", "alter", "all", "--config", timeout])?;
     cluster.broker_mut(3).kill()?;
     wait::until(
         "replicas off the dead broker",
@@ -228,7 +228,7 @@ async fn balancing_can_be_disabled_and_respects_the_throttle() -> Result<()> {
     ensure!(!left.contains_key(&4), "{left:?}");
 
     let rate = format!("replication.throttled.rate={RATE}");
-    cluster.command(&["broker", "alter", "all", "--set", &rate])?;
+    cluster.command(&["broker", "alter", "all", "--config", &rate])?;
     let started = Instant::now();
     cluster.command(&["broker", "decommission", "1", "--wait", "60"])?;
     let took = started.elapsed();
@@ -237,6 +237,6 @@ async fn balancing_can_be_disabled_and_respects_the_throttle() -> Result<()> {
     wait_until_hosted_by(&cluster, 2, &[2, 3, 4]).await?;
 
     cluster.command(&["broker", "decommission", "1", "--cancel"])?;
-    cluster.command(&["broker", "alter", "all", "--set", "balance.enable=true"])?;
+    cluster.command(&["broker", "alter", "all", "--config", "balance.enable=true"])?;
     wait_until_even(&cluster, 2, &[1, 2, 3, 4]).await
 }

@@ -69,7 +69,7 @@ async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
         "topic create orders --partitions 3 --config retention.ms=60000",
     )
     .await?;
-    let checked = "topic create checked --partitions 2 --validate-only";
+    let checked = "topic create checked --partitions 2 --dry-run";
     succeeds(&bootstrap, checked).await?;
     wait_for_objects(&bootstrap, "topic list", |listed| {
         ensure!(listed.len() == 1);

@@ -77,7 +77,10 @@ async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     )?;
     let dead_letters = "errors.deadletterqueue.topic.name=dlq.jobs";
     for setting in ["share.auto.offset.reset=earliest", dead_letters] {
-        run(bootstrap, &["group", "alter", "workers", "--set", setting])?;
+        run(
+            bootstrap,
+            &["group", "alter", "workers", "--config", setting],
+        )?;
     }
     for value in ["<b>one</b>", "two", "three"] {
         run(bootstrap, &["produce", "jobs", value])?;

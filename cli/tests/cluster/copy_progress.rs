@@ -33,7 +33,7 @@ async fn a_throttled_move_is_shown_until_it_ends() -> Result<()> {
         Ok(status["brokers"][target as usize - 1]["copying"].clone())
     };
 
-    run("broker alter all --set replication.throttled.rate=100000")?;
+    run("broker alter all --config replication.throttled.rate=100000")?;
     run(&format!("topic move t:0 --to {target}"))?;
     wait::until("the copy is reported", RECOVERY_TIMEOUT, async || {
         Ok((copying()?["remaining_bytes"].as_u64() > Some(0)).then_some(()))
@@ -48,7 +48,7 @@ async fn a_throttled_move_is_shown_until_it_ends() -> Result<()> {
         ensure!(page.contains(expected), "{page}");
     }
 
-    run("broker alter all --set replication.throttled.rate=1000000000")?;
+    run("broker alter all --config replication.throttled.rate=1000000000")?;
     wait::until("the copy has ended", RECOVERY_TIMEOUT, async || {
         Ok((copying()?["replicas"] == 0).then_some(()))
     })

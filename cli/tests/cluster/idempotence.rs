@@ -161,7 +161,7 @@ async fn idle_producers_expire_on_all_replicas() -> Result<()> {
     // faster.
     let expire_after = |ms: u32| {
         let setting = format!("producer.id.expiration.ms={ms}");
-        cluster.command(&["broker", "alter", "all", "--set", &setting])
+        cluster.command(&["broker", "alter", "all", "--config", &setting])
     };
     ensure!(known(&cluster).await?, "the producer expired immediately");
     expire_after(2_000)?;

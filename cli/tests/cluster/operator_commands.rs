@@ -267,7 +267,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
             "broker",
             "alter",
             "all",
-            "--set",
+            "--config",
             "message.max.bytes=1500000",
         ],
     )?;
@@ -281,17 +281,26 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     // A per-broker value takes precedence.
     run(
         &bootstrap,
-        &["broker", "alter", "1", "--set", "message.max.bytes=1600000"],
+        &[
+            "broker",
+            "alter",
+            "1",
+            "--config",
+            "message.max.bytes=1600000",
+        ],
     )?;
     let described = json(&bootstrap, &["broker", "describe", "1"])?;
     ensure!(value(&described, size) == "1600000", "{described:?}");
-    let all = json(&bootstrap, &["broker", "alter", "all", "--delete", size])?;
+    let all = json(
+        &bootstrap,
+        &["broker", "alter", "all", "--delete-config", size],
+    )?;
     ensure!(
         all[0]["broker"] == "all" && all[0]["done"] == "altered",
         "{all:?}"
     );
     ensure!(json(&bootstrap, &["broker", "describe", "all"])?.is_empty());
-    let wrong = run_failing(&bootstrap, &["broker", "alter", "some", "--set", "a=b"])?;
+    let wrong = run_failing(&bootstrap, &["broker", "alter", "some", "--config", "a=b"])?;
     ensure!(wrong.contains("must be a broker id or `all`"), "{wrong}");
 
     let session = "consumer.session.timeout.ms";
@@ -299,7 +308,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
         "group",
         "alter",
         "billing",
-        "--set",
+        "--config",
         "consumer.session.timeout.ms=50000",
     ];
     let dry = run(&bootstrap, &[&set[..], &["--dry-run"]].concat())?;
@@ -311,7 +320,10 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
         described.len() == 1 && value(&described, session) == "50000",
         "{described:?}"
     );
-    let all = json(&bootstrap, &["group", "settings", "billing", "--all"])?;
+    let all = json(
+        &bootstrap,
+        &["group", "settings", "billing", "--all-configs"],
+    )?;
     ensure!(all.len() > 1, "{all:?}");
     let wrong = run_failing(
         &bootstrap,
@@ -319,7 +331,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
             "group",
             "alter",
             "billing",
-            "--set",
+            "--config",
             "consumer.session.timeout.ms=1",
         ],
     )?;

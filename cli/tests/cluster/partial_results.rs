@@ -31,7 +31,7 @@ async fn wait_for_page(cluster: &Cluster, path: &str, parts: &[&str]) -> Result<
 }
 
 fn set_group_config(cluster: &Cluster, group: &str, setting: &str) -> Result<()> {
-    let alter = ["group", "alter", group, "--set", setting];
+    let alter = ["group", "alter", group, "--config", setting];
     cluster.command(&alter).map(drop)
 }
 

@@ -22,7 +22,7 @@ async fn one_broker() -> Result<Cluster> {
 async fn create_queue(bootstrap: &str, topic: &str, group: &str, values: &[&str]) -> Result<()> {
     run(bootstrap, &["topic", "create", topic])?;
     let all = "share.auto.offset.reset=earliest";
-    run(bootstrap, &["group", "alter", group, "--set", all])?;
+    run(bootstrap, &["group", "alter", group, "--config", all])?;
     let producer = Producer::new(client(bootstrap), ProducerConfig::default()).await?;
     for value in values {
         let record = Record::new(topic, value.to_string());
@@ -64,7 +64,7 @@ async fn queues_can_be_inspected_and_consumed() -> Result<()> {
     ensure!(lines(&peeked) == ["c", "d", "e"], "{peeked}");
 
     let take = |more: &[&str]| run(bootstrap, &[&["queue", "take", "workers"], more].concat());
-    ensure!(lines(&take(&["--give-back"])?) == ["c"]);
+    ensure!(lines(&take(&["--release"])?) == ["c"]);
     let description = describe_queue(bootstrap, "workers")?;
     ensure!(
         description["depth"] == 4 && description["given_back"] == 1,
@@ -161,7 +161,10 @@ async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> 
         "errors.deadletterqueue.copy.record.enable=true",
     ];
     for setting in settings {
-        run(bootstrap, &["group", "alter", "workers", "--set", setting])?;
+        run(
+            bootstrap,
+            &["group", "alter", "workers", "--config", setting],
+        )?;
     }
     let take = |more: &[&str]| {
         let all = [&["queue", "take", "workers", "--topic", "jobs"], more].concat();
@@ -198,7 +201,7 @@ async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> 
         &["topic", "delete-records", "jobs", "--before", "2"],
     )?;
     let all = "share.auto.offset.reset=earliest";
-    run(bootstrap, &["group", "alter", "others", "--set", all])?;
+    run(bootstrap, &["group", "alter", "others", "--config", all])?;
     let others = |count: &str| {
         let take = ["queue", "take", "others", "--topic", "jobs", "-n", count];
         run(bootstrap, &take)
@@ -238,7 +241,7 @@ async fn consumer_dead_letters_are_redriven_to_their_source_topic() -> Result<()
         producer.send(dead_letter).await?;
     }
     producer.close().await?;
-    let redrive = ["queue", "redrive", "--letters", "orders.dlq"];
+    let redrive = ["queue", "redrive", "--dead-letter-topic", "orders.dlq"];
     let text = run(
         bootstrap,
         &[&redrive[..], &["--reason", "timeout"]].concat(),

@@ -36,7 +36,7 @@ async fn create(cluster: &Cluster, partitions: i32) -> Result<()> {
 }
 
 fn set_group_config(cluster: &Cluster, setting: &str) -> Result<()> {
-    let alter = ["group", "alter", GROUP, "--set", setting];
+    let alter = ["group", "alter", GROUP, "--config", setting];
     cluster.command(&alter).map(drop)
 }
 

@@ -89,7 +89,11 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     ensure!(beyond.contains("has no partition 7"), "{beyond}");
 
     cluster.restart(4).await?;
-    let spread = [&all[..], &["1,2,3,4", "--replicas", "2", "--wait", "60"]].concat();
+    let spread = [
+        &all[..],
+        &["1,2,3,4", "--replication-factor", "2", "--wait", "60"],
+    ]
+    .concat();
     json(&bootstrap, &spread)?;
     for (partition, expected) in [[1, 2], [2, 3], [3, 4], [4, 1]].iter().enumerate() {
         let found = described(&bootstrap, partition)?;
@@ -115,7 +119,11 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     // A broker can be unregistered once it has no replicas.
     let in_use = run_failing(&bootstrap, &["broker", "unregister", "4"])?;
     ensure!(in_use.contains("move them first"), "{in_use}");
-    let drain = [&all[..], &["1,2,3", "--replicas", "2", "--wait", "60"]].concat();
+    let drain = [
+        &all[..],
+        &["1,2,3", "--replication-factor", "2", "--wait", "60"],
+    ]
+    .concat();
     // Brokers 1 and 2 may still be removing the replicas that now return to them.
     wait::until("the reassignment", RECOVERY_TIMEOUT, async || {
         Ok(match run(&bootstrap, &drain) {
@@ -158,7 +166,7 @@ async fn coordinators_work_after_their_partitions_are_reassigned_back() -> Resul
             .await
             .with_context(|| format!("commit in round {round}"))?;
         let to = ["topic", "move", "__consumer_offsets", "--to", broker];
-        let to = [&to[..], &["--replicas", "1", "--wait", "60"]].concat();
+        let to = [&to[..], &["--replication-factor", "1", "--wait", "60"]].concat();
         // A broker may still be removing its previous replicas.
         wait::until("the reassignment", RECOVERY_TIMEOUT, async || {
             match json(&bootstrap, &to) {

@@ -26,7 +26,7 @@ async fn start() -> Result<Cluster> {
         "errors.deadletterqueue.topic.name=dlq.jobs",
         "errors.deadletterqueue.copy.record.enable=true",
     ] {
-        cluster.command(&["group", "alter", "workers", "--set", setting])?;
+        cluster.command(&["group", "alter", "workers", "--config", setting])?;
     }
     Ok(cluster)
 }

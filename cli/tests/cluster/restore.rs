@@ -65,17 +65,17 @@ impl Fixture {
 async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("topic create prices ledger")?;
-    fixture.run("broker alter all --set log.retention.ms=43200000")?;
-    fixture.run("broker alter 1 --set broker.maintenance=true")?;
-    fixture.run("group alter jobs --set share.delivery.count.limit=3")?;
+    fixture.run("broker alter all --config log.retention.ms=43200000")?;
+    fixture.run("broker alter 1 --config broker.maintenance=true")?;
+    fixture.run("group alter jobs --config share.delivery.count.limit=3")?;
     let (group, source) = (ConfigResource::Group("jobs".into()), ConfigSource::Group);
     // A backup includes only groups that exist, so create the group by committing an offset.
     let offsets = [(TopicPartition::new("ledger", 0), 0)].into();
     fixture.admin.alter_group_offsets("jobs", &offsets).await?;
     fixture.run("cluster backup BACKUP --topic prices")?;
-    fixture.run("broker alter all --set log.retention.ms=7776000000")?;
+    fixture.run("broker alter all --config log.retention.ms=7776000000")?;
     fixture.run("broker maintenance 1 off")?;
-    fixture.run("group alter jobs --set share.delivery.count.limit=4")?;
+    fixture.run("group alter jobs --config share.delivery.count.limit=4")?;
     fixture.run("topic delete prices")?;
 
     fixture.run("cluster restore BACKUP --beside")?;

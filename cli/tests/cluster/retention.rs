@@ -263,7 +263,7 @@ async fn a_reassignment_completes_although_retention_overtakes_its_snapshot() ->
     cluster.broker_mut(source).stop().await?;
     cluster.restart(source).await?;
     let throttle = "replication.throttled.rate=500000";
-    cluster.command(&["broker", "alter", &target.to_string(), "--set", throttle])?;
+    cluster.command(&["broker", "alter", &target.to_string(), "--config", throttle])?;
 
     ensure!(reassign_topic(&cluster, source, topic, &[(0, Some(vec![target]))]).await? == [0]);
     wait_for_segment_count(cluster.broker(target), topic, |count| count > 0).await?;
@@ -306,7 +306,7 @@ async fn consumed_records_go_once_queues_and_consumer_groups_have_passed_them() 
     let mut writer = Writer::new(topic);
     writer.write(&cluster, &updates, now_ms()).await?;
     command("consume jobs --group readers --from-beginning -n 2")?;
-    command("group alter workers --set share.auto.offset.reset=earliest")?;
+    command("group alter workers --config share.auto.offset.reset=earliest")?;
 
     command("queue take workers --topic jobs -n 4")?;
     wait_for_log_start(&cluster, topic, |start| start == 2).await?;

@@ -69,7 +69,7 @@ fn config_values_accept_units(bootstrap: &str) -> Result<()> {
         from_file.is_some_and(|line| line.contains(" 336 ")),
         "{described}"
     );
-    let set = ["broker", "alter", "1", "--set", "message.max.bytes=2MB"];
+    let set = ["broker", "alter", "1", "--config", "message.max.bytes=2MB"];
     let (_, stderr) = run_capturing(bootstrap, &set)?;
     ensure!(
         stderr.contains("message.max.bytes=2000000 (2MB)"),

@@ -49,9 +49,9 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
         (&["--pattern", "(op|em).*"], &["empty", "open"]),
         // The pattern must match the whole ID.
         (&["--pattern", "pe"], &[]),
-        (&["--longer-than-ms", "0"], &["open"]),
-        (&["--longer-than-ms", "600000"], &[]),
-        (&["--longer-than-ms", "0", "--state", "Empty"], &[]),
+        (&["--longer-than", "0"], &["open"]),
+        (&["--longer-than", "600000"], &[]),
+        (&["--longer-than", "0", "--state", "Empty"], &[]),
         (&["--state", "Empty", "--pattern", "o.*"], &[]),
     ];
     for (filters, expected) in cases {

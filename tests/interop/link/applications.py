@@ -115,7 +115,7 @@ def run():
                     committed(old, group),
                 )
         old.run("topic create jobs -p 1")
-        old.run("group alter workers --set share.auto.offset.reset=earliest")
+        old.run("group alter workers --config share.auto.offset.reset=earliest")
         write(old, "jobs", range(10))
         expect(take(old, 10), list(range(10)))
         write(old, "jobs", range(10, 20))

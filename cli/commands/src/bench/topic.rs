@@ -14,7 +14,7 @@ pub struct LoadTopic {
     #[arg(long, short, default_value = "6", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
     /// Replication factor of the temporary topic; defaults to the cluster's setting
-    #[arg(long, short, alias = "replicas")]
+    #[arg(long, short)]
     replication_factor: Option<i16>,
 }
 

@@ -53,7 +53,7 @@ enum Command {
         #[arg(value_parser = parse_selector)]
         id: BrokerSelector,
         /// Include settings that have their default value
-        #[arg(long = "all-configs", alias = "all")]
+        #[arg(long = "all-configs")]
         all: bool,
     },
     /// Show the replicas on a broker's disk and their sizes

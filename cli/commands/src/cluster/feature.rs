@@ -28,7 +28,7 @@ pub enum Feature {
         #[arg(long)]
         force: bool,
         /// Only validate the change
-        #[arg(long, alias = "validate-only")]
+        #[arg(long)]
         dry_run: bool,
     },
 }

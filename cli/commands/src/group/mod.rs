@@ -75,7 +75,7 @@ enum Command {
     Settings {
         group: String,
         /// Include settings that have their default value
-        #[arg(long = "all-configs", alias = "all")]
+        #[arg(long = "all-configs")]
         all: bool,
     },
     /// Change a group's settings

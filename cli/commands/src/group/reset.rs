@@ -49,7 +49,7 @@ pub struct ResetOffsets {
     #[arg(long)]
     execute: bool,
     /// Only show the plan; this is the default
-    #[arg(long = "dry-run", alias = "validate-only", conflicts_with = "execute")]
+    #[arg(long = "dry-run", conflicts_with = "execute")]
     _dry_run: bool,
     #[command(flatten)]
     partial: Partial,

@@ -18,7 +18,7 @@ pub struct AuthOptions {
     #[arg(long, global = true, help_heading = AUTH)]
     tls: bool,
     /// Use TLS and verify brokers against the CA certificates in this PEM file
-    #[arg(long, alias = "tls-authorities", global = true, value_name = "FILE", help_heading = AUTH)]
+    #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]
     tls_ca: Option<PathBuf>,
     /// Client certificate in PEM format, for mutual TLS
     #[arg(long, global = true, value_name = "FILE", help_heading = AUTH)]

@@ -33,7 +33,7 @@ pub struct Take {
     max_records: u64,
     /// Release the records at the end so that they are redelivered; this counts as a delivery
     /// attempt
-    #[arg(long, alias = "give-back", conflicts_with = "reject")]
+    #[arg(long, conflicts_with = "reject")]
     release: bool,
     /// Reject the records so that they are never redelivered; they become dead letters if the queue
     /// has a target for them

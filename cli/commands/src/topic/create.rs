@@ -21,17 +21,17 @@ pub struct Create {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// Number of replicas; defaults to the cluster's default.replication.factor
-    #[arg(long, short, alias = "replicas", value_name = "N")]
+    #[arg(long, short, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Topic setting. Can be repeated. Durations and sizes may have units: 7d, 1h30m, 10MB, 1GiB
-    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
     /// Succeed without changes if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
     /// Only validate the request
-    #[arg(long, alias = "validate-only")]
+    #[arg(long)]
     dry_run: bool,
 }
 

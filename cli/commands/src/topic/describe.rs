@@ -22,7 +22,7 @@ pub struct Describe {
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
     /// Include settings that have their default value
-    #[arg(long, alias = "all")]
+    #[arg(long)]
     all_configs: bool,
 }
 

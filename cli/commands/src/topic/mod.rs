@@ -92,13 +92,13 @@ struct Alter {
     partitions: Option<i32>,
     /// Set a topic setting. Can be repeated. Durations and sizes may have units: 7d, 1h30m, 10MB,
     /// 1GiB
-    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
     /// Reset a setting to its default. Can be repeated
-    #[arg(long, alias = "delete", value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
     /// Validate the changes to settings without applying them
-    #[arg(long, alias = "validate-only", conflicts_with = "partitions")]
+    #[arg(long, conflicts_with = "partitions")]
     dry_run: bool,
 }
 

@@ -44,15 +44,15 @@ pub struct Recover {
     #[arg(long, conflicts_with = "take_over")]
     read_only: bool,
     /// Number of replicas; defaults to the former number, up to the number of brokers
-    #[arg(long, short, alias = "replicas", value_name = "N")]
+    #[arg(long, short, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Topic setting that replaces the stored one. Can be repeated. Durations and sizes may have
     /// units: 7d, 1h30m, 10MB, 1GiB
-    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
     /// Only report what the store has
-    #[arg(long, alias = "validate-only")]
+    #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     partial: Partial,

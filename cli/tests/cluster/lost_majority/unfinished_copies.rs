@@ -30,7 +30,7 @@ async fn interrupt_a_move(brokers: i32, lost: &[i32]) -> Result<Cluster> {
     cluster.broker_mut(brokers).stop().await?;
     cluster.restart(brokers).await?;
     let rate = "replication.throttled.rate=500000";
-    cluster.command(&["broker", "alter", "all", "--set", rate])?;
+    cluster.command(&["broker", "alter", "all", "--config", rate])?;
     cluster.command(&["topic", "move", "t:0", "--to", "1"])?;
     let segment = (cluster.broker(1).data_dir).join("partitions/t-0/00000000000000000000.log");
     wait::until("the copy has begun", RECOVERY_TIMEOUT, async || {

@@ -57,7 +57,7 @@ pub(super) struct QueueLoad {
 pub(super) async fn create(cluster: &Cluster) -> Result<()> {
     topics::create(cluster, TOPIC, PARTITIONS, 3).await?;
     let earliest = "share.auto.offset.reset=earliest";
-    cluster.command(&["group", "alter", GROUP, "--set", earliest])?;
+    cluster.command(&["group", "alter", GROUP, "--config", earliest])?;
     Ok(())
 }
 

@@ -42,7 +42,7 @@ pub struct Restore {
     /// Directory of the backup
     dir: PathBuf,
     /// Only verify the backup and check that it can be restored into the cluster
-    #[arg(long, alias = "validate-only")]
+    #[arg(long)]
     dry_run: bool,
     /// Allow a cluster that has topics, as long as none is in the backup. The topics come back with
     /// their queues. Users, ACLs, quotas, broker settings and the settings of existing groups are
@@ -53,7 +53,7 @@ pub struct Restore {
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
     /// Replication factor to use instead of the original one
-    #[arg(long, short, alias = "replicas", value_name = "N")]
+    #[arg(long, short, value_name = "N")]
     replication_factor: Option<i16>,
     /// Topic setting that replaces the backup's, in one topic or in all. Can be repeated. Durations
     /// and sizes may have units: 7d, 1h30m, 10MB, 1GiB

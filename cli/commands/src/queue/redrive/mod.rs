@@ -21,7 +21,7 @@ pub struct Redrive {
     #[arg(required_unless_present = "dead_letter_topic")]
     group: Option<String>,
     /// Dead-letter topic or queue, if different from the one configured for the queue
-    #[arg(long, alias = "letters", value_name = "TOPIC")]
+    #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     #[command(flatten)]
     choice: FilterOptions,
@@ -29,7 +29,7 @@ pub struct Redrive {
     #[arg(long)]
     execute: bool,
     /// Only show the plan; this is the default
-    #[arg(long = "dry-run", alias = "validate-only", conflicts_with = "execute")]
+    #[arg(long = "dry-run", conflicts_with = "execute")]
     _dry_run: bool,
     /// Also redrive dead letters that could harm other records, such as copies into a compacted
     /// topic, or into a topic that only their headers name, and those of the named queue that no

@@ -40,7 +40,7 @@ pub struct Move {
     /// Change the replication factor to N. Without --to, partitions keep their replicas where
     /// possible, and new ones are spread over racks and brokers; with it, each partition gets N of
     /// those brokers, assigned round-robin
-    #[arg(long = "replication-factor", short = 'r', alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long = "replication-factor", short = 'r', value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
     /// Cancel reassignments in progress; the partitions keep their original replicas
     #[arg(long, conflicts_with_all = ["to", "replicas"])]

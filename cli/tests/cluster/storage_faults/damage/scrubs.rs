@@ -119,7 +119,7 @@ async fn a_scheduled_pass_continues_after_a_restart_and_is_overdue_while_it_cann
         "broker",
         "alter",
         "all",
-        "--set",
+        "--config",
         "log.scrub.interval.ms=15000",
     ])?;
     wait_for_metric(cluster, 2, "tidelog_scrub_overdue 1").await?;
@@ -134,7 +134,7 @@ async fn a_scheduled_pass_continues_after_a_restart_and_is_overdue_while_it_cann
         "broker",
         "alter",
         "all",
-        "--set",
+        "--config",
         "log.scrub.interval.ms=14d",
     ])?;
     cluster.broker_mut(2).stop().await?;
