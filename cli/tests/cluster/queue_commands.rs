@@ -67,11 +67,11 @@ async fn queues_can_be_inspected_and_consumed() -> Result<()> {
     ensure!(lines(&take(&["--release"])?) == ["c"]);
     let description = describe_queue(bootstrap, "workers")?;
     ensure!(
-        description["depth"] == 4 && description["given_back"] == 1,
+        description["depth"] == 4 && description["released"] == 1,
         "{description}"
     );
     ensure!(
-        description["partitions"][0]["records"][0]["tries"] == 1,
+        description["partitions"][0]["records"][0]["delivery_count"] == 1,
         "{description}"
     );
     let peeked = run(bootstrap, &["queue", "peek", "workers", "--format", "%o,"])?;
@@ -183,11 +183,13 @@ async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> 
     };
     let planned = redrive(&[])?;
     ensure!(
-        planned[0]["letters"] == 4 && planned[0]["again"] == 4 && planned[0]["executed"] == false,
+        planned[0]["dead_letters"] == 4
+            && planned[0]["redelivered"] == 4
+            && planned[0]["executed"] == false,
         "{planned:?}"
     );
     let one = ["--topic", "jobs", "--offset", "2", "--execute"];
-    ensure!(redrive(&one)?[0]["again"] == 1);
+    ensure!(redrive(&one)?[0]["redelivered"] == 1);
     ensure!(
         redrive(&one)?.is_empty(),
         "the dead letter was redriven twice"
@@ -209,7 +211,9 @@ async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> 
     ensure!(lines(&others("2")?) == ["c", "d"]);
     let redriven = redrive(&["--execute"])?;
     ensure!(
-        redriven[0]["again"] == 1 && redriven[0]["copied"] == 2 && redriven[0]["gone"] == 0,
+        redriven[0]["redelivered"] == 1
+            && redriven[0]["copied"] == 2
+            && redriven[0]["deleted"] == 0,
         "{redriven:?}"
     );
     // This record follows the copies.

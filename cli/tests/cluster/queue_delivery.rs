@@ -186,7 +186,7 @@ async fn a_job_that_crashes_its_worker_fails_no_job_of_another_partition() -> Re
     drain(&cluster, 5).await?;
     wait::until("one failed job", RECOVERY_TIMEOUT, async || {
         let queue = describe(&cluster, GROUP)?;
-        Ok((queue["tried_in_vain"] == 1 && queue["acknowledged"] == 5).then_some(()))
+        Ok((queue["delivery_limit_reached"] == 1 && queue["acknowledged"] == 5).then_some(()))
     })
     .await
 }
@@ -256,7 +256,7 @@ async fn a_close_without_any_acknowledgement_counts_only_for_the_first_job() -> 
         ensure!(acquired == [(0, 1)], "{acquired:?}");
         drop(worker);
         drain(&cluster, 9).await?;
-        ensure!(describe(&cluster, GROUP)?["tried_in_vain"] == exhausted);
+        ensure!(describe(&cluster, GROUP)?["delivery_limit_reached"] == exhausted);
     }
     Ok(())
 }

@@ -69,7 +69,7 @@ fn values(cluster: &Cluster, topic: &str) -> Result<Vec<String>> {
 fn redrive(cluster: &Cluster, flags: &[&str]) -> Result<[u64; 3]> {
     let rows = json(&cluster.bootstrap(), &[&REDRIVE, flags].concat())?;
     let sum = |field| rows.iter().filter_map(|row| row[field].as_u64()).sum();
-    Ok(["again", "copied", "gone"].map(sum))
+    Ok(["redelivered", "copied", "deleted"].map(sum))
 }
 
 fn recreate(cluster: &Cluster) -> Result<()> {

@@ -297,7 +297,6 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
                 "broker": id, "topic": &*topic_partition.topic, "partition": topic_partition.partition,
                 "bytes": replica.bytes, "lag_records": replica.lag_records,
                 "directory": replica.folder,
-                "folder": replica.folder,
             });
             writeln!(out, "{line}")?;
         }

@@ -70,7 +70,6 @@ fn print(rows: Vec<Row>, json: bool) -> Result<()> {
             let line = json!({
                 "group": row.group, "state": row.state, "members": row.members, "lag": row.lag,
                 "max_lag_partition": worst,
-                "most_in": worst,
             });
             writeln!(out, "{line}")?;
             continue;

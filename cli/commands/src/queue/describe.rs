@@ -202,11 +202,9 @@ fn as_json(queue_state: &QueueDescription) -> Value {
         "workers": queue_state.workers(), "waiting": queue_state.waiting(),
         "delayed": queue_state.delayed(), "in_flight": queue_state.in_flight(),
         "released": queue_state.sum(|queue| queue.tried.into()),
-        "given_back": queue_state.sum(|queue| queue.tried.into()),
         "acknowledged": queue_state.sum(|queue| queue.acknowledged),
         "rejected": queue_state.sum(|queue| queue.rejected),
         "delivery_limit_reached": queue_state.sum(|queue| queue.exhausted),
-        "tried_in_vain": queue_state.sum(|queue| queue.exhausted),
         "dead_letters": queue_state.dead_letters(),
         "dead_letters_due": queue_state.pending_dead_letters(),
         "discarded": queue_state.discarded(),
@@ -223,8 +221,7 @@ fn partition_as_json(topic_partition: &TopicPartition, progress: &ShareGroupProg
         .map(|records| {
             json!({
                 "first": records.first_offset, "last": records.last_offset,
-                "delivery_count": records.deliveries,
-                "tries": records.deliveries, "member": records.member_id,
+                "delivery_count": records.deliveries, "member": records.member_id,
                 "until_ms": records.until_ms,
             })
         });
@@ -232,15 +229,12 @@ fn partition_as_json(topic_partition: &TopicPartition, progress: &ShareGroupProg
         "topic": &*topic_partition.topic, "partition": topic_partition.partition, "start": progress.start,
         "depth": progress.lag, "in_flight": queue.map(|queue| queue.in_flight),
         "released": queue.map(|queue| queue.tried),
-        "given_back": queue.map(|queue| queue.tried),
         "acknowledged": queue.map(|queue| queue.acknowledged),
         "rejected": queue.map(|queue| queue.rejected),
         "delivery_limit_reached": queue.map(|queue| queue.exhausted),
-        "tried_in_vain": queue.map(|queue| queue.exhausted),
         "dead_letters": queue.map(|queue| queue.dead_letters),
         "lost": queue.map(|queue| queue.lost), "dead_letters_due": queue.map(|queue| queue.dead),
         "dead_letter_error": queue.and_then(|queue| queue.trouble.as_deref()),
-        "trouble": queue.and_then(|queue| queue.trouble.as_deref()),
         "oldest_ms": queue.and_then(|queue| queue.oldest_ms),
         "records": records.collect::<Vec<_>>(),
     })

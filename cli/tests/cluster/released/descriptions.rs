@@ -12,6 +12,19 @@ use crate::rest::client::Rest;
 /// The management API needs Basic credentials. These are `guest:guest`.
 const GUEST: &str = "Basic Z3Vlc3Q6Z3Vlc3Q=";
 
+/// Fields of `queue describe` that the data of versions 9 and 10 has beside their replacements.
+const REMOVED_FIELDS: [&str; 2] = ["given_back", "tried_in_vain"];
+
+/// The response that the release gave, without the removed fields.
+fn recorded_response(description: &Value) -> Value {
+    let mut response = description["response"].clone();
+    let objects = response.as_array_mut().into_iter().flatten();
+    for object in objects.filter_map(Value::as_object_mut) {
+        object.retain(|name, _| !REMOVED_FIELDS.contains(&name.as_str()));
+    }
+    response
+}
+
 async fn response(cluster: &Cluster, description: &Value) -> Result<Value> {
     if let Some(command) = description["command"].as_str() {
         let printed = cluster.command(&Vec::from_iter(command.split(' ').chain(["--json"])))?;
@@ -35,7 +48,7 @@ pub(super) async fn check(cluster: &Cluster, descriptions: &[Value]) -> Result<(
         // Counts and offsets are missing until their partitions have leaders.
         wait::until(&description.to_string(), RECOVERY_TIMEOUT, async || {
             let found = response(cluster, description).await?;
-            let is_same = contains_documented(&found, &description["response"]);
+            let is_same = contains_documented(&found, &recorded_response(description));
             ensure!(is_same, "found {found}");
             Ok(Some(()))
         })

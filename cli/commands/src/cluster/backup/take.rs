@@ -142,8 +142,7 @@ impl Backup {
         let mut out = std::io::stdout().lock();
         if json {
             let line = json!({
-                "directory": self.dir,
-                "folder": self.dir, "topics": manifest.topics.len(),
+                "directory": self.dir, "topics": manifest.topics.len(),
                 "partitions": partitions().count(), "records": records, "bytes": bytes,
                 "groups": manifest.groups.len(), "users": access.users, "acls": access.acls,
                 "quotas": access.quotas, "missing": missing,

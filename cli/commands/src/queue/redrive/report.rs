@@ -27,7 +27,7 @@ pub fn print(report: &Report, dead_letter_topic: &str, executed: bool, json: boo
     let mut table = Table::new(header);
     for (row, counts) in &report.rows {
         let Counts {
-            redelivered: again,
+            redelivered,
             copied,
             gone,
         } = counts;
@@ -35,10 +35,7 @@ pub fn print(report: &Report, dead_letter_topic: &str, executed: bool, json: boo
         if json {
             let line = json!({
                 "queue": row.queue, "topic": row.topic, "reason": row.reason, "dead_letters": all,
-                "letters": all,
-                "redelivered": again,
-                "again": again, "copied": copied, "deleted": gone,
-                "gone": gone, "executed": executed,
+                "redelivered": redelivered, "copied": copied, "deleted": gone, "executed": executed,
             });
             writeln!(out, "{line}")?;
         }
@@ -47,7 +44,7 @@ pub fn print(report: &Report, dead_letter_topic: &str, executed: bool, json: boo
             row.topic.clone(),
             one_line(&row.reason),
             all.to_string(),
-            again.to_string(),
+            redelivered.to_string(),
             copied.to_string(),
             gone.to_string(),
         ]);
