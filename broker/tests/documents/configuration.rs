@@ -1,7 +1,6 @@
 //! Generates `docs/reference/configuration.md` from the tables of settings.
 
 use std::fmt::Write;
-use tidelog_broker_metadata::config::ALIASES;
 use tidelog_broker_metadata::config::table::{
     BROKER, CLIENT_METRICS, GROUP, Kind, Scope, Setting, TOPIC, TopicSetting,
 };
@@ -163,9 +162,7 @@ fn subject(setting: &Setting) -> &'static str {
 }
 
 fn broker_table(text: &mut String, title: &str) {
-    let is_former_name = |name: &str| ALIASES.iter().any(|[_, former]| *former == name);
-    let current = BROKER.iter().filter(|s| !is_former_name(s.name));
-    let mut settings = Vec::from_iter(current.filter(|s| subject(s) == title));
+    let mut settings = Vec::from_iter(BROKER.iter().filter(|s| subject(s) == title));
     settings.sort_by_key(|s| SECURED_CLUSTER.iter().position(|name| *name == s.name));
     *text += "| Setting | Values | Default | At run time | Meaning |\n|---|---|---|---|---|\n";
     for setting in settings {

@@ -70,9 +70,6 @@ pub const LEADER_RACKS: &str = "leader.racks";
 /// The replication factor of new topics, whose default is capped at the number of brokers.
 pub const DEFAULT_REPLICATION_FACTOR: &str = broker_name("default.replication.factor");
 
-/// The current and the former name of renamed settings. Setting one sets both.
-pub const ALIASES: [[&str; 2]; 1] = [["replica.idle.after.ms", "replica.rest.after.ms"]];
-
 /// Broker settings that were changed at run time: those of one broker, and under `None` the
 /// defaults of all brokers.
 pub type BrokerConfigs = BTreeMap<Option<BrokerId>, BTreeMap<String, String>>;
@@ -276,12 +273,6 @@ impl BrokerConfig {
         };
         let normalized = parse_user_value(setting, value);
         let normalized = normalized.map_err(|reason| invalid(name, value, &source, reason))?;
-        let aliased = ALIASES.iter().find(|names| names.contains(&setting.name));
-        for name in aliased.into_iter().flatten() {
-            self.fixed.set(name, &normalized);
-            self.values
-                .insert(name, (normalized.clone().into(), source.clone()));
-        }
         if setting.scope == Scope::Static && !self.fixed.set(setting.name, &normalized) {
             let reason = "cannot be parsed".to_owned();
             return Err(invalid(name, value, &source, reason));
@@ -422,13 +413,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_former_name_of_a_setting_sets_the_current_one() {
-        let environment = [("TIDELOG_REPLICA_REST_AFTER_MS".to_owned(), "7".to_owned())];
-        let load = |set: &[String]| BrokerConfig::load(None, environment.clone().into_iter(), set);
-        let config = load(&[]).expect("valid");
-        assert_eq!(config.fixed.replica_idle_after_ms, Some(7));
-        let config = load(&["replica.idle.after.ms=9".to_owned()]).expect("valid");
-        assert_eq!(config.configured("replica.rest.after.ms"), Some("9"));
+    fn the_error_for_a_renamed_setting_suggests_the_current_name() {
+        let error = load("replica.rest.after.ms = 7", &[], &[]).expect_err("unknown");
+        let hint = "did you mean \"replica.idle.after.ms\"?";
+        assert!(error.to_string().ends_with(hint), "{error}");
     }
 
     fn load(file: &str, env: &[(&str, &str)], set: &[&str]) -> Result<BrokerConfig, ConfigError> {

@@ -710,9 +710,6 @@ settings! {
     /// only when file descriptors are scarce
     replica_idle_after_ms: Option<u64> = 10000, OR_NONE, "replica.idle.after.ms";
 
-    /// an alias of replica.idle.after.ms
-    replica_rest_after_ms: Option<u64> = 10000, OR_NONE, "replica.rest.after.ms";
-
     /// maximum time that a write waits for a majority of replicas
     request_timeout_ms: u64 = 30000, Kind::Int(100, 600_000), "request.timeout.ms";
 
