@@ -16,7 +16,7 @@ use std::time::Duration;
 use tidelog_broker::RunningBroker;
 use tidelog_broker::config::{BrokerConfig, kafka};
 use tidelog_broker::data_dir::set_aside;
-use tidelog_broker::log_levels::{self, LogLevels, with_modules};
+use tidelog_broker::log_levels::{self, LogLevels};
 use tidelog_broker::recent_log;
 use tidelog_commands::color;
 use tokio::signal::unix::{SignalKind, signal};
@@ -203,7 +203,7 @@ fn start_logging() -> impl FnOnce() {
     let filter = &without_openraft(filter);
     let log = tracing_subscriber::fmt()
         .fmt_fields(log_fields::EscapedFields)
-        .with_env_filter(EnvFilter::new(with_modules(filter)))
+        .with_env_filter(EnvFilter::new(filter))
         .with_ansi(color::on(&std::io::stderr()))
         .with_writer(std::io::stderr)
         .with_filter_reloading();

@@ -554,7 +554,7 @@ async fn the_metadata_topic_name_is_reserved() -> Result<()> {
 /// `kafka-configs --entity-type broker-loggers` changes log levels at run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn log_levels_are_described_and_altered() -> Result<()> {
-    const LOGGER: &str = "tidelog_broker::kafka";
+    const LOGGER: &str = "tidelog_broker_kafka";
     let cluster = start(1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let found = settings(&mut wire, LOGGERS_RESOURCE, "1").await?;

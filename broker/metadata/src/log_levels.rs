@@ -1,8 +1,6 @@
 //! Log levels of this process, adjustable at runtime. Loggers are `tracing` targets: module paths,
-//! each including its submodules.
-
-mod moved;
-mod parts;
+//! each including its submodules. `tracing` matches targets by prefix, so `tidelog_broker` also
+//! includes the crates whose names begin with it.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -18,82 +16,17 @@ const LOGGERS: &[&str] = &[
     "openraft",
     "tidelog",
     "tidelog_broker",
-    "tidelog_broker::balance",
-    "tidelog_broker::controller",
-    "tidelog_broker::coordinator",
-    "tidelog_broker::kafka",
-    "tidelog_broker::metadata",
+    "tidelog_broker_cluster",
+    "tidelog_broker_coordinator",
+    "tidelog_broker_kafka",
+    "tidelog_broker_messaging_core",
+    "tidelog_broker_metadata",
+    "tidelog_broker_queues",
+    "tidelog_broker_services",
     "tidelog_replication",
     "tidelog_replication::transport",
     "tidelog_storage",
 ];
-
-/// Logger names and the modules that they map to. A name is kept when its module moves, because
-/// users have it in their settings.
-const MODULES: &[(&str, &[&str])] = &[
-    (
-        "tidelog_broker::balance",
-        &["tidelog_broker::housekeeping::balance"],
-    ),
-    (
-        "tidelog_broker::cleaner",
-        &["tidelog_broker::housekeeping::cleaner"],
-    ),
-    (
-        "tidelog_broker::kafka",
-        &[
-            "tidelog_broker::protocols::kafka",
-            "tidelog_broker::protocols::kafka::api::cluster",
-            "tidelog_broker::protocols::kafka::api::configs",
-            "tidelog_broker::protocols::kafka::api::groups",
-            "tidelog_broker::protocols::kafka::api::records",
-            "tidelog_broker::protocols::kafka::api::topics",
-            "tidelog_broker::protocols::kafka::api::transactions",
-            "tidelog_broker::listeners",
-        ],
-    ),
-    (
-        "tidelog_broker::preferred",
-        &["tidelog_broker::housekeeping::preferred"],
-    ),
-    (
-        "tidelog_broker::registration",
-        &["tidelog_broker::controller::registration"],
-    ),
-    (
-        "tidelog_broker::retention",
-        &["tidelog_broker::housekeeping::retention"],
-    ),
-];
-
-/// Rewrites a `tracing` filter, replacing logger names with the modules that they map to.
-pub fn with_modules(filter: &str) -> String {
-    let parts = filter.split(',').map(|part| {
-        let (logger, level) = part.split_at(part.find('=').unwrap_or(part.len()));
-        let renamed = MODULES.iter().find_map(|(name, modules)| {
-            let below = logger.trim().strip_prefix(name)?;
-            let is_whole = below.is_empty() || below.starts_with("::");
-            is_whole.then_some((below, modules))
-        });
-        let mut targets: Vec<String> = match renamed {
-            Some((below, modules)) => modules.iter().map(|m| format!("{m}{below}")).collect(),
-            None => vec![logger.to_owned()],
-        };
-        let moved = targets
-            .iter()
-            .flat_map(|name| moved::targets_of(name.trim()));
-        let moved: Vec<String> = moved.map(str::to_owned).collect();
-        targets.extend(moved);
-        let in_parts = targets
-            .iter()
-            .filter_map(|name| parts::target_of(name.trim()));
-        let in_parts: Vec<String> = in_parts.collect();
-        targets.extend(in_parts);
-        let each = targets.iter().map(|target| format!("{target}{level}"));
-        each.collect::<Vec<_>>().join(",")
-    });
-    parts.collect::<Vec<_>>().join(",")
-}
 
 /// Installs a `tracing` filter.
 type Apply = dyn Fn(&str) -> Result<(), String> + Send + Sync;
@@ -141,7 +74,7 @@ impl LogLevels {
             Some(rest) => rest.len() > 2 && rest.starts_with("::"),
             None => false,
         };
-        logger.chars().all(is_path) && (LOGGERS.iter().any(is_below) || parts::is_target(logger))
+        logger.chars().all(is_path) && LOGGERS.iter().any(is_below)
     }
 
     /// Lists every logger with its effective level.
@@ -191,7 +124,7 @@ impl LogLevels {
                 logger => format!(",{logger}={level}"),
             };
         }
-        (self.apply)(&with_modules(&filter))?;
+        (self.apply)(&filter)?;
         *set = next;
         Ok(())
     }
@@ -212,6 +145,8 @@ fn levels_of(filter: &str) -> BTreeMap<String, LevelFilter> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
+    use std::path::Path;
     use std::sync::Arc;
 
     fn level(levels: &LogLevels, logger: &str) -> Option<LevelFilter> {
@@ -233,12 +168,12 @@ mod tests {
         assert_eq!(level(&levels, ROOT), Some(LevelFilter::INFO));
         assert_eq!(level(&levels, "openraft"), Some(LevelFilter::OFF));
         assert_eq!(
-            level(&levels, "tidelog_broker::kafka"),
+            level(&levels, "tidelog_broker_kafka"),
             Some(LevelFilter::WARN)
         );
         assert_eq!(level(&levels, "tidelog_storage"), Some(LevelFilter::INFO));
 
-        let deep = "tidelog_broker::kafka::fetch";
+        let deep = "tidelog_broker_kafka::api";
         let changes = [
             (ROOT.to_owned(), Some(LevelFilter::ERROR)),
             (deep.to_owned(), Some(LevelFilter::DEBUG)),
@@ -246,14 +181,12 @@ mod tests {
         levels.change(changes).expect("set");
         assert_eq!(
             *applied.lock(),
-            with_modules(
-                "info,openraft=off,tidelog_broker=warn,error,tidelog_broker::kafka::fetch=debug"
-            )
+            "info,openraft=off,tidelog_broker=warn,error,tidelog_broker_kafka::api=debug"
         );
         assert_eq!(level(&levels, "tidelog_storage"), Some(LevelFilter::ERROR));
         assert_eq!(level(&levels, deep), Some(LevelFilter::DEBUG));
         assert_eq!(
-            level(&levels, "tidelog_broker::kafka"),
+            level(&levels, "tidelog_broker_kafka"),
             Some(LevelFilter::WARN)
         );
 
@@ -264,35 +197,24 @@ mod tests {
         assert_eq!(level(&levels, ROOT), Some(LevelFilter::ERROR));
     }
 
-    /// Logger names date from the first release and must match today's modules.
     #[test]
-    fn logger_names_map_to_moved_modules() {
-        for (filter, modules) in [
-            ("info,openraft=off", "info,openraft=off"),
-            (
-                "warn,tidelog_broker::balance=debug",
-                "warn,tidelog_broker::housekeeping::balance=debug,\
-                 tidelog_broker_services::housekeeping::balance=debug",
-            ),
-            (
-                "tidelog_replication::detector=debug",
-                "tidelog_replication::detector=debug,\
-                 tidelog_replication::leadership::detector=debug",
-            ),
-            (
-                "tidelog_broker::kafkaesque=debug",
-                "tidelog_broker::kafkaesque=debug",
-            ),
-        ] {
-            assert_eq!(with_modules(filter), modules);
+    fn every_crate_of_the_broker_is_a_logger() {
+        let broker = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let mut checked = 0;
+        for entry in fs::read_dir(broker).expect("the broker's directory") {
+            let manifest = entry.expect("an entry").path().join("Cargo.toml");
+            let manifest = fs::read_to_string(manifest).unwrap_or_default();
+            let mut lines = manifest.lines();
+            let part = lines.find_map(|line| line.strip_prefix("name = \"tidelog-broker-"));
+            // The front ends share `tidelog-broker-api` with the broker.
+            if let Some(part) = part.filter(|part| *part != "api\"") {
+                let part = part.trim_end_matches('"').replace('-', "_");
+                let logger = format!("tidelog_broker_{part}");
+                assert!(LOGGERS.contains(&logger.as_str()), "{logger}");
+                checked += 1;
+            }
         }
-        let fetch = with_modules("tidelog_broker::kafka::fetch=debug");
-        let this = "tidelog_broker_kafka::api::records::fetch=debug";
-        assert!(fetch.split(',').any(|part| part == this), "{fetch}");
-        let members = with_modules("tidelog_broker::coordinator::group::share=info");
-        assert!(members.contains("tidelog_broker_coordinator::group::modern::timers=info"));
-        let moved_twice = with_modules("tidelog_broker::peer_calls=debug");
-        assert!(moved_twice.ends_with(",tidelog_broker_cluster::rpc=debug"));
+        assert!(checked > 5, "{checked}");
     }
 
     #[test]
