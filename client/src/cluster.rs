@@ -4,6 +4,7 @@ use crate::boxed;
 use crate::config::ClientConfig;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
+use crate::error_kind::{ErrorKind, Failure};
 use crate::frames::CLOSED;
 use crate::metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 use crate::retry::Retry;
@@ -102,10 +103,9 @@ impl Cluster {
         };
         match cluster.fetch_metadata(TopicSelection::None, false).await {
             Ok(_) => Ok(cluster),
-            Err(Error::Connection { address, reason }) if reason == CLOSED => {
-                let reason = format!("{CLOSED}{}", cluster.explain_close(&address).await);
-                Err(Error::Connection { address, reason })
-            }
+            Err(Error::Connection {
+                address, reason, ..
+            }) if reason == CLOSED => Err(cluster.explain_close(&address).await.at(address)),
             Err(error) => Err(error),
         }
     }
@@ -113,22 +113,25 @@ impl Cluster {
     /// Says why a broker has closed the connection after a Metadata request. A listener that requires
     /// SASL does so after any request but ApiVersions, whereas a faulty broker withholds only metadata.
     #[boxed]
-    async fn explain_close(&self, address: &str) -> &'static str {
+    async fn explain_close(&self, address: &str) -> Failure {
         let probe = async {
             let connection = self.connection(address.to_owned(), Lane::Main).await?;
             let deadline = Instant::now() + self.inner.config.metadata_timeout;
             self.send(&connection, &DescribeConfigsRequest::default(), deadline)
                 .await
         };
-        match probe.await {
-            Ok(_) => {
-                ", because it has no current metadata; use another broker, or see its /readyz for the cause"
-            }
-            Err(_) if self.inner.config.sasl.is_none() => {
-                ", possibly because it requires SASL authentication"
-            }
-            Err(_) => "",
-        }
+        let (explanation, kind) = match probe.await {
+            Ok(_) => (
+                ", because it has no current metadata; use another broker, or see its /readyz for the cause",
+                ErrorKind::Disconnected,
+            ),
+            Err(_) if self.inner.config.sasl.is_none() => (
+                ", possibly because it requires SASL authentication",
+                ErrorKind::SaslRequired,
+            ),
+            Err(_) => ("", ErrorKind::Disconnected),
+        };
+        Failure::new(format!("{CLOSED}{explanation}"), kind)
     }
 
     pub(crate) fn config(&self) -> &ClientConfig {
@@ -267,6 +270,7 @@ impl Cluster {
         let address = address.ok_or_else(|| Error::Connection {
             address: format!("broker {id}").into(),
             reason: "the broker is not in the cluster metadata".to_owned(),
+            kind: None,
         })?;
         self.connection(address, lane).await
     }
@@ -280,16 +284,18 @@ impl Cluster {
         if unfinished_search.is_some() {
             let _ = Box::pin(self.refresh()).await;
         }
-        let mut reasons = Vec::new();
+        let mut failures = Vec::new();
         let addresses = self.addresses(Lane::Main);
         for address in &addresses {
             match self.connection(address.clone(), Lane::Main).await {
                 Ok(connection) => return Ok(connection),
-                Err(Error::Connection { reason, .. }) => reasons.push(reason),
+                Err(Error::Connection { reason, kind, .. }) => {
+                    failures.push(Failure { reason, kind })
+                }
                 Err(error) => return Err(error),
             }
         }
-        Err(Error::no_broker(&addresses, &reasons))
+        Err(Error::no_broker(&addresses, &failures))
     }
 
     /// Returns a connection to the controller or, if it is unknown, to any broker, since every
@@ -385,13 +391,13 @@ impl Cluster {
         selection: TopicSelection<'_>,
         create: bool,
     ) -> Result<HashMap<String, ErrorCode>> {
-        let (mut request_error, mut reasons) = (None, Vec::new());
+        let (mut request_error, mut failures) = (None, Vec::new());
         let addresses = self.addresses(Lane::Metadata);
         for address in &addresses {
             let connection = match self.connection(address.clone(), Lane::Metadata).await {
                 Ok(connection) => connection,
-                Err(Error::Connection { reason, .. }) => {
-                    reasons.push(reason);
+                Err(Error::Connection { reason, kind, .. }) => {
+                    failures.push(Failure { reason, kind });
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -411,7 +417,7 @@ impl Cluster {
                 Err(error) => return Err(error),
             }
         }
-        Err(request_error.unwrap_or_else(|| Error::no_broker(&addresses, &reasons)))
+        Err(request_error.unwrap_or_else(|| Error::no_broker(&addresses, &failures)))
     }
 
     /// A broker that names no controller may be cut off from the brokers that it does not list.

@@ -42,7 +42,12 @@ async fn one_bootstrap_server_that_connects_in_time_is_enough() {
         let (began, connect_timeout) = (Instant::now(), client.connect_timeout);
         match Admin::new(client).await {
             Ok(_) => assert!(connects),
-            Err(Error::NoBroker { addresses, last }) => {
+            Err(Error::NoBroker {
+                addresses,
+                last,
+                kind,
+            }) => {
+                assert_eq!(kind, Some(crate::ErrorKind::Refused));
                 assert_eq!(addresses, "down:1, slow:1");
                 assert!(last.contains("refused; at slow:1, no response"), "{last}");
             }

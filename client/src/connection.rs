@@ -9,6 +9,7 @@ use crate::connector;
 use crate::connector::Connected;
 use crate::count_check;
 use crate::error::{Error, ErrorCode, Result, api_name};
+use crate::error_kind::{ErrorKind, Failure};
 use crate::frames::{Frame, Outgoing, Waiting, read_frames, write_frames};
 use crate::reauthentication::{self, Session};
 #[cfg(feature = "tls")]
@@ -33,6 +34,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 const UNSUPPORTED_VERSION: i16 = 35;
+const NO_MAJORITY: &str =
+    "the broker reaches no majority of its cluster, and cannot check users or permissions";
+
 /// A handle; clones share the connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
@@ -87,10 +91,7 @@ impl Connection {
     /// the connect timeout. Fetching an OAuth token and resolving the host do not count against it.
     pub(crate) async fn open(address: &str, config: &ClientConfig) -> Result<Connection> {
         let address: Arc<str> = address.into();
-        let fail = |reason: String| Error::Connection {
-            address: address.clone(),
-            reason,
-        };
+        let fail = |failure: Failure| failure.at(address.clone());
         let token = match &config.sasl {
             Some(sasl) => sasl.fetch_token().await?,
             None => None,
@@ -98,10 +99,10 @@ impl Connection {
         let opening = async {
             let connecting = Connected::to(&address, config);
             let waits = WaitReporter::new(config);
-            let stream = waits.watch(connecting, || fail("no response yet".to_owned()));
-            let stream = stream.await;
-            let stream = stream.map_err(|e| fail(e.to_string()))?;
-            let socket = stream.socket().map_err(|e| fail(e.to_string()))?;
+            let overdue = || fail(Failure::new("no response yet", ErrorKind::NoResponse));
+            let stream = waits.watch(connecting, overdue).await;
+            let stream = stream.map_err(|e| fail(e.into()))?;
+            let socket = stream.socket().map_err(|e| fail(e.into()))?;
             let mut connection = Connection::secure(address.clone(), stream, config).await?;
             connection.inner_mut().socket = socket;
             let versions = connection
@@ -115,7 +116,7 @@ impl Connection {
         };
         match tidelog_resolver::timeout(config.connect_timeout, opening).await {
             Ok(opened) => opened,
-            Err(_) => Err(fail(Error::no_answer_within(config.connect_timeout))),
+            Err(_) => Err(fail(Failure::no_response_within(config.connect_timeout))),
         }
     }
 
@@ -165,18 +166,16 @@ impl Connection {
                 Ok(Connection::start(address, reader, writer, config))
             }
             // Not retriable: the certificate will remain untrusted.
-            Err(e) if e.kind() == std::io::ErrorKind::InvalidData => Err(Error::Authentication {
+            Err(e) if e.kind() == std::io::ErrorKind::InvalidData => Err(Error::authentication(
                 address,
-                reason: e.to_string(),
-            }),
-            Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => Err(Error::Connection {
-                address,
-                reason: "the connection was closed when TLS began; does it speak TLS?".to_owned(),
-            }),
-            Err(e) => Err(Error::Connection {
-                address,
-                reason: e.to_string(),
-            }),
+                e.to_string(),
+                ErrorKind::of_io(&e),
+            )),
+            Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => {
+                let reason = "the connection was closed when TLS began; does it speak TLS?";
+                Err(Error::connection(address, reason, ErrorKind::TlsNotOffered))
+            }
+            Err(e) => Err(Failure::from(e).at(address)),
         }
     }
 
@@ -219,19 +218,19 @@ impl Connection {
 
     /// Closes the connection. Every pending request fails with `reason`.
     pub(crate) fn close(&self, reason: &str) {
-        self.inner.waiting.close(reason.to_owned());
+        self.inner.waiting.close(Failure::new(reason, None));
     }
 
     /// Closes the connection to an unresponsive broker and discards unsent data. Otherwise the
     /// kernel would retransmit it for minutes, and an offset commit could arrive after later ones.
-    fn abandon(&self, reason: String) {
+    fn abandon(&self, failure: Failure) {
         if let Some(socket) = &self.inner.socket {
             // A zero linger time resets the socket on close.
             if let Err(error) = socket.set_linger(Some(Duration::ZERO)) {
                 tracing::debug!("{}: {error}", self.inner.address);
             }
         }
-        self.inner.waiting.close(reason);
+        self.inner.waiting.close(failure);
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -450,13 +449,14 @@ impl Connection {
 
     pub(crate) fn closed(&self) -> Error {
         let state = self.inner.waiting.state.lock();
-        Error::Connection {
-            address: self.inner.address.clone(),
-            reason: match self.inner.versions.lacks_majority {
-                true => crate::error_kind::NO_MAJORITY.to_owned(),
-                false => state.closed.clone().unwrap_or_else(|| "closed".to_owned()),
-            },
-        }
+        let failure = match &state.closed {
+            _ if self.inner.versions.lacks_majority => {
+                Failure::new(NO_MAJORITY, ErrorKind::NoMajority)
+            }
+            Some(failure) => failure.clone(),
+            None => Failure::new("closed", None),
+        };
+        failure.at(self.inner.address.clone())
     }
 }
 
@@ -502,10 +502,7 @@ impl PendingFrame {
             // Earlier bytes may be all that a broker has sent before it hung.
             let recently = began + began.elapsed() / 2;
             let is_arriving = *connection.inner.waiting.received_at.lock() > Some(recently);
-            Error::Connection {
-                address: connection.inner.address.clone(),
-                reason: overdue_reason(api, is_arriving),
-            }
+            overdue_cause(api, is_arriving).at(connection.inner.address.clone())
         };
         let waits = &connection.inner.waits;
         waits.watch(self.frame_within(limit), cause).await
@@ -531,20 +528,23 @@ impl PendingFrame {
                 _ => break,
             }
         }
-        self.connection.abandon(Error::no_answer_within(limit));
+        self.connection.abandon(Failure::no_response_within(limit));
         Err(self.connection.closed())
     }
 }
 
 /// Describes an overdue request for the wait hook.
-fn overdue_reason(api: i16, is_arriving: bool) -> String {
+fn overdue_cause(api: i16, is_arriving: bool) -> Failure {
     match ApiKey::try_from(api) {
         // These responses arrive only after all members have sent their requests.
         Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => {
-            "the group is waiting for its members".to_owned()
+            Failure::new("the group is waiting for its members", None)
         }
-        _ if is_arriving => "responses are arriving slowly".to_owned(),
-        _ => format!("no response to {} yet", api_name(&api)),
+        _ if is_arriving => Failure::new("responses are arriving slowly", None),
+        _ => {
+            let reason = format!("no response to {} yet", api_name(&api));
+            Failure::new(reason, ErrorKind::NoResponse)
+        }
     }
 }
 

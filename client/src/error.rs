@@ -1,10 +1,9 @@
 //! The error type and its classification into retriable and fatal errors.
 
 pub use crate::error_code::ErrorCode;
-use crate::error_kind::ErrorKind;
+use crate::error_kind::{ErrorKind, Failure};
 use kafka_protocol::messages::ApiKey;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The error type of this crate. Cloning is cheap, because one failed batch fails many records.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -12,27 +11,36 @@ use std::time::Duration;
 pub enum Error {
     /// No broker responded at any bootstrap address.
     #[error("no broker responded at {addresses}: {last}")]
+    #[non_exhaustive]
     NoBroker {
         /// The addresses tried, as comma-separated `host:port`.
         addresses: String,
         /// The error of the addresses, or each address with its error if they differ.
         last: String,
+        /// The cause, if it is a known one. Of several causes, this is the most informative.
+        kind: Option<ErrorKind>,
     },
     /// A connection was lost or refused, or the peer violated the protocol.
     #[error("connection to {address}: {reason}")]
+    #[non_exhaustive]
     Connection {
         /// `host:port` of the broker.
         address: Arc<str>,
         /// The socket or protocol error.
         reason: String,
+        /// The cause, if it is a known one.
+        kind: Option<ErrorKind>,
     },
     /// The broker failed to authenticate the client, or vice versa.
     #[error("authentication at {address}: {reason}")]
+    #[non_exhaustive]
     Authentication {
         /// `host:port` of the broker.
         address: Arc<str>,
         /// The broker's message, or the problem with its certificate or SCRAM proof.
         reason: String,
+        /// The cause, if it is a known one.
+        kind: Option<ErrorKind>,
     },
     /// The broker and this client have no version of an API in common.
     #[error(
@@ -218,7 +226,6 @@ pub enum Error {
     },
 }
 
-const NO_ANSWER: &str = "no response";
 const UNREADABLE: &str =
     "the broker cannot read the records from its disk or from remote storage; see the broker's log";
 
@@ -241,20 +248,51 @@ pub(crate) fn api_name(api: &i16) -> String {
 }
 
 impl Error {
-    /// An [`Error::NoBroker`] with one reason for each address.
-    pub(crate) fn no_broker(addresses: &[String], reasons: &[String]) -> Error {
-        let last = match reasons {
+    /// Creates an [`Error::Connection`]. The client retries if the function of
+    /// [`Sasl::oauth_bearer`](crate::Sasl::oauth_bearer) returns one.
+    pub fn connection(
+        address: impl Into<Arc<str>>,
+        reason: impl Into<String>,
+        kind: impl Into<Option<ErrorKind>>,
+    ) -> Error {
+        Error::Connection {
+            address: address.into(),
+            reason: reason.into(),
+            kind: kind.into(),
+        }
+    }
+
+    /// Creates an [`Error::Authentication`], which the client does not retry.
+    pub fn authentication(
+        address: impl Into<Arc<str>>,
+        reason: impl Into<String>,
+        kind: impl Into<Option<ErrorKind>>,
+    ) -> Error {
+        Error::Authentication {
+            address: address.into(),
+            reason: reason.into(),
+            kind: kind.into(),
+        }
+    }
+
+    /// An [`Error::NoBroker`] with one failure for each address.
+    pub(crate) fn no_broker(addresses: &[String], failures: &[Failure]) -> Error {
+        let last = match failures {
             [] => "no address is configured".to_owned(),
-            [first, rest @ ..] if rest.iter().all(|other| other == first) => first.clone(),
+            [first, rest @ ..] if rest.iter().all(|other| other.reason == first.reason) => {
+                first.reason.clone()
+            }
             _ => {
-                let each = addresses.iter().zip(reasons);
-                Vec::from_iter(each.map(|(address, reason)| format!("at {address}, {reason}")))
-                    .join("; ")
+                let each = addresses.iter().zip(failures);
+                let each =
+                    each.map(|(address, failure)| format!("at {address}, {}", failure.reason));
+                Vec::from_iter(each).join("; ")
             }
         };
         Error::NoBroker {
             addresses: addresses.join(", "),
             last,
+            kind: ErrorKind::most_informative(failures),
         }
     }
 
@@ -272,10 +310,9 @@ impl Error {
     /// [`Error::Authentication`], if it is a known one. Unlike the messages, the kinds are stable.
     pub fn kind(&self) -> Option<ErrorKind> {
         match self {
-            Error::NoBroker { last: reason, .. } | Error::Connection { reason, .. } => {
-                ErrorKind::of_connection(reason)
-            }
-            Error::Authentication { reason, .. } => Some(ErrorKind::of_authentication(reason)),
+            Error::NoBroker { kind, .. }
+            | Error::Connection { kind, .. }
+            | Error::Authentication { kind, .. } => *kind,
             _ => None,
         }
     }
@@ -290,15 +327,10 @@ impl Error {
         }
     }
 
-    /// The reason text of an [`Error::Connection`] for a timed-out request.
-    pub(crate) fn no_answer_within(limit: Duration) -> String {
-        format!("{NO_ANSWER} within {} ms", limit.as_millis())
-    }
-
     /// Whether the error is a plain timeout, with no further cause.
     pub(crate) fn is_plain_timeout(&self) -> bool {
         match self {
-            Error::Connection { reason, .. } => reason.starts_with(NO_ANSWER),
+            Error::Connection { kind, .. } => *kind == Some(ErrorKind::NoResponse),
             Error::Broker { code, message, .. } => {
                 *code == ErrorCode::REQUEST_TIMED_OUT && message.is_none()
             }

@@ -1,11 +1,13 @@
 //! Classifies the failures to connect and to authenticate.
-//!
-//! Programs construct and destructure the variants of [`Error`](crate::Error), so those cannot get a
-//! field for the kind. It is derived from their reasons instead, and only here.
 
-use ErrorKind::*;
+use crate::error::Error;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+#[cfg(any(feature = "tls", feature = "schemas"))]
+use tokio_rustls::rustls;
 
-/// Why a connection or an authentication has failed. See [`Error::kind`](crate::Error::kind).
+/// Why a connection or an authentication has failed. See [`Error::kind`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -50,59 +52,90 @@ pub enum ErrorKind {
     NoMajority,
 }
 
-pub(crate) const NO_MAJORITY: &str =
-    "the broker reaches no majority of its cluster, and cannot check users or permissions";
-
-/// Parts of the reasons that this crate, rustls and the system give. The first match applies.
-type Signs = &'static [(&'static str, ErrorKind)];
-
-const CONNECTION: Signs = &[
-    (NO_MAJORITY, NoMajority),
-    ("no bearer token", NoToken),
-    ("speaks TLS", TlsRequired),
-    ("no Kafka listener", OtherProtocol),
-    ("when TLS began", TlsNotOffered),
-    ("requires SASL authentication", SaslRequired),
-    ("refused", Refused),
-    ("reset by peer", Disconnected),
-    ("Broken pipe", Disconnected),
-    ("closed it", Disconnected),
-    ("no response", NoResponse),
-];
-const SASL: Signs = &[
-    (" was rejected: ", ClientRejectedByProvider),
-    ("invalid_token", TokenRejected),
-    ("the broker supports ", UnsupportedMechanism),
-];
-const TLS: Signs = &[
-    ("alert: CertificateRequired", ClientCertificateRequired),
-    ("fatal alert", HandshakeRejected),
-    ("UnknownIssuer", UnknownIssuer),
-    ("not valid for name", WrongHostName),
-    ("NotValidForName", WrongHostName),
-    ("certificate expired", CertificateExpired),
-    ("not valid yet", CertificateExpired),
-    ("Expired", CertificateExpired),
-    ("NotValidYet", CertificateExpired),
-    ("certificate", InvalidCertificate),
-    ("received corrupt message", OtherProtocol),
-];
-
-fn find(signs: Signs, reason: &str) -> Option<ErrorKind> {
-    signs
-        .iter()
-        .find(|(part, _)| reason.contains(part))
-        .map(|(_, kind)| *kind)
-}
-
 impl ErrorKind {
-    pub(crate) fn of_connection(reason: &str) -> Option<ErrorKind> {
-        find(CONNECTION, reason).or_else(|| find(TLS, reason))
+    /// Classifies an error of the system or of TLS.
+    pub(crate) fn of_io(error: &io::Error) -> Option<ErrorKind> {
+        #[cfg(any(feature = "tls", feature = "schemas"))]
+        if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            return ErrorKind::of_tls(error);
+        }
+        match error.kind() {
+            io::ErrorKind::ConnectionRefused => Some(ErrorKind::Refused),
+            io::ErrorKind::ConnectionReset
+            | io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::BrokenPipe
+            | io::ErrorKind::UnexpectedEof => Some(ErrorKind::Disconnected),
+            _ => None,
+        }
     }
 
-    pub(crate) fn of_authentication(reason: &str) -> ErrorKind {
-        find(SASL, reason)
-            .or_else(|| find(TLS, reason))
-            .unwrap_or(CredentialsRejected)
+    #[cfg(any(feature = "tls", feature = "schemas"))]
+    fn of_tls(error: &rustls::Error) -> Option<ErrorKind> {
+        use rustls::{AlertDescription, CertificateError};
+        Some(match error {
+            rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
+                ErrorKind::ClientCertificateRequired
+            }
+            rustls::Error::AlertReceived(_) => ErrorKind::HandshakeRejected,
+            rustls::Error::InvalidCertificate(problem) => match problem {
+                CertificateError::UnknownIssuer => ErrorKind::UnknownIssuer,
+                CertificateError::NotValidForName
+                | CertificateError::NotValidForNameContext { .. } => ErrorKind::WrongHostName,
+                CertificateError::Expired
+                | CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYet
+                | CertificateError::NotValidYetContext { .. } => ErrorKind::CertificateExpired,
+                _ => ErrorKind::InvalidCertificate,
+            },
+            rustls::Error::NoCertificatesPresented => ErrorKind::InvalidCertificate,
+            rustls::Error::InvalidMessage(_) => ErrorKind::OtherProtocol,
+            _ => return None,
+        })
+    }
+
+    /// Chooses the kind that stands for the failures of several addresses. A server that has
+    /// responded says more about the cause than one that is down.
+    pub(crate) fn most_informative(failures: &[Failure]) -> Option<ErrorKind> {
+        let kinds = failures.iter().filter_map(|failure| failure.kind);
+        kinds.min_by_key(|kind| match kind {
+            ErrorKind::NoMajority => 0,
+            ErrorKind::Refused => 2,
+            ErrorKind::Disconnected => 3,
+            ErrorKind::NoResponse => 4,
+            _ => 1,
+        })
+    }
+}
+
+/// Why a connection has failed, without its address.
+#[derive(Debug, Clone)]
+pub(crate) struct Failure {
+    pub(crate) reason: String,
+    pub(crate) kind: Option<ErrorKind>,
+}
+
+impl Failure {
+    pub(crate) fn new(reason: impl Into<String>, kind: impl Into<Option<ErrorKind>>) -> Failure {
+        Failure {
+            reason: reason.into(),
+            kind: kind.into(),
+        }
+    }
+
+    /// The failure of a request that has timed out.
+    pub(crate) fn no_response_within(limit: Duration) -> Failure {
+        let reason = format!("no response within {} ms", limit.as_millis());
+        Failure::new(reason, ErrorKind::NoResponse)
+    }
+
+    /// The error of the connection to `address`.
+    pub(crate) fn at(self, address: impl Into<Arc<str>>) -> Error {
+        Error::connection(address, self.reason, self.kind)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        Failure::new(error.to_string(), ErrorKind::of_io(&error))
     }
 }

@@ -1,6 +1,7 @@
 //! The frame I/O of a connection. One task writes queued requests; another passes responses to the
 //! waiting callers.
 
+use crate::error_kind::{ErrorKind, Failure};
 use crate::wrong_port;
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -49,7 +50,7 @@ pub(crate) struct WaitingState {
     next_correlation_id: i32,
     pub(crate) replies: HashMap<i32, oneshot::Sender<Bytes>>,
     /// The close reason, once the connection is closed.
-    pub(crate) closed: Option<String>,
+    pub(crate) closed: Option<Failure>,
 }
 
 impl Waiting {
@@ -85,10 +86,10 @@ impl Waiting {
         }
     }
 
-    pub(crate) fn close(&self, reason: String) {
+    pub(crate) fn close(&self, failure: Failure) {
         let replies = {
             let mut state = self.state.lock();
-            state.closed.get_or_insert(reason);
+            state.closed.get_or_insert(failure);
             std::mem::take(&mut state.replies)
         };
         // Dropping the senders wakes the waiting requests.
@@ -117,7 +118,7 @@ pub(crate) async fn write_frames(
             }
         };
         if let Err(e) = done {
-            return waiting.close(e.to_string());
+            return waiting.close(e.into());
         }
     }
 }
@@ -152,7 +153,7 @@ pub(crate) async fn read_frames(
     waiting: Arc<Waiting>,
     frame_bytes_max: usize,
 ) {
-    let reason = loop {
+    let failure = loop {
         match read_frame(&mut reader, frame_bytes_max, &waiting).await {
             Ok(frame) => {
                 let id = (&frame[..4]).get_i32();
@@ -160,16 +161,24 @@ pub(crate) async fn read_frames(
                 match reply {
                     // The caller may have stopped waiting.
                     Some(reply) => drop(reply.send(frame)),
-                    None => break format!("received a response with unknown correlation ID {id}"),
+                    None => {
+                        let reason =
+                            format!("received a response with unknown correlation ID {id}");
+                        break Failure::new(reason, None);
+                    }
                 }
             }
-            Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => {
-                break CLOSED.to_owned();
-            }
-            Err(e) => break e.to_string(),
+            Err(failure) => break failure,
         }
     };
-    waiting.close(reason);
+    waiting.close(failure);
+}
+
+fn read_failure(error: std::io::Error) -> Failure {
+    match error.kind() {
+        std::io::ErrorKind::UnexpectedEof => Failure::new(CLOSED, ErrorKind::Disconnected),
+        _ => error.into(),
+    }
 }
 
 /// Reads one frame and strips its length prefix. The frame contains at least the correlation ID.
@@ -177,26 +186,25 @@ async fn read_frame(
     reader: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
     waiting: &Waiting,
-) -> std::io::Result<Bytes> {
-    let start = reader.read_i32().await?;
+) -> Result<Bytes, Failure> {
+    let start = reader.read_i32().await.map_err(read_failure)?;
     let length = usize::try_from(start)
         .ok()
         .filter(|length| (4..=bytes_max).contains(length))
         .ok_or_else(|| {
-            let reason = match wrong_port::server_kind(start.to_be_bytes()) {
-                Some(server) => wrong_port::reason(server),
-                None => format!(
+            wrong_port::recognize(start.to_be_bytes()).unwrap_or_else(|| {
+                let reason = format!(
                     "invalid response size of {start} bytes; expected between 4 and {bytes_max}"
-                ),
-            };
-            std::io::Error::new(std::io::ErrorKind::InvalidData, reason)
+                );
+                Failure::new(reason, None)
+            })
         })?;
     // Allocate as bytes arrive instead of trusting the length.
     let mut frame = BytesMut::with_capacity(length.min(1 << 20));
     let mut limited = reader.take(length as u64);
     while frame.len() < length {
-        if limited.read_buf(&mut frame).await? == 0 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
+        if limited.read_buf(&mut frame).await.map_err(read_failure)? == 0 {
+            return Err(Failure::new(CLOSED, ErrorKind::Disconnected));
         }
         *waiting.received_at.lock() = Some(Instant::now());
     }

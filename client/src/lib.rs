@@ -35,6 +35,8 @@ mod durations;
 mod error;
 mod error_code;
 mod error_kind;
+#[cfg(all(test, feature = "tls", feature = "tokens"))]
+mod error_kind_tests;
 mod frames;
 mod group;
 mod metadata;

@@ -7,6 +7,7 @@ use crate::connector::{ByteStream, Connector};
 use crate::metadata::PartitionInfo;
 use crate::record::Record;
 use crate::retry::RetryPolicy;
+use crate::versions::NO_MAJORITY_TAG;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -35,6 +36,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_millis(200);
 /// A client with this ID sees the API versions of Apache Kafka 4.1.
 pub(crate) const BEFORE_RENEWALS: &str = "kafka-4.1";
+/// A client with this ID sees a broker that announces that it reaches no majority.
+pub(crate) const WITHOUT_MAJORITY: &str = "without-majority";
 /// The delay of a fetch, which stands in for long polling.
 const POLL: Duration = Duration::from_millis(2);
 const PIPE_BYTES: usize = 1 << 20;
@@ -93,7 +96,13 @@ impl MockRequest {
                     .with_min_version(versions.min)
                     .with_max_version(versions.max)
             });
-            ApiVersionsResponse::default().with_api_keys(keys.collect())
+            let response = ApiVersionsResponse::default().with_api_keys(keys.collect());
+            match self.header.client_id.as_deref() {
+                Some(WITHOUT_MAJORITY) => {
+                    response.with_unknown_tagged_field(NO_MAJORITY_TAG, Bytes::new())
+                }
+                _ => response,
+            }
         })
     }
 }

@@ -7,7 +7,7 @@ use tidelog_values::cold::ColdSort as _;
 
 /// The empty field with which a Tidelog broker announces that it will close the connection, because
 /// it reaches no majority. `broker/kafka/src/api/lost_majority.rs` writes it.
-const NO_MAJORITY_TAG: i32 = 10_050;
+pub(crate) const NO_MAJORITY_TAG: i32 = 10_050;
 
 /// The API versions and finalized features that one broker reported.
 #[derive(Debug, Clone, Default)]

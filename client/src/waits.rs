@@ -106,6 +106,7 @@ impl Display for FailureHistory {
 pub(crate) mod tests {
     use super::*;
     use crate::ErrorCode;
+    use crate::error_kind::Failure;
     use parking_lot::Mutex;
 
     /// A hook that records the causes that it receives.
@@ -136,10 +137,7 @@ pub(crate) mod tests {
     }
 
     fn timeout_error() -> Error {
-        Error::Connection {
-            address: "a:1".into(),
-            reason: Error::no_answer_within(Duration::from_millis(29_999)),
-        }
+        Failure::no_response_within(Duration::from_millis(29_999)).at("a:1")
     }
 
     fn no_leader() -> Error {

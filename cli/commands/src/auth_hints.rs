@@ -69,65 +69,44 @@ pub fn remedy(error: &Error) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tidelog_client::{Admin, ClientConfig};
+    use tokio::net::TcpListener;
 
     #[test]
-    fn connection_errors_get_a_hint() {
-        for (message, expected) in [
+    fn errors_get_the_hint_of_their_kind() {
+        for (kind, expected) in [
+            (ErrorKind::TlsRequired, "--tls to enable TLS"),
             (
-                "one that speaks TLS, which this client is not configured for",
-                "--tls to enable TLS",
-            ),
-            (
-                "received fatal alert: CertificateRequired",
+                ErrorKind::ClientCertificateRequired,
                 "--tls-certificate FILE",
             ),
+            (ErrorKind::HandshakeRejected, "see its log for the reason"),
+            (ErrorKind::TlsNotOffered, "a profile without `tls`"),
+            (ErrorKind::UnknownIssuer, "--tls-ca FILE"),
+            (ErrorKind::WrongHostName, "--tls-any-host"),
+            (ErrorKind::UnsupportedMechanism, "--sasl-mechanism"),
+            (ErrorKind::TokenRejected, "rejected the bearer token"),
+            (ErrorKind::ClientRejectedByProvider, "the identity provider"),
             (
-                "received fatal alert: AccessDenied",
-                "see its log for the reason",
-            ),
-            ("the broker closed it", "--sasl-user NAME"),
-            (
-                "the connection was closed when TLS began; does it speak TLS?",
-                "a profile without `tls`",
+                ErrorKind::CredentialsRejected,
+                "check the user name and password",
             ),
         ] {
-            let error = Error::NoBroker {
-                addresses: "a:1".to_owned(),
-                last: message.to_owned(),
-            };
-            let hint = remedy(&error).unwrap_or_default();
-            assert!(hint.contains(expected), "{message}: {hint}");
+            let hint = remedy(&Error::connection("a:1", "", kind)).unwrap_or_default();
+            assert!(hint.contains(expected), "{kind:?}: {hint}");
         }
     }
 
-    #[test]
-    fn authentication_errors_get_a_hint() {
-        for (message, expected) in [
-            ("invalid peer certificate: UnknownIssuer", "--tls-ca FILE"),
-            (
-                "invalid peer certificate: certificate not valid for name \"b\"",
-                "--tls-any-host",
-            ),
-            (
-                "the broker supports PLAIN, not SCRAM-SHA-256",
-                "--sasl-mechanism",
-            ),
-            (
-                "{\"status\":\"invalid_token\"}",
-                "rejected the bearer token",
-            ),
-            (
-                "client \"app\" was rejected: invalid_client (no certificate)",
-                "the identity provider",
-            ),
-            ("Authentication failed", "check the user name and password"),
-        ] {
-            let error = Error::Authentication {
-                address: "a:1".into(),
-                reason: message.to_owned(),
-            };
-            let hint = remedy(&error).unwrap_or_default();
-            assert!(hint.contains(expected), "{message}: {hint}");
-        }
+    #[tokio::test]
+    async fn only_a_connection_that_is_closed_at_once_gets_a_hint() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let config = ClientConfig::new(&listener.local_addr().unwrap().to_string());
+        let closing = async { drop(listener.accept().await) };
+        let (admin, ()) = tokio::join!(Admin::new(config), closing);
+        let error = admin.unwrap_err();
+        let hint = remedy(&error).unwrap_or_default();
+        assert!(hint.contains("--sasl-user NAME"), "{error}: {hint}");
+        let later = Error::connection("a:1", "", ErrorKind::Disconnected);
+        assert_eq!(remedy(&later), None);
     }
 }

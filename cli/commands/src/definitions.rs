@@ -178,13 +178,13 @@ impl Definitions {
         let response = match config.send(method, path, body.into()).await {
             Ok(response) => response,
             // A secured listener closes its connections while the broker waits for a majority.
-            Err(tidelog_client::schemas::Error::Unreachable(reason))
+            Err(tidelog_client::schemas::Error::Unreachable { reason, .. })
                 if self.target.is_named_by_flag() =>
             {
                 let error = anyhow!("{reason}; --url names the management listener");
                 return Err(lost_majority::explain(error, self.target.client()?).await);
             }
-            Err(tidelog_client::schemas::Error::Unreachable(reason)) => bail!(
+            Err(tidelog_client::schemas::Error::Unreachable { reason, .. }) => bail!(
                 "{reason}; --url names the management listener, and `tidelog dev --enable amqp` \
                  starts one"
             ),

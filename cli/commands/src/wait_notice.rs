@@ -153,18 +153,16 @@ mod tests {
 
     #[test]
     fn a_cause_reads_the_same_at_every_attempt() {
-        let message = |reason: &str| {
-            describe(&Error::Connection {
-                address: "a:1".into(),
-                reason: reason.to_owned(),
-            })
-        };
-        let refused = message("Connection refused (os error 111)");
+        let message = |reason: &str, kind| describe(&Error::connection("a:1", reason, kind));
+        let refused = message(
+            "Connection refused (os error 111)",
+            Some(ErrorKind::Refused),
+        );
         assert_eq!(refused, "broker a:1 refuses connections");
         assert_eq!(
-            message("no response within 29999 ms"),
-            message("no response within 7 ms")
+            message("no response within 29999 ms", Some(ErrorKind::NoResponse)),
+            message("no response within 7 ms", Some(ErrorKind::NoResponse))
         );
-        assert_eq!(message("odd"), "connection to a:1: odd");
+        assert_eq!(message("odd", None), "connection to a:1: odd");
     }
 }

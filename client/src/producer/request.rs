@@ -166,6 +166,7 @@ fn match_responses(
             None => Err(Error::Connection {
                 address: connection.address().clone(),
                 reason: format!("no response for {}-{}", part.topic, part.partition),
+                kind: None,
             }
             .into()),
         };

@@ -121,7 +121,9 @@ impl Credentials {
         }
         match self.0.fetch_token().await {
             Ok(token) => Ok(format!("Bearer {}", token.unwrap_or_default())),
-            Err(error) if error.is_transient() => Err(Error::Unreachable(error.to_string())),
+            Err(error) if error.is_transient() => {
+                Err(Error::unreachable(error.to_string(), error.kind()))
+            }
             Err(error) => Err(Error::Config(error.to_string())),
         }
     }

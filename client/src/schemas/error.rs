@@ -37,9 +37,15 @@ pub enum Error {
     /// A URL, a CA file, the credentials or an argument cannot be used.
     #[error("{0}")]
     Config(String),
-    /// No registry responded. The text names each address and its failure.
-    #[error("cannot reach the schema registry: {0}")]
-    Unreachable(String),
+    /// No registry responded.
+    #[error("cannot reach the schema registry: {reason}")]
+    #[non_exhaustive]
+    Unreachable {
+        /// Each address and its failure.
+        reason: String,
+        /// The cause, if it is a known one. Of several causes, this is the most informative.
+        kind: Option<ErrorKind>,
+    },
     /// The registry responded with an error.
     #[error("{message} (error {code})")]
     Rejected {
@@ -62,10 +68,18 @@ pub enum Error {
 }
 
 impl Error {
+    /// Creates an [`Error::Unreachable`], as a [`Transport`](super::Transport) returns it.
+    pub fn unreachable(reason: impl Into<String>, kind: impl Into<Option<ErrorKind>>) -> Error {
+        Error::Unreachable {
+            reason: reason.into(),
+            kind: kind.into(),
+        }
+    }
+
     /// Why no registry has responded, if that is the error and its cause is a known one.
     pub fn kind(&self) -> Option<ErrorKind> {
         match self {
-            Error::Unreachable(reason) => ErrorKind::of_connection(reason),
+            Error::Unreachable { kind, .. } => *kind,
             _ => None,
         }
     }
@@ -96,7 +110,7 @@ impl Error {
 
     /// Whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Error::Unreachable(_)) || self.status().is_some_and(is_transient_status)
+        matches!(self, Error::Unreachable { .. }) || self.status().is_some_and(is_transient_status)
     }
 }
 

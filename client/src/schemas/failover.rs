@@ -3,6 +3,7 @@
 use super::error::{Error, Result, is_transient_status};
 use super::transport::{Request, Response, Transport};
 use crate::RetryPolicy;
+use crate::error_kind::{ErrorKind, Failure};
 use bytes::Bytes;
 use serde::Deserialize;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -51,12 +52,12 @@ impl Failover {
             self.preferred.load(Ordering::Relaxed),
             self.transports.len(),
         );
-        let mut reasons = Vec::new();
+        let mut failures = Vec::new();
         let mut rejection = None;
         for index in (first..count).chain(0..first) {
             let response = self.transports[index].send(request.clone()).await;
             match response.and_then(body) {
-                Err(Error::Unreachable(reason)) => reasons.push(reason),
+                Err(Error::Unreachable { reason, kind }) => failures.push(Failure { reason, kind }),
                 Err(error) if error.is_transient() => rejection = Some(error),
                 done => {
                     self.preferred.store(index, Ordering::Relaxed);
@@ -65,7 +66,10 @@ impl Failover {
             }
         }
         // A registry's own explanation says more than the failure of another address.
-        Err(rejection.unwrap_or_else(|| Error::Unreachable(reasons.join("; "))))
+        Err(rejection.unwrap_or_else(|| {
+            let reasons = Vec::from_iter(failures.iter().map(|failure| &*failure.reason));
+            Error::unreachable(reasons.join("; "), ErrorKind::most_informative(&failures))
+        }))
     }
 }
 
@@ -94,7 +98,9 @@ fn body(response: Response) -> Result<Bytes> {
         (_, 401) => rejected(401, "Unauthorized"),
         (_, 403) => rejected(403, "Forbidden"),
         (_, 413) => rejected(413, "The request is too large"),
-        _ if is_transient_status(status) => Error::Unreachable(format!("HTTP status {status}")),
+        _ if is_transient_status(status) => {
+            Error::unreachable(format!("HTTP status {status}"), None)
+        }
         _ => Error::InvalidResponse(format!("HTTP status {status} without an error code")),
     })
 }

@@ -5,6 +5,7 @@ use super::error::{Error, Result};
 use super::transport::{Method, Request, Response, Transport};
 use super::url::RegistryUrl;
 use crate::boxed;
+use crate::error_kind::ErrorKind;
 use futures_util::future::BoxFuture;
 use tidelog_http_client::{FetchError, Fetcher, Method as HttpMethod};
 
@@ -67,11 +68,12 @@ impl HttpTransport {
     fn describe(&self, error: FetchError) -> Error {
         let base = &self.base;
         match error {
-            FetchError::Connection { reason, .. } => {
-                Error::Unreachable(format!("{base}: {reason}"))
+            FetchError::Connection { reason, cause, .. } => {
+                Error::unreachable(format!("{base}: {reason}"), kind_of(&*cause))
             }
             FetchError::Timeout { limit, .. } => {
-                Error::Unreachable(format!("{base} did not respond within {limit:?}"))
+                let reason = format!("{base} did not respond within {limit:?}");
+                Error::unreachable(reason, ErrorKind::NoResponse)
             }
             FetchError::TooLarge { .. } => Error::InvalidResponse(error.to_string()),
             FetchError::InvalidUrl { reason, .. } | FetchError::TrustRoots(reason) => {
@@ -79,6 +81,12 @@ impl HttpTransport {
             }
         }
     }
+}
+
+/// Classifies the I/O error that is `cause` or one of its sources.
+fn kind_of(cause: &(dyn std::error::Error + 'static)) -> Option<ErrorKind> {
+    let mut chain = std::iter::successors(Some(cause), |error| error.source());
+    chain.find_map(|error| ErrorKind::of_io(error.downcast_ref()?))
 }
 
 impl RegistryConfig {

@@ -29,7 +29,7 @@ impl Mock {
     }
 
     fn down() -> Mock {
-        Mock::new(|_| Err(Error::Unreachable("refused".to_owned())))
+        Mock::new(|_| Err(Error::unreachable("refused", None)))
     }
 
     fn registry(&self) -> Registry {

@@ -56,6 +56,7 @@ pub trait Transport: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails only if there is no response. The client retries after
-    /// [`Error::Unreachable`](super::Error::Unreachable).
+    /// [`Error::Unreachable`](super::Error::Unreachable), which
+    /// [`Error::unreachable`](super::Error::unreachable) creates.
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response>>;
 }

@@ -3,6 +3,7 @@
 use super::scram::Scram;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
+use crate::error_kind::ErrorKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -143,7 +144,15 @@ pub(crate) async fn authenticate(
     token: Option<String>,
     [first, limit]: [Duration; 2],
 ) -> Result<Option<Duration>> {
-    let exchange = Exchange { connection, limit };
+    let rejection = match sasl {
+        Sasl::OAuthBearer { .. } => ErrorKind::TokenRejected,
+        _ => ErrorKind::CredentialsRejected,
+    };
+    let exchange = Exchange {
+        connection,
+        limit,
+        rejection,
+    };
     exchange.handshake(sasl.mechanism(), first).await?;
     match sasl {
         Sasl::Plain { user, password } => {
@@ -179,14 +188,13 @@ pub(crate) async fn authenticate(
 struct Exchange<'a> {
     connection: &'a Connection,
     limit: Duration,
+    /// The kind of the error if the exchange fails after the handshake.
+    rejection: ErrorKind,
 }
 
 impl Exchange<'_> {
     fn auth_error(&self, reason: String) -> Error {
-        Error::Authentication {
-            address: self.connection.address().clone(),
-            reason,
-        }
+        Error::authentication(self.connection.address().clone(), reason, self.rejection)
     }
 
     async fn handshake(&self, mechanism: &'static str, limit: Duration) -> Result<()> {
@@ -197,16 +205,25 @@ impl Exchange<'_> {
         if response.error_code == 0 {
             return Ok(());
         }
+        let address = self.connection.address().clone();
         if ErrorCode(response.error_code) != ErrorCode::UNSUPPORTED_SASL_MECHANISM {
             let reason = ErrorCode(response.error_code).to_string();
-            return Err(self.auth_error(reason));
+            return Err(Error::authentication(
+                address,
+                reason,
+                ErrorKind::CredentialsRejected,
+            ));
         }
         let supported: Vec<_> = response.mechanisms.iter().map(|m| m.as_str()).collect();
         let reason = format!(
             "the broker supports {}, not {mechanism}",
             supported.join(", ")
         );
-        Err(self.auth_error(reason))
+        Err(Error::authentication(
+            address,
+            reason,
+            ErrorKind::UnsupportedMechanism,
+        ))
     }
 
     /// Sends one SaslAuthenticate message and returns the response and the session lifetime.

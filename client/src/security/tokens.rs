@@ -2,6 +2,7 @@
 
 use super::Sasl;
 use crate::error::{Error, Result};
+use crate::error_kind::ErrorKind;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD as BASE64, URL_SAFE_NO_PAD};
 use serde_json::Value;
@@ -145,6 +146,7 @@ impl TokenSource {
         got.map_err(|reason| Error::Connection {
             address: "the token source".into(),
             reason: format!("no bearer token: {reason}"),
+            kind: Some(ErrorKind::NoToken),
         })
     }
 }
@@ -253,6 +255,7 @@ impl ClientCredentials {
                 return Err(Error::Authentication {
                     address: self.url.as_str().into(),
                     reason,
+                    kind: Some(ErrorKind::ClientRejectedByProvider),
                 });
             }
             return Ok(Err(format!("{}: {reason}", self.url)));

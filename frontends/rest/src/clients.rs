@@ -46,7 +46,7 @@ impl Connector for Loopback {
 impl Transport for Loopback {
     fn send(&self, request: schemas::Request) -> BoxFuture<'_, schemas::Result<schemas::Response>> {
         Box::pin(async move {
-            let stopped = || schemas::Error::Unreachable("the broker is stopping".to_owned());
+            let stopped = || schemas::Error::unreachable("the broker is stopping", None);
             let registry = self.broker.schema_registry().ok_or_else(stopped)?;
             let (user, method) = (&self.user, request.method.as_str());
             let (status, body) = registry

@@ -25,25 +25,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// Fails if the URL is invalid, or the server cannot be reached or verified.
 pub async fn connect(url: &str, trust_roots: &TrustRoots) -> Result<Box<dyn Stream>, FetchError> {
     let url = Url::parse(url)?;
-    let connection_error = |reason: String| FetchError::Connection {
-        url: url.to_string(),
-        reason,
-    };
     let proxies = match url.is_encrypted() {
         true => Matcher::from_env(),
         false => Matcher::builder().build(),
     };
     let route = Route::to(&url, &proxies);
-    let stream = route.connect().await.map_err(connection_error)?;
+    let stream = route.connect().await?;
     let configured = stream.set_nodelay(true);
-    configured.map_err(|error| connection_error(error.to_string()))?;
+    configured.map_err(|error| FetchError::connection(&url, error))?;
     if !url.is_encrypted() {
         return Ok(Box::new(stream));
     }
     let connector = trust_roots.connector().await;
     let connector = connector.map_err(FetchError::TrustRoots)?;
     let stream = tls::connect(&connector, url.host(), stream).await;
-    let stream = stream.map_err(|error| connection_error(error.to_string()))?;
+    let stream = stream.map_err(|error| FetchError::connection(&url, error))?;
     Ok(Box::new(stream))
 }
 

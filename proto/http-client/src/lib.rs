@@ -41,6 +41,9 @@ pub const USER_AGENT: HeaderValue =
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 const REDIRECTS_MAX: usize = 5;
 
+/// An error of the operating system or of a library.
+pub type Cause = Box<dyn Error + Send + Sync>;
+
 /// Why a request got no response. URLs are shown without their query string.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
@@ -62,6 +65,8 @@ pub enum FetchError {
         url: String,
         /// The error message of the operating system or the library.
         reason: String,
+        /// The error that `reason` describes, for callers that classify it.
+        cause: Cause,
     },
     /// The request timed out.
     #[error("{url} did not respond within {limit:?}")]
@@ -79,6 +84,17 @@ pub enum FetchError {
         /// The size limit in bytes.
         limit: usize,
     },
+}
+
+impl FetchError {
+    fn connection(url: &Url, cause: impl Into<Cause>) -> FetchError {
+        let cause = cause.into();
+        FetchError::Connection {
+            url: url.to_string(),
+            reason: with_cause(&*cause),
+            cause,
+        }
+    }
 }
 
 /// An HTTP response.
@@ -228,10 +244,6 @@ impl Fetcher {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<HttpResponse, FetchError> {
-        let connection_error = |reason: String| FetchError::Connection {
-            url: url.to_string(),
-            reason,
-        };
         let route = Route::to(url, proxies);
         let mut request = Request::builder()
             .method(method)
@@ -245,19 +257,19 @@ impl Fetcher {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::new(body));
-        let mut request = request.map_err(|error| connection_error(error.to_string()))?;
+        let mut request = request.map_err(|error| FetchError::connection(url, error))?;
         let user_agent = request.headers_mut().entry(header::USER_AGENT);
         user_agent.or_insert(USER_AGENT);
         let accept = request.headers_mut().entry(header::ACCEPT);
         accept.or_insert(HeaderValue::from_static("application/json"));
-        let stream = route.connect().await.map_err(connection_error)?;
+        let stream = route.connect().await?;
         if !url.is_encrypted() {
             return self.exchange(stream, request, url).await;
         }
         let connector = self.trust_roots.connector().await;
         let connector = connector.map_err(FetchError::TrustRoots)?;
         let stream = tls::connect(&connector, url.host(), stream).await;
-        let stream = stream.map_err(|error| connection_error(error.to_string()))?;
+        let stream = stream.map_err(|error| FetchError::connection(url, error))?;
         self.exchange(stream, request, url).await
     }
 
@@ -268,17 +280,17 @@ impl Fetcher {
         request: Request<Full<Bytes>>,
         url: &Url,
     ) -> Result<HttpResponse, FetchError> {
-        let connection_error = |error: &dyn Error| FetchError::Connection {
-            url: url.to_string(),
-            reason: with_cause(error),
-        };
         let opened = http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = opened.map_err(|error| connection_error(&error))?;
+        let (mut sender, connection) =
+            opened.map_err(|error| FetchError::connection(url, error))?;
         let mut connection = pin!(connection);
         let mut in_flight = pin!(async {
             let response = sender.send_request(request).await;
-            self.read(response.map_err(|error| connection_error(&error))?, url)
-                .await
+            self.read(
+                response.map_err(|error| FetchError::connection(url, error))?,
+                url,
+            )
+            .await
         });
         tokio::select! {
             response = &mut in_flight => response,
@@ -305,10 +317,7 @@ impl Fetcher {
                     limit: self.max_response_bytes,
                 };
             }
-            FetchError::Connection {
-                url: url.to_string(),
-                reason: with_cause(&*error),
-            }
+            FetchError::connection(url, error)
         })?;
         Ok(HttpResponse {
             status,

@@ -1,7 +1,7 @@
 //! Opens connections, directly or through the HTTP proxy that the environment names.
 
 use crate::url::Url;
-use crate::{tcp_connector, with_cause};
+use crate::{Cause, FetchError, tcp_connector, with_cause};
 use hyper::HeaderMap;
 use hyper::header::{self, HeaderValue};
 use hyper::http::uri::Scheme;
@@ -44,21 +44,25 @@ impl Route<'_> {
     }
 
     /// Opens the connection on which the TLS handshake or the request is sent.
-    pub async fn connect(&self) -> Result<TcpStream, String> {
+    pub async fn connect(&self) -> Result<TcpStream, FetchError> {
         let Some(proxy) = &self.proxy else {
             let addresses = tidelog_resolver::resolve_host(self.url.host(), self.url.port()).await;
-            let addresses = addresses.map_err(|error| error.to_string())?;
+            let addresses = addresses.map_err(|error| FetchError::connection(self.url, error))?;
             let stream = TcpStream::connect(&addresses[..]).await;
-            return stream.map_err(|error| error.to_string());
+            return stream.map_err(|error| FetchError::connection(self.url, error));
         };
         let stream = self.connect_through(proxy).await;
-        stream.map_err(|reason| format!("proxy {}: {reason}", proxy.uri()))
+        stream.map_err(|cause| FetchError::Connection {
+            url: self.url.to_string(),
+            reason: format!("proxy {}: {}", proxy.uri(), with_cause(&*cause)),
+            cause,
+        })
     }
 
-    async fn connect_through(&self, proxy: &Intercept) -> Result<TcpStream, String> {
+    async fn connect_through(&self, proxy: &Intercept) -> Result<TcpStream, Cause> {
         if !self.url.is_encrypted() {
             let stream = tcp_connector().oneshot(proxy.uri().clone()).await;
-            return Ok(stream.map_err(|error| with_cause(&error))?.into_inner());
+            return Ok(stream?.into_inner());
         }
         let mut headers = HeaderMap::from_iter([(header::USER_AGENT, crate::USER_AGENT)]);
         if let Some(credentials) = proxy.basic_auth() {
@@ -66,6 +70,6 @@ impl Route<'_> {
         }
         let tunnel = Tunnel::new(proxy.uri().clone(), tcp_connector()).with_headers(headers);
         let stream = tunnel.oneshot(self.url.uri().clone()).await;
-        Ok(stream.map_err(|error| with_cause(&error))?.into_inner())
+        Ok(stream?.into_inner())
     }
 }

@@ -275,10 +275,7 @@ mod tests {
         }
         let unanswered = [
             refusal(ErrorCode::NOT_CONTROLLER),
-            Error::Connection {
-                address: "127.0.0.1:1".into(),
-                reason: "closed".to_owned(),
-            },
+            Error::connection("127.0.0.1:1", "closed", None),
             Error::Timeout {
                 what: String::new(),
                 waited_ms: 1,

@@ -48,7 +48,7 @@ async fn read(target: &Target, url: &Urls, page: &str, limit: Duration) -> Resul
         .await
         .map_err(|error| match error {
             // The client's own text speaks of a schema registry.
-            Error::Unreachable(reason) => anyhow!("{reason}"),
+            Error::Unreachable { reason, .. } => anyhow!("{reason}"),
             other => other.into(),
         })?;
     ensure!(

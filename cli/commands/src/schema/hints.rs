@@ -13,11 +13,17 @@ pub(crate) fn set_withheld(reason: &'static str) {
 
 pub(crate) fn remedy(error: &Error) -> Option<&'static str> {
     Some(match error {
-        Error::Unreachable(_) if error.kind() == Some(ErrorKind::UnknownIssuer) => {
+        Error::Unreachable {
+            kind: Some(ErrorKind::UnknownIssuer),
+            ..
+        } => {
             "trust the registry's CA with --tls-ca FILE, or with `authorities` in the profile's \
              registry"
         }
-        Error::Unreachable(_) if error.kind() == Some(ErrorKind::Refused) => {
+        Error::Unreachable {
+            kind: Some(ErrorKind::Refused),
+            ..
+        } => {
             "is the registry running? `tidelog dev --enable registry` starts a local one, and \
              --registry selects another"
         }

@@ -221,7 +221,7 @@ impl Webhook {
             .await
         {
             Ok(response) => response,
-            Err(Error::Unreachable(reason)) => bail!("{reason}; {REMEDY}"),
+            Err(Error::Unreachable { reason, .. }) => bail!("{reason}; {REMEDY}"),
             Err(error) => bail!("{error}"),
         };
         let parsed = serde_json::from_slice::<Value>(&response.body);

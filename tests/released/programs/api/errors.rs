@@ -12,11 +12,17 @@ fn errors(error: Error) {
     is_an_error(&error);
     let _: (Option<ErrorCode>, bool) = (error.code(), error.is_transient());
     match error {
-        Error::NoBroker { addresses, last } => {
+        Error::NoBroker {
+            addresses, last, ..
+        } => {
             let _: [String; 2] = [addresses, last];
         }
-        Error::Connection { address, reason }
-        | Error::Authentication { address, reason }
+        Error::Connection {
+            address, reason, ..
+        }
+        | Error::Authentication {
+            address, reason, ..
+        }
         | Error::Malformed { address, reason } => {
             let _: (Arc<str>, String) = (address, reason);
         }

@@ -218,7 +218,7 @@ fn registry_errors(error: schemas::Error) {
     }
     let _ = [
         schemas::Error::Config(String::new()),
-        schemas::Error::Unreachable(String::new()),
+        schemas::Error::unreachable(String::new(), None),
         schemas::Error::InvalidResponse(String::new()),
         schemas::Error::Schema(SchemaError::Invalid(String::new())),
         schemas::Error::Schema(SchemaError::TooLarge(String::new())),

@@ -111,7 +111,7 @@ impl Cluster<'_> {
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let response = config.send(method, path.to_owned(), body.into()).await;
         let response = response.map_err(|error| match error {
-            Error::Unreachable(reason) => anyhow!("{reason}; {remedy}"),
+            Error::Unreachable { reason, .. } => anyhow!("{reason}; {remedy}"),
             other => anyhow!("{other}"),
         })?;
         let parsed: Value = serde_json::from_slice(&response.body).unwrap_or_default();

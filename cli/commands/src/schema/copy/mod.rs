@@ -154,9 +154,10 @@ fn source_error(error: schemas::Error) -> Error {
         schemas::Error::Rejected { status: 401, .. } => {
             "; authenticate with --from-user and --from-password-file, or --from-token-file"
         }
-        schemas::Error::Unreachable(_) if error.kind() == Some(ErrorKind::UnknownIssuer) => {
-            "; trust its CA with --from-ca FILE"
-        }
+        schemas::Error::Unreachable {
+            kind: Some(ErrorKind::UnknownIssuer),
+            ..
+        } => "; trust its CA with --from-ca FILE",
         _ => "",
     };
     Error::msg(format!("read the source registry: {error}{remedy}"))

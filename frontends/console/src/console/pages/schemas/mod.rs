@@ -39,7 +39,10 @@ async fn limit_time(request: Request, next: Next) -> Result<Response> {
 
 /// The error after [`REGISTRY_TIMEOUT`].
 pub fn timed_out() -> Error {
-    Error::Unreachable("it did not respond in time".to_owned())
+    Error::unreachable(
+        "it did not respond in time",
+        tidelog_client::ErrorKind::NoResponse,
+    )
 }
 
 /// The URL of a subject's latest version.
