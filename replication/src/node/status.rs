@@ -8,10 +8,11 @@ use tokio::time::Instant;
 
 impl Node {
     /// The status of this broker, whose metadata has `applied_recoveries` of the forced recoveries of
-    /// the metadata group.
-    pub fn status(&self, applied_recoveries: u64) -> BrokerStatus {
+    /// the metadata group. `is_migrating` is [`Facts::is_migrating`].
+    pub fn status(&self, applied_recoveries: u64, is_migrating: bool) -> BrokerStatus {
         BrokerStatus::of(Facts {
             awaits_restore: self.last_restore() > applied_recoveries,
+            is_migrating,
             is_metadata_frozen: self.is_metadata_frozen(),
             ..self.facts()
         })

@@ -4,8 +4,8 @@ use super::{BrokerAction, BrokerStatus, Facts};
 use std::sync::atomic::{AtomicU8, Ordering};
 use tokio::sync::watch;
 
-/// Holds all facts except `awaits_restore` and `is_metadata_frozen`. Those two follow from the
-/// metadata, and concern only clients, so the node adds them when it is asked for its status.
+/// Holds all facts except `awaits_restore`, `is_migrating` and `is_metadata_frozen`. Those follow from
+/// the metadata, and concern only clients, so the node adds them when it is asked for its status.
 pub struct StatusCell {
     facts: watch::Sender<Facts>,
     /// One bit for each permitted action, so that the path of a message takes no lock.

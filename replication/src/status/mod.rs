@@ -37,6 +37,8 @@ pub struct Facts {
     pub is_registered: bool,
     /// The directory was restored from a copy, and the metadata has not frozen the partitions yet.
     pub awaits_restore: bool,
+    /// The cluster is below the oldest `metadata.version` at which this build serves.
+    pub is_migrating: bool,
     /// The disk cannot store the election of the current controller.
     pub is_metadata_frozen: bool,
 }
@@ -54,6 +56,7 @@ pub enum BrokerStatus {
     Joining,
     CopyingMetadata,
     Restoring,
+    Migrating,
     MetadataFrozen,
     Forming,
     Registering,
@@ -94,6 +97,7 @@ impl BrokerStatus {
             _ if facts.is_new && !facts.may_form => Self::Joining,
             _ if facts.is_rebuilding && !facts.is_registered => Self::CopyingMetadata,
             _ if facts.awaits_restore => Self::Restoring,
+            _ if facts.is_migrating => Self::Migrating,
             _ if facts.is_metadata_frozen => Self::MetadataFrozen,
             _ if facts.is_new => Self::Forming,
             _ if !facts.is_registered => Self::Registering,
@@ -110,7 +114,7 @@ impl BrokerStatus {
             Self::AwaitingSurvivors => &[UseData],
             Self::Refused | Self::Moved | Self::Checking => &[UseData, AcceptPeers, DescribeCluster],
             // Such a broker would tell its clients that their topics are gone.
-            Self::Joining | Self::CopyingMetadata | Self::Restoring =>
+            Self::Joining | Self::CopyingMetadata | Self::Restoring | Self::Migrating =>
                 &[UseData, AcceptPeers, TakePart, DescribeCluster],
             Self::MetadataFrozen => &[UseData, AcceptPeers, TakePart, AcceptClients],
             Self::Forming | Self::Registering =>
@@ -139,6 +143,7 @@ impl BrokerStatus {
             Self::Joining => "joining",
             Self::CopyingMetadata => "copying-metadata",
             Self::Restoring => "restoring",
+            Self::Migrating => "migrating",
             Self::MetadataFrozen => "metadata-frozen",
             Self::Forming => "forming",
             Self::Registering => "registering",

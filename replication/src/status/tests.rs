@@ -3,7 +3,7 @@ use super::*;
 use std::collections::BTreeSet;
 
 fn all_facts() -> impl Iterator<Item = Facts> {
-    (0..1_u32 << 13).map(|bits| {
+    (0..1_u32 << 14).map(|bits| {
         let bit = |position: u32| bits >> position & 1 == 1;
         Facts {
             is_replaced: bit(0),
@@ -19,6 +19,7 @@ fn all_facts() -> impl Iterator<Item = Facts> {
             awaits_restore: bit(10),
             is_metadata_frozen: bit(11),
             is_isolated: bit(12),
+            is_migrating: bit(13),
         }
     })
 }
@@ -48,7 +49,8 @@ fn the_table_agrees_with_the_predicate_of_each_action() {
             true => !facts.may_form,
             false => facts.is_rebuilding && !facts.is_registered,
         };
-        let serves_clients = may_take_part && !has_lost_metadata && !facts.awaits_restore;
+        let serves_clients =
+            may_take_part && !has_lost_metadata && !facts.awaits_restore && !facts.is_migrating;
         let has_caught_up = facts.is_registered && !facts.is_metadata_frozen;
         let status = BrokerStatus::of(facts);
         let check = |action, expected: bool| {
@@ -80,6 +82,7 @@ fn the_actions_of_raft_do_not_depend_on_the_facts_that_the_cell_lacks() {
         cell.update(|held| {
             *held = facts;
             (held.awaits_restore, held.is_metadata_frozen) = (false, false);
+            held.is_migrating = false;
         });
         for action in [UseData, AcceptPeers, TakePart] {
             assert_eq!(
