@@ -1,7 +1,5 @@
 //! Decides whether new batches are written to the journal, or speculatively to their segment.
 
-use std::sync::atomic::AtomicBool;
-
 /// The backlog that is worth a segment sync on a volume with enough bandwidth.
 const BYTES_DEFAULT: usize = 64 * 1024;
 /// Small batches move to the segment at this multiple of that backlog. It exceeds what a producer
@@ -11,8 +9,6 @@ const BACKLOG_FACTOR: usize = 4;
 /// When a broker writes batches speculatively.
 #[derive(Debug, Default)]
 pub struct SpeculativeWrites {
-    /// Whether every broker version that may be started on this data supports references.
-    pub allowed: AtomicBool,
     /// Minimum bytes of a partition that must be waiting for the disk; 0 disables speculative
     /// writes. With `None`, the state of the volume decides.
     pub bytes_min: Option<usize>,
@@ -78,7 +74,6 @@ mod tests {
     ) -> Vec<bool> {
         let writes = SpeculativeWrites {
             bytes_min: setting.map(|kib| kib << 10),
-            ..SpeculativeWrites::default()
         };
         let mut history = BacklogHistory::default();
         let decide = |(new, unsynced): &(usize, usize)| {

@@ -62,7 +62,7 @@ use parking_lot::Mutex;
 use quorum::QuorumTimes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use tidelog_storage::ids::GroupId;
 use tokio::sync::watch;
 
@@ -218,13 +218,6 @@ impl Node {
     /// Sets the active `metadata.version`. Brokers that do not support it are rejected.
     pub fn require_metadata_version(&self, version: u32) {
         self.shared.transport.require_metadata_version(version);
-    }
-
-    /// Sets whether the journal may reference segments. Every build that may be started on this
-    /// data must support references.
-    pub fn allow_references(&self, allowed: bool) {
-        let speculative_writes = &self.shared.speculative_writes;
-        speculative_writes.allowed.store(allowed, Ordering::Relaxed);
     }
 
     /// Lets checkpoints keep large state in files. Every build that may be started on this data must

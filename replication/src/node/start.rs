@@ -90,7 +90,6 @@ impl Node {
         conflicts::begin_run(&transport, &config, &journal, is_journal_lost).await?;
         let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
         let speculative_writes = SpeculativeWrites {
-            allowed: AtomicBool::new(false),
             bytes_min: config.journal_reference_bytes,
         };
         let shared = NodeShared::new(

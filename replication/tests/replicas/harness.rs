@@ -237,7 +237,6 @@ impl Member {
             let node = Node::start(config, Box::new(NoMetadata))
                 .await
                 .expect("a node");
-            node.allow_references(true);
             let replica = node.open_partition(spec).await.expect("a replica");
             (node, replica)
         });

@@ -241,12 +241,11 @@ impl GroupLog {
             new_bytes,
             unsynced_bytes: self.unsynced_bytes.load(Ordering::Relaxed),
         };
-        let is_worthwhile = self.write_speculatively.is_worthwhile(
+        self.write_speculatively.is_worthwhile(
             backlog,
             self.journal.reference_backlog_bytes(self.group),
             &mut self.backlog_history.lock(),
-        );
-        is_worthwhile && self.write_speculatively.allowed.load(Ordering::Relaxed)
+        )
     }
 
     /// Writes the batches of the `new` entries to the partition's segment.

@@ -481,10 +481,7 @@ mod tests {
         let partition =
             PartitionLog::open(&data.path().join("t-0"), [0; 16], Default::default(), None);
         let partition = Some(Arc::new(partition.expect("a partition")));
-        let writes = Arc::new(SpeculativeWrites {
-            allowed: true.into(),
-            bytes_min: Some(1),
-        });
+        let writes = Arc::new(SpeculativeWrites { bytes_min: Some(1) });
         let log = GroupLog::new(
             GroupId(9),
             opened.clone(),

@@ -246,7 +246,6 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
     let host = Host::Simulated(Arc::new(MachineHost(cluster.machines[&broker].clone())));
     let machine = Box::new(Metadata(metadata.clone()));
     let node = Node::start_on(host, cluster.config(broker), machine).await?;
-    node.allow_references(true);
     node.allow_state_files();
     let running = RunningBroker {
         node: node.clone(),
