@@ -8,7 +8,6 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_broker_cluster::rpc::keyed::*;
-use tidelog_broker_metadata::metadata::version::METADATA_VERSION;
 
 /// A shard with one entry, and its log.
 struct Store {
@@ -183,8 +182,6 @@ fn a_field_from_a_fast_clock_lasts_only_its_time_to_live() {
     for has_new_leader in [false, true] {
         for (waited_ms, kept) in [(499, 1), (500, 0)] {
             let mut store = Store::new(Listeners::default());
-            let image = Arc::make_mut(&mut store.turn.image);
-            image.features.insert(METADATA_VERSION.to_owned(), 10);
             store.claim(1, 0);
             store.call(KeyedCall::Write(WriteCall {
                 owner: owner(1),
@@ -211,8 +208,6 @@ fn a_field_with_a_tombstone_gets_that_value_after_its_time_to_live() {
     for has_new_leader in [false, true] {
         for (waited_ms, expected) in [(499, change(1).value), (500, Some("gone".into()))] {
             let mut store = Store::new(Listeners::default());
-            let image = Arc::make_mut(&mut store.turn.image);
-            image.features.insert(METADATA_VERSION.to_owned(), 10);
             store.claim(1, 0);
             store.call(KeyedCall::Write(WriteCall {
                 owner: owner(1),

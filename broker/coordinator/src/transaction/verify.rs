@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_KEPT_SEQUENCES;
 use tidelog_replication::{GroupId, Partition, Proposal};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::log::TxnStatus;
@@ -83,8 +82,9 @@ pub struct Verification {
     adds_partitions: bool,
     /// `transaction.partition.verification.enable`
     verification_enabled: bool,
-    /// The `metadata.version` in use.
-    metadata_version: u32,
+    /// Whether the log entry records that the producer keeps its sequence across transactions, as in
+    /// transaction version 1.
+    keeps_sequence: bool,
     partitions: Vec<PendingPartition>,
 }
 
@@ -101,39 +101,32 @@ impl Verification {
         timeout: Duration,
         adds_partitions: bool,
         verification_enabled: bool,
-        metadata_version: u32,
     ) -> Verification {
         Verification {
             transactional_id,
             timeout: timeout.min(MAX_WAIT),
             adds_partitions,
             verification_enabled,
-            metadata_version,
+            keeps_sequence: !adds_partitions,
             partitions: Vec::new(),
         }
     }
 
     /// For the batches of a broker's own transaction: see [`propose_trusted`].
     pub fn trusted() -> Verification {
-        Verification::new(String::new(), Duration::ZERO, false, false, 0)
+        Verification {
+            keeps_sequence: false,
+            ..Verification::new(String::new(), Duration::ZERO, false, false)
+        }
     }
 
     /// Returns an empty verification for the same transaction.
     pub fn for_same_transaction(&self) -> Verification {
-        let id = self.transactional_id.clone();
-        Verification::new(
-            id,
-            self.timeout,
-            self.adds_partitions,
-            self.verification_enabled,
-            self.metadata_version,
-        )
-    }
-
-    /// Whether the log entry records that the producer keeps its sequence across transactions, as in
-    /// transaction version 1.
-    fn keeps_sequence(&self) -> bool {
-        !self.adds_partitions && self.metadata_version >= FIRST_WITH_KEPT_SEQUENCES
+        Verification {
+            transactional_id: self.transactional_id.clone(),
+            partitions: Vec::new(),
+            ..*self
+        }
     }
 
     /// Whether there is nothing to verify.
@@ -190,11 +183,7 @@ impl Verifier {
                         .is_some_and(|e| (e.epoch, e.last_marker) == (epoch, last_marker));
                 if confirmed {
                     let proposal = partition.in_time_order(header, batch, |_, batch| {
-                        partition.propose_verified(
-                            batch,
-                            last_marker,
-                            verification.keeps_sequence(),
-                        )
+                        partition.propose_verified(batch, last_marker, verification.keeps_sequence)
                     });
                     return Ok(Admitted::Proposed(proposal));
                 }
@@ -209,7 +198,7 @@ impl Verifier {
                     partition: partition.clone(),
                     topic: partition.spec().topic.clone(),
                     producer: (id, epoch),
-                    keeps_sequence: verification.keeps_sequence(),
+                    keeps_sequence: verification.keeps_sequence,
                 });
                 Ok(Admitted::Waiting(admitted))
             }

@@ -8,14 +8,12 @@ use super::topics::OwningQueue;
 use crate::Turn;
 use crate::group::protocol::Group;
 use crate::group::{Effects, GroupResponse, GroupShard};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_QUEUE_GROUPS;
 use tidelog_messaging::catalog::QueueId;
 use uuid::Uuid;
 
 fn queue_of(turn: &Turn, group: &str) -> Option<OwningQueue> {
     let queue = turn.image.catalog.queue_of_group(group)?;
-    let is_stored = turn.image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS;
-    (is_stored && queue.has_share_group()).then(|| OwningQueue {
+    queue.has_share_group().then(|| OwningQueue {
         id: queue.id.0,
         topic: Uuid::from_bytes(queue.topic_id),
     })

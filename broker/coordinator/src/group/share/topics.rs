@@ -29,7 +29,8 @@ pub struct UsedTopics {
     pub used: BTreeMap<Uuid, UsedTopic>,
     /// The names of the topics in which the group's state is being deleted.
     pub deleting: BTreeMap<Uuid, String>,
-    /// The declared queue that the group belongs to, from `metadata.version` 9.
+    /// The declared queue that the group belongs to. Absent if the group was stored before
+    /// `metadata.version` 9.
     pub queue: Option<OwningQueue>,
 }
 

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use tidelog_broker_cluster::rpc::keyed::{
     ClaimCall, Field, KeyedCall, KeyedReply, Origin, Owner, ReadCall, UpdateCall, WriteCall,
 };
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_FIELD_TTLS;
 use tidelog_messaging::catalog::BrokerSessionId;
 use tidelog_messaging::covers_levels;
 use tidelog_storage::log::CLOCK_SKEW_MAX_MS;
@@ -264,7 +263,6 @@ impl KeyedShard {
 
     fn set_fields(&mut self, turn: &Turn, key: &str, changes: Vec<Field>, output: &mut Output) {
         let entry = self.entries.entry(key.to_owned()).or_default();
-        let keeps_ttls = turn.image.metadata_version() >= FIRST_WITH_FIELD_TTLS;
         for Field {
             name,
             value,
@@ -286,8 +284,8 @@ impl KeyedShard {
                 value: Bytes::copy_from_slice(&value),
                 expires_ms,
                 origin,
-                ttl_ms: ttl_ms.filter(|_| keeps_ttls),
-                tombstone: tombstone.filter(|_| keeps_ttls),
+                ttl_ms,
+                tombstone,
             });
             if entry.fields.get(&name) != content.as_ref() {
                 let address = address(key, Some(&name));

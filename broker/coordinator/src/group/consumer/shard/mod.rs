@@ -23,7 +23,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_EARLY_DOWNGRADES;
 
 /// The first JoinGroup version in which new members rejoin with their assigned id (KIP-394).
 const KNOWN_MEMBER_ID: i16 = 4;
@@ -164,10 +163,8 @@ impl GroupShard {
         id: &str,
         effects: &mut Effects<GroupResponse>,
     ) {
-        if turn.image.metadata_version() >= FIRST_WITH_EARLY_DOWNGRADES {
-            let settings = &self.consumer_settings(turn, id);
-            self.maybe_downgrade(Context { turn, settings }, id, effects);
-        }
+        let settings = &self.consumer_settings(turn, id);
+        self.maybe_downgrade(Context { turn, settings }, id, effects);
     }
 
     /// Downgrades the group to a classic group if only classic members are left, and all have the

@@ -1,7 +1,6 @@
 //! Upgrades and downgrades of groups that have members.
 
 use super::*;
-use tidelog_broker_metadata::metadata::version::METADATA_VERSION;
 
 /// A classic member is asked to rejoin, joins and syncs. Returns its new generation.
 fn reconcile(world: &mut World, member: &str, generation: i32) -> i32 {
@@ -47,20 +46,19 @@ fn a_classic_group_upgrades_online_and_downgrades() {
     assert_eq!(world.commit(&old, generation + 1, 7), None);
     world.check_replay();
 
-    // The new member leaves. The classic member can still commit, and takes its partitions over.
+    // The new member leaves. The classic member can still commit.
     assert_eq!(world.consumer_heartbeat("new", -1).error_code, 0);
     assert_eq!(world.commit(&old, generation + 1, 7), None);
-    assert_eq!(reconcile(&mut world, &old, generation + 1), generation + 2);
 
     // The group is downgraded, and starts a rebalance.
     assert_eq!(world.listed(), [("PreparingRebalance", "classic")]);
     world.check_replay();
-    assert_eq!(world.heartbeat(&old, generation + 2), again);
+    assert_eq!(world.heartbeat(&old, generation + 1), again);
     let token = world.join(&old, "range");
     let joined = world.joined(token);
     assert_eq!(
         (joined.error_code, joined.generation_id),
-        (0, generation + 3)
+        (0, generation + 2)
     );
     assert_eq!(&*joined.leader, old.as_str());
     let fetched = world.call(Request::Fetch(FetchRequest {
@@ -75,7 +73,7 @@ fn a_classic_group_upgrades_online_and_downgrades() {
 
 #[test]
 fn a_downgrade_waits_for_members_of_older_generations() {
-    let mut world = world_with_early_downgrades();
+    let mut world = World::new(&[]);
     let (slow, slow_generation) = world.classic_group();
     world.consumer_heartbeat("new", 0);
     let token = world.join("", "range");
@@ -200,16 +198,9 @@ fn a_member_gets_its_id_before_its_subscription_is_read() {
     );
 }
 
-fn world_with_early_downgrades() -> World {
-    let mut world = World::new(&[]);
-    let image = Arc::make_mut(&mut world.turn.image);
-    image.features.insert(METADATA_VERSION.to_owned(), 10);
-    world
-}
-
 #[test]
 fn members_of_one_generation_are_downgraded_at_once() {
-    let mut world = world_with_early_downgrades();
+    let mut world = World::new(&[]);
     let (old, generation) = world.classic_group();
     world.consumer_heartbeat("new", 0);
     let generation = reconcile(&mut world, &old, generation);
@@ -237,7 +228,7 @@ fn members_of_one_generation_are_downgraded_at_once() {
 
 #[test]
 fn a_member_whose_removal_downgraded_its_group_is_told_to_rejoin() {
-    let mut world = world_with_early_downgrades();
+    let mut world = World::new(&[]);
     world.classic_group();
     let epoch = world.consumer_heartbeat("new", 0).member_epoch;
     world.consumer_heartbeat("new", -1);
