@@ -34,7 +34,6 @@ use tidelog_broker_metadata::config::validate::{
 use tidelog_broker_metadata::config::{BALANCE_PAUSE, CORDONED, DECOMMISSION, MAINTENANCE};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::links::settings_objection;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_TASK_SETTINGS};
 use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_replication::BrokerId;
 use tidelog_values::cold::CollectMap as _;
@@ -43,14 +42,6 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
-
-/// An older broker refuses to change the other settings of a group that has one of these.
-const TASK_SETTINGS: [&str; 4] = [
-    "streams.acceptable.recovery.lag",
-    "streams.num.warmup.replicas",
-    "streams.rack.aware.assignment.tags",
-    "streams.task.offset.interval.ms",
-];
 
 /// New values by name. `None` restores the default.
 pub type Changes = BTreeMap<String, Option<String>>;
@@ -185,11 +176,8 @@ pub async fn apply(
                     ),
                 ));
             }
-            // An older build must not keep an operator from ending the pause.
-            if let Some(Some(value)) = changes.get(BALANCE_PAUSE)
-                && (broker.is_some() || value != "false")
-            {
-                controller::placement::check_pause(&context.broker.cluster.metadata.load(), broker)
+            if changes.get(BALANCE_PAUSE).is_some_and(Option::is_some) {
+                controller::placement::check_pause(broker)
                     .map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))?;
             }
             if let (Some(broker), Some(Some(dirs))) = (broker, changes.get(CORDONED)) {
@@ -278,13 +266,6 @@ fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     }
     let image = context.broker.cluster.metadata.load();
     for (setting, value) in changes {
-        if value.is_some()
-            && TASK_SETTINGS.contains(&setting.as_str())
-            && let Err(reason) = version::require(&image, FIRST_WITH_TASK_SETTINGS)
-        {
-            let message = format!("{setting}: {reason}");
-            return Err(ApiError::new(ResponseError::InvalidConfig, message));
-        }
         if let Some(queue) = group_settings::queue_of(&image, name)
             && let Some((superseded, value)) = Superseded::find(setting).zip(value.as_ref())
             && *value != superseded.effective(&image, queue)
@@ -341,8 +322,6 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
         checked = check_compaction_lags(&own, &cluster.config, &image.broker_configs);
     }
     let checked = checked
-        .and_then(|()| controller::cleanup_policy::check(&image, &set))
-        .and_then(|()| controller::placement::check_leader_racks(&image, &set))
         .and_then(|()| controller::schema_validation::check(cluster, &set))
         .and_then(|()| controller::tiering::check(cluster, name, &own, Some(&topic.configs)));
     checked.map_err(|m| ApiError::new(ResponseError::InvalidConfig, m))

@@ -15,7 +15,6 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::{CatalogRecord, backup};
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
 use tidelog_messaging::Error;
 use tidelog_messaging::catalog::Forwarding;
 use tidelog_proto_kafka::catalog_backup::{CatalogPart, CatalogResponse};
@@ -51,8 +50,7 @@ fn export(context: &RequestContext) -> Result<CatalogResponse, ApiError> {
     }))
 }
 
-/// Pauses the forwarders whose secrets this cluster cannot decrypt, and omits the fields that brokers
-/// of its `metadata.version` may not know.
+/// Pauses the forwarders whose secrets this cluster cannot decrypt.
 fn prepare(part: &mut CatalogRecord, cluster: &Cluster) {
     let broker_secret = cluster.config.fixed.delegation_token_secret_key.reveal();
     for queue in &mut part.queues {
@@ -64,13 +62,6 @@ fn prepare(part: &mut CatalogRecord, cluster: &Cluster) {
     }
     // The ACLs are restored later, so a subscriber's binding would seem to be forbidden.
     (part.bindings.iter_mut()).for_each(|binding| binding.subscriber_address = None);
-    if version::require(&cluster.metadata.load(), FIRST_WITH_OWNERS).is_err() {
-        // Streams keep the retention with which their topics are restored.
-        (part.policies.iter_mut()).for_each(|policy| policy.applies_to_streams = false);
-        (part.queues.iter_mut()).for_each(|queue| queue.creator.clear());
-        (part.exchanges.iter_mut()).for_each(|exchange| exchange.creator.clear());
-        (part.bindings.iter_mut()).for_each(|binding| binding.creator.clear());
-    }
 }
 
 async fn restore(context: &RequestContext, part: Bytes) -> Result<CatalogResponse, ApiError> {

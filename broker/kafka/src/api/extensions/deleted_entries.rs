@@ -8,7 +8,6 @@ use prost::Message as _;
 use tidelog_broker_cluster::partitions::find::find_leader;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_DELETED_ENTRIES};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_link::deleted_entries::{DeletedEntries, PARTITIONS_MAX, Partitions, RANGES_MAX};
 use tidelog_replication::Partition;
@@ -55,8 +54,6 @@ pub async fn respond(
                 .extend(read(&replica.partition, entries));
             continue;
         }
-        version::require(&image, FIRST_WITH_DELETED_ENTRIES)
-            .map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
         if is_internal(&topic.name)
             || replica
                 .partition

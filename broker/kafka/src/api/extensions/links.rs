@@ -6,7 +6,6 @@ use kafka_protocol::error::ResponseError;
 use prost::Message as _;
 use tidelog_broker_cluster::audit::Change;
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_LINKS};
 use tidelog_proto_link::{Action, LinkRequest, LinkResponse, REQUEST_BYTES_MAX};
 use tidelog_replication::BrokerAction;
 
@@ -40,7 +39,6 @@ pub async fn respond(
         ));
     }
     let unsupported = |reason: String| ApiError::new(ResponseError::UnsupportedVersion, reason);
-    version::require(&cluster.metadata.load(), FIRST_WITH_LINKS).map_err(unsupported)?;
     let service = cluster.link_service();
     let service = service
         .ok_or_else(|| unsupported("the broker was built without the feature `link`".to_owned()))?;

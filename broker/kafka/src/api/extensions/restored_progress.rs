@@ -7,7 +7,6 @@ use kafka_protocol::error::ResponseError;
 use prost::Message as _;
 use tidelog_broker_cluster::rpc::{Offsets, QueueOperation, SharePartitionRequest};
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
 use tidelog_broker_metadata::topic_name::{check_topic_name, is_internal};
 use tidelog_broker_services::shares::leaders::call_leaders;
 use tidelog_proto_link::restored_progress::{Response, RestoredProgress};
@@ -19,9 +18,7 @@ pub async fn respond(
 ) -> Result<Response, ApiError> {
     let invalid = |reason: String| ApiError::new(ResponseError::InvalidRequest, reason);
     let progress = RestoredProgress::decode(field).map_err(|error| invalid(error.to_string()))?;
-    let (image, group) = (context.broker.cluster.metadata.load_full(), &progress.group);
-    version::require(&image, FIRST_WITH_MESSAGING)
-        .map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
+    let group = &progress.group;
     // The derived name of a queue follows the rules for topics.
     check_topic_name(group)?;
     if progress.next < 0 || is_internal(&progress.topic) {

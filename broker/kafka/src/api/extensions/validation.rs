@@ -5,13 +5,11 @@ use super::catalog_queues::{client_in, invalid, rejection, settings};
 use crate::api::context::RequestContext;
 use crate::wire::text::text;
 use bytes::Bytes;
-use kafka_protocol::error::ResponseError;
 use prost::Message as _;
 use std::time::Duration;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::blocking::blocking;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
 use tidelog_messaging::catalog::{
     Binding, Destination, Exchange, ExchangeKind, Policy, QueueDefinition, QueueKind,
     QueueSettings, Subscription,
@@ -31,11 +29,6 @@ pub async fn respond(
     field: Bytes,
     _is_read: bool,
 ) -> Result<ValidationResponse, ApiError> {
-    let supported = version::require(
-        &context.broker.cluster.metadata.load_full(),
-        FIRST_WITH_MESSAGING,
-    );
-    supported.map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
     let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
     let core = context.broker.messaging().ok_or_else(starting)?;
     let mut run = core.dry_run().await.map_err(rejection)?;

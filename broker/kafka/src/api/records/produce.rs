@@ -130,13 +130,7 @@ fn propose(
     let verification = |id: &kafka_protocol::messages::TransactionalId| {
         let verifies = settings.broker.transaction_partition_verification_enable;
         let adds = version >= FIRST_WITH_IMPLICIT_ADD;
-        Verification::new(
-            id.to_string(),
-            timeout,
-            adds,
-            verifies,
-            image.metadata_version(),
-        )
+        Verification::new(id.to_string(), timeout, adds, verifies)
     };
     let mut produce_context = ProduceContext {
         appender: &broker.appender,

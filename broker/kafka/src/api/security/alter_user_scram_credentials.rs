@@ -25,7 +25,6 @@ use tidelog_broker_metadata::metadata::access::users::{
     AlterUsers, Credential, CredentialRecord, ScramHash,
 };
 use tidelog_broker_metadata::metadata::command::Rejection;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
 use tidelog_proto_kafka::access_keys::TAG as ACCESS_KEYS;
 use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
 use tidelog_replication::tasks;
@@ -185,11 +184,8 @@ async fn apply(
     let records = changes
         .iter()
         .filter_map(|c| c.record.as_ref().ok().cloned());
-    let image = context.broker.cluster.metadata.load_full();
     let command = AlterUsers {
-        now_ms: version::require(&image, FIRST_WITH_OWNERS)
-            .ok()
-            .map(|()| now_ms()),
+        now_ms: Some(now_ms()),
         changes: records.collect(),
         bootstrap: false,
     };

@@ -12,22 +12,18 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::Topic;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_RESTORED_TOPICS};
 use tidelog_messaging::Error;
 use tidelog_proto_kafka::catalog_backup::IN_NAMESPACE;
 
 /// Removes the setting that asks for such a topic, and returns whether the entry had it.
 ///
 /// # Errors
-/// Fails without the permission to restore the catalog, or below `metadata.version` 8.
+/// Fails without the permission to restore the catalog.
 pub fn take_request(context: &RequestContext, new: &mut NewTopic) -> Result<bool, ApiError> {
     if new.configs.remove(IN_NAMESPACE).is_none() {
         return Ok(false);
     }
     context.authorize_cluster(Operation::Alter)?;
-    let image = context.broker.cluster.metadata.load();
-    version::require(&image, FIRST_WITH_RESTORED_TOPICS)
-        .map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
     Ok(true)
 }
 

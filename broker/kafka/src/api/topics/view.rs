@@ -94,7 +94,7 @@ impl<'a> ClusterView<'a> {
                 let live = replicas.clone().filter(live);
                 match node.reported_in_sync(partition.group) {
                     Some(reported) => live.filter(|b| reported.contains(b)).collect(),
-                    // The leader runs an older build, or there is none yet.
+                    // There is no leader, or it has not reported yet.
                     None => {
                         let adding = partition.adding();
                         live.filter(|b| !adding.contains(b)).collect()

@@ -15,7 +15,6 @@ use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
 use tidelog_broker_metadata::topic_name::check_topic_name;
 use tidelog_broker_queues::redriven::SNAPSHOT;
 use tidelog_messaging::catalog::{
@@ -71,8 +70,6 @@ pub async fn respond(
 ) -> Result<QueueResponse, ApiError> {
     let request = QueueRequest::decode(&mut field, 0).map_err(|e| invalid(e.to_string()))?;
     let metadata = &context.broker.cluster.metadata;
-    let supported = version::require(&metadata.load_full(), FIRST_WITH_MESSAGING);
-    supported.map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
     let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
     let core = context.broker.messaging().ok_or_else(starting)?;
     let core: &dyn Messaging = &*core;
