@@ -235,11 +235,11 @@ impl StandbyHost for FrontEnd {
             let imported = if let Some(queue) = find_queue(&image, &progress) {
                 let replica =
                     led_replica(cluster, &image, queue, progress.partition).ok_or_else(moved)?;
-                copies::import(&image, &replica.partition, queue, state, later).await
+                copies::import(&replica.partition, queue, state, later).await
             } else if let Some((topic, state)) = find_topic(&image, &progress).zip(state) {
                 let replica =
                     find_leader(cluster, topic, progress.partition, -1).map_err(|_| moved())?;
-                copies::deleted::import(&image, &replica.partition, state).await
+                copies::deleted::import(&replica.partition, state).await
             } else {
                 Ok(())
             };

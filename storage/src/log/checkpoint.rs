@@ -40,11 +40,11 @@ pub struct LogState {
     /// Closed segments whose files extend beyond their valid length.
     #[prost(message, repeated, tag = "10")]
     pub segment_lengths: Vec<SegmentLength>,
-    /// Share group progress. Present from `metadata.version` 6.
+    /// Share group progress. Absent if stored before `metadata.version` 6.
     #[prost(message, repeated, tag = "11")]
     pub shares: Vec<ProgressRecord>,
     /// Records below this offset are only in remote storage. This field and the next three are
-    /// present from `metadata.version` 7.
+    /// absent if stored before `metadata.version` 7.
     #[prost(int64, tag = "12")]
     pub local_start: i64,
     /// Checkpoints only: the file that lists the remote ranges.

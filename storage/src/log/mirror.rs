@@ -67,7 +67,7 @@ pub struct ModeChange {
     pub version: u64,
 }
 
-/// The content of a Raft entry. Needs `metadata.version` 7.
+/// The content of a Raft entry.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Oneof)]
 pub enum MirrorChange {
     /// A mirror with open transactions enters [`LogMode::Aborting`] instead, and a log with open
@@ -80,10 +80,10 @@ pub enum MirrorChange {
     /// Sets [`MirrorStatus::synced_ms`].
     #[prost(int64, tag = "3")]
     Synced(i64),
-    /// Sets [`MirrorStatus::lag`]. Needs `metadata.version` 8.
+    /// Sets [`MirrorStatus::lag`].
     #[prost(message, tag = "4")]
     Lag(MirrorLag),
-    /// Sets [`MirrorStatus::skipped_offsets`]. Needs `metadata.version` 9.
+    /// Sets [`MirrorStatus::skipped_offsets`].
     #[prost(int64, tag = "5")]
     Skipped(i64),
 }
@@ -119,7 +119,7 @@ impl MirrorStatus {
         }
     }
 
-    /// The form in checkpoints, which older builds can read unless the log was linked.
+    /// The form in checkpoints, which is absent unless the log was linked.
     pub(super) fn stored(self) -> Option<MirrorStatus> {
         (self != MirrorStatus::default()).then_some(self)
     }

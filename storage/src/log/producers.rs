@@ -23,8 +23,8 @@ pub enum BatchOrigin {
     /// A producer whose transaction includes this partition, as verified by the coordinator
     /// (KIP-890). The batch may start the transaction here. `last_marker` is the offset of the
     /// producer's last marker at verification time; a newer marker means that the transaction has
-    /// ended. With `keeps_sequence` (transaction version 1, from `metadata.version` 8), the producer
-    /// does not restart its sequence after a marker.
+    /// ended. With `keeps_sequence` (transaction version 1), the producer does not restart its
+    /// sequence after a marker.
     Verified {
         last_marker: Option<Offset>,
         keeps_sequence: bool,
@@ -106,10 +106,10 @@ pub struct ProducerExpiry {
     pub now_ms: i64,
     /// `producer.id.expiration.ms`, or less near a limit on the number of states.
     pub expiration_ms: i64,
-    /// Maximum number of producers to keep. The longest idle are evicted first. Only leaders of
-    /// older releases set a maximum.
+    /// Maximum number of producers to keep. The longest idle are evicted first. Only entries that
+    /// older releases have stored set a maximum.
     pub keep_max: u64,
-    /// Whether an idle time that begins in the future begins again now. Needs `metadata.version` 9.
+    /// Whether an idle time that begins in the future begins again now.
     pub corrects_future: bool,
 }
 

@@ -31,10 +31,6 @@ use std::time::Duration;
 use tidelog_broker_cluster::partitions::find::LocalReplica;
 use tidelog_broker_cluster::rpc::{Push, QueueCall, QueueReply};
 use tidelog_broker_metadata::blocking::blocking;
-use tidelog_broker_metadata::metadata::version::{
-    FIRST_WITH_CALL_RESULTS, FIRST_WITH_CORRECTED_TIMERS, FIRST_WITH_LAST_MOVES,
-    FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_QUEUE_OUTCOMES,
-};
 use tidelog_budget::Charge;
 use tidelog_messaging::Discards;
 use tidelog_messaging::catalog::{Queue, Storage};
@@ -203,14 +199,6 @@ fn unregister(
     }
 }
 
-fn follow_version(engine: &mut Engine, queues: &QueueManager) {
-    let version = queues.cluster.metadata.load().metadata_version();
-    engine.replicates_outcomes = version >= FIRST_WITH_QUEUE_OUTCOMES;
-    engine.replicates_timers = version >= FIRST_WITH_CORRECTED_TIMERS;
-    engine.replicates_results = version >= FIRST_WITH_CALL_RESULTS;
-    engine.replicates_moves = version >= FIRST_WITH_LAST_MOVES;
-}
-
 fn refuse(command: Command) {
     match command {
         Command::Call(_, responder) => drop(responder.send(not_leader())),
@@ -233,7 +221,6 @@ impl Actor {
         let mut source = LogSource::new(queues.cluster.clone(), partition.clone());
         source.group = crate::redriven::group_of(&queue);
         let mut engine = Engine::new(queue.clone(), source, progress, now_ms);
-        follow_version(&mut engine, &queues);
         engine.may_expire =
             queues.cluster.config.fixed.delete_topic_enable || !queue.has_lasting_topic();
         engine.budget = Budget::within(queues.indexed.clone());
@@ -334,9 +321,6 @@ impl Actor {
         if self.end.is_some() {
             return;
         }
-        if !self.engine.replicates_results {
-            follow_version(&mut self.engine, &self.queues);
-        }
         let now_ms = self.read_clock();
         self.engine.begin_iteration(now_ms);
         self.run_purges();
@@ -405,10 +389,7 @@ impl Actor {
         let has_topic = image
             .topic_by_id(Uuid::from_bytes(queue.topic_id))
             .is_some();
-        queue.definition.subscription.is_some()
-            || (has_topic
-                && queue.has_share_group()
-                && image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS)
+        queue.definition.subscription.is_some() || (has_topic && queue.has_share_group())
     }
 
     fn handle(&mut self, command: Command) {

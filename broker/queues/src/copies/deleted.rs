@@ -1,8 +1,6 @@
 //! Copies the set of the entries that clients have deleted singly from a partition.
 
 use bytes::Bytes;
-use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_LINK_CHECKS;
 use tidelog_replication::Partition;
 use tidelog_storage::log::{DeletedRecords, Deletion, ShareChange};
 
@@ -12,16 +10,11 @@ pub fn export(partition: &Partition) -> Bytes {
     deletion.map_or_else(Bytes::new, |it| ShareChange::DeleteRecords(it).to_bytes())
 }
 
-/// Replaces a mirror's set with the result of [`export`]. Below `metadata.version` 9 it only adds to
-/// the set.
+/// Replaces a mirror's set with the result of [`export`].
 ///
 /// # Errors
 /// Returns the reason why the caller must try again.
-pub async fn import(
-    image: &MetadataImage,
-    partition: &Partition,
-    state: &[u8],
-) -> Result<(), String> {
+pub async fn import(partition: &Partition, state: &[u8]) -> Result<(), String> {
     let mut deletion = match (!state.is_empty())
         .then(|| ShareChange::from_bytes(state))
         .transpose()?
@@ -38,7 +31,7 @@ pub async fn import(
         return Err("the deleted entries are ahead of the mirror".to_owned());
     }
     deletion.log_start = deletion.ranges.first().map_or(0, |it| it.start.min(start));
-    deletion.is_copy = image.metadata_version() >= FIRST_WITH_LINK_CHECKS;
+    deletion.is_copy = true;
     let proposal = partition.propose_share(&ShareChange::DeleteRecords(deletion));
     proposal.await.map(drop).map_err(|error| error.to_string())
 }

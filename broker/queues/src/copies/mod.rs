@@ -12,8 +12,6 @@ use super::engine::{CALL_RESULT, SUBSCRIBER};
 use super::named::ACK_RECORD;
 use bytes::Bytes;
 use tidelog_broker_cluster::rpc::CountsRecord;
-use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LAST_MOVES, FIRST_WITH_QUEUE_GROUPS};
 use tidelog_messaging::catalog::{Queue, Storage};
 use tidelog_replication::Partition;
 use tidelog_storage::log::{
@@ -231,7 +229,6 @@ fn reopen(step: &mut ShareStep, later: &ShareStep) -> bool {
 /// # Errors
 /// Returns the reason why the caller must try again.
 pub async fn import(
-    image: &MetadataImage,
     partition: &Partition,
     queue: &Queue,
     state: Option<&[u8]>,
@@ -261,9 +258,6 @@ pub async fn import(
         (None, Some(current)) => portable(current, subscription_id(queue) != 0),
         (None, None) => return Ok(()),
     };
-    if image.metadata_version() < FIRST_WITH_LAST_MOVES {
-        forget_moves(&mut step);
-    }
     let later = later.filter(|it| !it.is_empty()).map(decode).transpose()?;
     let has_reopened = later.is_some_and(|later| reopen(&mut step, &later));
     if state.is_none() && !has_reopened {
@@ -293,9 +287,8 @@ pub async fn import(
         }
     };
     // As on the source, progress in a topic that outlives the queue says whose it is.
-    let is_marked = image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS && queue.has_share_group();
     let owner = match queue.storage {
-        Storage::Adopted if is_marked => queue.id.0,
+        Storage::Adopted if queue.has_share_group() => queue.id.0,
         _ => subscription_id(queue),
     };
     let advance = ShareChange::Advance {

@@ -56,7 +56,7 @@ impl<S: Source> Engine<S> {
     pub(super) fn record_clock(&mut self, step: &ShareStep) {
         let has_changes = !step.state_batches.is_empty() || !step.sessions.is_empty();
         let is_stale = (self.now_ms - self.info.clock_ms).abs() > CLOCK_SKEW_MAX_MS;
-        if self.replicates_timers && has_changes && is_stale && !self.is_recovering() {
+        if has_changes && is_stale && !self.is_recovering() {
             self.info.clock_ms = self.now_ms;
         }
     }

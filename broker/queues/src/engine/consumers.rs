@@ -431,10 +431,6 @@ impl<S: Source> Engine<S> {
     pub(super) fn expect_holders(&mut self) {
         for holder in self.index.holders().filter(|h| Holder::parse(h).is_some()) {
             self.consumers.all.entry(holder.clone()).or_default();
-            // From `metadata.version` 8 on, the active consumer is replicated.
-            if self.queue.settings.single_active_consumer && !self.replicates_outcomes {
-                self.consumers.active.get_or_insert_with(|| holder.clone());
-            }
         }
     }
 

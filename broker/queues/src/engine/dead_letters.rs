@@ -295,12 +295,10 @@ impl<S: Source> Engine<S> {
                     failed.push(span);
                 }
                 RepublishOutcome::Waiting(obstacle) => {
-                    if self.replicates_outcomes {
-                        // The remaining targets are replicated, so that the next leader repeats no
-                        // copy that a target has committed.
-                        let state = state_of(&span, obstacle.targets());
-                        self.index.replicate(span.first, span.last, state);
-                    }
+                    // The remaining targets are replicated, so that the next leader repeats no
+                    // copy that a target has committed.
+                    let state = state_of(&span, obstacle.targets());
+                    self.index.replicate(span.first, span.last, state);
                     self.outbox.park(obstacle, span);
                 }
             }

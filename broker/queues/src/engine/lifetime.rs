@@ -5,11 +5,10 @@ use super::Engine;
 use crate::source::Source;
 use tidelog_messaging::catalog::QueueKind;
 
-/// Below `metadata.version` 9, the time that clients get to return after a change of the leader,
-/// which may have followed an outage. An idle expiry that is shorter starts again instead.
+/// The time that clients get to return if the last use was stored before `metadata.version` 9, as a
+/// date, because an outage may have followed. An idle expiry that is shorter starts again instead.
 const RETURN_MS: u64 = 3_600_000;
-/// The precision of the replicated time of the last use, which may be late by the idle expiry
-/// divided by this number.
+/// The replicated idle time may be short by the idle expiry divided by this number.
 const PRECISION: u64 = 16;
 /// The idle time is replicated at most this often.
 const STEP_MIN_MS: u64 = 5_000;
@@ -43,22 +42,11 @@ impl<S: Source> Engine<S> {
     }
 
     pub(super) fn record_last_use(&mut self) {
-        if self.replicates_timers {
-            let period_ms = self.settings().idle_expiry_ms.unwrap_or(0);
-            let step_ms = (period_ms / PRECISION).max(STEP_MIN_MS) as i64;
-            let idle_ms = (self.idle_expiry_ms()).map_or(0, |_| self.now_ms - self.last_used_ms);
-            self.info.idle_ms = idle_ms.max(0) / step_ms * step_ms;
-            self.info.unused_after_ms = 0;
-            return;
-        }
-        match self.settings().idle_expiry_ms.filter(|ms| *ms > RETURN_MS) {
-            None => self.info.unused_after_ms = 0,
-            Some(idle_ms) if self.last_used_ms > self.info.unused_after_ms => {
-                self.info.unused_after_ms =
-                    (self.last_used_ms).saturating_add_unsigned(idle_ms / PRECISION);
-            }
-            Some(_) => {}
-        }
+        let period_ms = self.settings().idle_expiry_ms.unwrap_or(0);
+        let step_ms = (period_ms / PRECISION).max(STEP_MIN_MS) as i64;
+        let idle_ms = (self.idle_expiry_ms()).map_or(0, |_| self.now_ms - self.last_used_ms);
+        self.info.idle_ms = idle_ms.max(0) / step_ms * step_ms;
+        self.info.unused_after_ms = 0;
     }
 
     /// Returns whether held messages keep the queue from expiring. A quorum queue of RabbitMQ

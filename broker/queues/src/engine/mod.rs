@@ -85,15 +85,6 @@ pub struct Engine<S> {
     pub source: S,
     index: Index,
     outbox: Outbox,
-    /// Whether the discards, the consumers and the waiting dead letters are replicated. Otherwise
-    /// they are lost with this engine.
-    pub replicates_outcomes: bool,
-    /// Whether the idle time and the clock are replicated.
-    pub replicates_timers: bool,
-    /// Whether the counts of named calls are kept.
-    pub replicates_results: bool,
-    /// Whether [`QueueInfo::last_move`] is kept.
-    pub replicates_moves: bool,
     /// Whether a message has moved elsewhere since the last step.
     has_moved: bool,
     /// False if `delete.topic.enable` protects the topic that an idle expiry would delete.
@@ -193,10 +184,6 @@ impl<S: Source> Engine<S> {
                 .unwrap_or(0),
             consumers: Consumers::restore(replicated_info, &progress.named),
             outbox: Outbox::default(),
-            replicates_outcomes: true,
-            replicates_timers: true,
-            replicates_results: true,
-            replicates_moves: false,
             has_moved: false,
             may_expire: true,
             clock_jump_ms: 0,
@@ -341,12 +328,9 @@ impl<S: Source> Engine<S> {
         step.named.append(&mut self.ack_history.changes);
         step.named.append(&mut self.call_results.changes);
         // The consumers of an exclusive queue end with the queue, so they need not be listed.
-        let lists_consumers = self.replicates_outcomes && self.queue.definition.owner.is_none();
+        let lists_consumers = self.queue.definition.owner.is_none();
         (step.named).extend(self.consumers.replicate(&mut self.info, lists_consumers));
-        if self.replicates_timers
-            && self.queue.storage == Storage::Adopted
-            && self.queue.has_share_group()
-        {
+        if self.queue.storage == Storage::Adopted && self.queue.has_share_group() {
             // The topic outlives the queue, so the progress must say whose it is, as that of a
             // subscription does.
             self.info.subscription = self.queue.id.0;
@@ -355,21 +339,15 @@ impl<S: Source> Engine<S> {
         self.record_clock(&step);
         self.record_moves(&step);
         self.totals.add(step.totals);
-        let mut info = self.info;
-        if self.replicates_outcomes {
-            step.named.append(&mut self.arrivals.changes);
-        } else {
-            info = info.without_outcomes();
-            self.arrivals.changes.clear();
-            step.totals.discarded = Default::default();
-        }
+        step.named.append(&mut self.arrivals.changes);
+        let info = self.info;
         if std::mem::replace(&mut self.replicated_info, info) != info {
             step.queue = Some(info);
         }
         step
     }
 
-    /// Returns the discards of the next step, whether or not that step replicates them.
+    /// Returns the discards of the next step.
     pub fn pending_discards(&mut self) -> Discards {
         discards_of(self.index.totals())
     }

@@ -26,7 +26,6 @@ impl<S: Source> Engine<S> {
         // Unlike a count, a time differs between two clusters that have continued from the same progress.
         let next = self.now_ms.max(last.unwrap_or(0) + 1);
         self.info.last_move = match last {
-            _ if !self.replicates_moves => None,
             _ if has_moved => Some(next),
             Some(_) => last,
             // An idle queue writes no step for this.

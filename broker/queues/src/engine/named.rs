@@ -59,7 +59,7 @@ impl<S: Source> Engine<S> {
             Err(Refusal::Unreadable) => return QueueReply::still_reading(),
             Err(refusal) => return QueueReply::of(QueueStatus::Invalid, refusal),
         };
-        if self.replicates_results && reply.count > 0 && counts_changes(request) {
+        if reply.count > 0 && counts_changes(request) {
             self.call_results.add(request.attempt, reply.count);
         }
         let delivered = reply.leases.iter().filter(|lease| lease.fields.is_some());

@@ -80,8 +80,7 @@ impl TransactionTrace {
     }
 }
 
-/// The part of a footer that lets a recovery find cut transactions without reading batches. Needs
-/// `metadata.version` 8.
+/// The part of a footer that lets a recovery find cut transactions without reading batches.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct FooterTransactions {
     #[prost(message, required, tag = "1")]

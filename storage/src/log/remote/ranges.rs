@@ -74,7 +74,7 @@ pub struct Adoption {
     /// By ascending end. Ranges may overlap, and lost objects leave gaps.
     #[prost(message, repeated, tag = "2")]
     pub ranges: Vec<RemoteRange>,
-    /// See [`RemoteList::cut`]. Needs `metadata.version` 8, like the next field.
+    /// See [`RemoteList::cut`].
     #[prost(message, repeated, tag = "3")]
     pub cut: Vec<CutTransaction>,
     /// See [`RemoteList::is_searched`].
@@ -109,7 +109,7 @@ pub enum RemoteChange {
     /// Replaces the list after a snapshot. Never proposed.
     #[prost(message, tag = "6")]
     Restored(RemoteList),
-    /// Sets [`RemoteList::is_searched`]. Needs `metadata.version` 8.
+    /// Sets [`RemoteList::is_searched`].
     #[prost(message, tag = "7")]
     Searched(()),
 }

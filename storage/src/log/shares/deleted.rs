@@ -1,8 +1,7 @@
 //! The records that clients have deleted singly, as Redis's `XDEL` does.
 //!
 //! Such a record stays in its segment until the log start passes it, and only the readers that ask
-//! for this set skip it. The set is replicated and stored with the progress of the share groups,
-//! and requires `metadata.version` 8.
+//! for this set skip it. The set is replicated and stored with the progress of the share groups.
 
 use super::RemovalCall;
 use super::spans::Spans;
@@ -21,10 +20,8 @@ pub struct Deletion {
     #[prost(message, optional, tag = "3")]
     pub last: Option<LastDeleted>,
     /// Replaces the set of a mirror with that of its source, and has no effect on another log.
-    /// Requires `metadata.version` 9.
     #[prost(bool, tag = "4")]
     pub is_copy: bool,
-    /// Requires `metadata.version` 10.
     #[prost(message, optional, tag = "5")]
     pub call: Option<RemovalCall>,
 }

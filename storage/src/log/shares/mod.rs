@@ -58,7 +58,7 @@ pub enum ShareState {
         delivery_count: u16,
         reason: ArchiveReason,
     },
-    /// An unfinished message of a queue in the catalog. Requires `metadata.version` 7.
+    /// An unfinished message of a queue in the catalog.
     Queued(QueuedState),
     /// The record is finished, and is never delivered again.
     Done,
@@ -86,7 +86,7 @@ pub struct ShareTotals {
     /// The number of redeliveries, which is not an outcome.
     pub redelivered: u64,
     /// The messages that a queue of the catalog has discarded, by the broker's number of the
-    /// reason. Requires `metadata.version` 8.
+    /// reason.
     pub discarded: [u64; DISCARD_REASONS_MAX],
 }
 

@@ -16,7 +16,7 @@ pub struct QueuedState {
     /// Properties that consumers have added. The broker defines their encoding.
     pub annotations: Option<Arc<Bytes>>,
     /// The ids of the queues that a forwarded message has yet to reach. It is `None` if the message
-    /// has not been routed. Requires `metadata.version` 8.
+    /// has not been routed.
     pub pending_targets: Option<Arc<Vec<u64>>>,
 }
 
@@ -53,13 +53,13 @@ impl DeadReason {
     ];
 }
 
-/// The state that a queue in the catalog replicates besides the states of its messages. Requires
-/// `metadata.version` 7, and the fields from `active_consumer` on require version 8. Times are in
+/// The state that a queue in the catalog replicates besides the states of its messages. State
+/// stored before `metadata.version` 8 lacks the fields from `active_consumer` on. Times are in
 /// milliseconds since the Unix epoch, and 0 means none.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct QueueInfo {
-    /// The id of the subscription whose progress this is, or 0. From `metadata.version` 9, a queue
-    /// on an older topic stores its id too.
+    /// The id of the subscription whose progress this is, or 0. A queue on an older topic stores
+    /// its id too, unless the progress was stored before `metadata.version` 9.
     #[prost(uint64, tag = "1")]
     pub subscription: u64,
     /// The number of seeks.
@@ -88,31 +88,18 @@ pub struct QueueInfo {
     pub restored_ms: i64,
     #[prost(int64, tag = "10")]
     pub restored_below: i64,
-    /// How long the queue's leaders have seen it unused. It replaces `unused_after_ms` from
-    /// `metadata.version` 9.
+    /// How long the queue's leaders have seen it unused. State stored before `metadata.version` 9
+    /// has `unused_after_ms` instead.
     #[prost(int64, tag = "11")]
     pub idle_ms: i64,
-    /// A recent reading of the clock by which the deadlines were set, from `metadata.version` 9.
+    /// A recent reading of the clock by which the deadlines were set. It is 0 if stored before
+    /// `metadata.version` 9.
     #[prost(int64, tag = "12")]
     pub clock_ms: i64,
     /// Changes with each step that finishes a message because the broker has moved it elsewhere. It is 0
-    /// if that has never happened, and unknown below `metadata.version` 10.
+    /// if that has never happened, and unknown if stored before `metadata.version` 10.
     #[prost(int64, optional, tag = "13")]
     pub last_move: Option<i64>,
-}
-
-impl QueueInfo {
-    /// Returns the state without the fields that require `metadata.version` 8.
-    #[must_use]
-    pub fn without_outcomes(self) -> QueueInfo {
-        QueueInfo {
-            subscription: self.subscription,
-            generation: self.generation,
-            has_had_consumer: self.has_had_consumer,
-            exclusive_consumer: self.exclusive_consumer,
-            ..QueueInfo::default()
-        }
-    }
 }
 
 /// Identifies a consumer in the cluster.
@@ -126,8 +113,7 @@ pub struct ConsumerRecord {
     pub number: u64,
 }
 
-/// The lock on one key of an ordered queue, and the state that its holders keep. Requires
-/// `metadata.version` 7.
+/// The lock on one key of an ordered queue, and the state that its holders keep.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SessionRecord {
     #[prost(bytes = "bytes", tag = "1")]
@@ -150,7 +136,7 @@ impl SessionRecord {
 }
 
 /// A further part of a queue's state, such as a pending entry. The broker defines the encodings of
-/// the key and the value. Requires `metadata.version` 7.
+/// the key and the value.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NamedRecord {
     #[prost(bytes = "vec", tag = "1")]

@@ -36,8 +36,7 @@ pub enum ShareChange {
         group: String,
         follows: ShareVersion,
     },
-    /// Deletes single records. The change belongs to no group, and has no version. Requires
-    /// `metadata.version` 8.
+    /// Deletes single records. The change belongs to no group, and has no version.
     DeleteRecords(Deletion),
 }
 

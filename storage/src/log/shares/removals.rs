@@ -1,4 +1,4 @@
-//! The results of the recent calls that have deleted or trimmed records, from `metadata.version` 10.
+//! The results of the recent calls that have deleted or trimmed records.
 //!
 //! A call is repeated if its reply is lost in an election. The repetition has no effect, and gets the
 //! count of the first attempt.

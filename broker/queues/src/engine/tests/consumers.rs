@@ -108,7 +108,6 @@ fn a_long_idle_expiry_survives_changes_of_the_leader_and_a_push_postpones_it() {
         forwarding: Some(Box::default()),
         ..QueueSettings::default()
     });
-    leader.engine.replicates_timers = false;
     leader.now_ms += 20 * DAY_MS;
     leader.publish_keys(b"a");
     let accept = LeaseChangeRecord {
@@ -131,10 +130,30 @@ fn a_long_idle_expiry_survives_changes_of_the_leader_and_a_push_postpones_it() {
             "after {days} more days"
         );
     }
-    // The clients of a cluster that was down get time to return.
-    leader.fail_over();
-    leader.iteration(|_| ());
-    assert!(!leader.engine.is_abandoned());
+}
+
+#[test]
+fn a_last_use_that_was_stored_as_a_date_is_continued() {
+    // In the last case, the clients of a cluster that was down get time to return.
+    for (elected_day, day, is_abandoned) in [(35, 51, false), (51, 55, true), (55, 55, false)] {
+        let mut leader = Leader::new(QueueSettings {
+            idle_expiry_ms: Some(32 * DAY_MS as u64),
+            ..QueueSettings::default()
+        });
+        leader.progress.queue = Some(QueueInfo {
+            unused_after_ms: 22 * DAY_MS,
+            ..QueueInfo::default()
+        });
+        leader.now_ms = elected_day * DAY_MS;
+        leader.fail_over();
+        leader.now_ms = day * DAY_MS;
+        leader.iteration(|_| ());
+        assert_eq!(
+            leader.engine.is_abandoned(),
+            is_abandoned,
+            "elected on day {elected_day}"
+        );
+    }
 }
 
 #[test]

@@ -122,23 +122,22 @@ fn waiting_dead_letters_count_towards_a_limit_that_refuses() {
 }
 
 #[test]
-fn version_7_replicates_nothing_of_version_8() {
+fn dead_letters_that_were_stored_without_outcomes_are_forwarded() {
     let mut leader = limited(0, Overflow::DropOldest);
-    leader.engine.replicates_outcomes = false;
-    leader.attach(1, &[], 0);
     leader.publish_keys(b"ab");
     leader.iteration(|_| ());
+    // Progress stored before `metadata.version` 8 has no targets, consumers or arrivals.
+    let state = leader.progress.state_of(0);
+    assert!(matches!(state, ShareState::Queued(s) if s.pending_targets.is_none()));
+    leader.progress.named = Arc::default();
+    leader.progress.queue = Some(QueueInfo::default());
+    leader.fail_over();
+    leader.iteration(|_| ());
     let batch = leader.take_batch();
+    assert_eq!(offsets(&batch), [0, 1]);
     let discarded = RepublishOutcome::Discarded(DiscardReason::Cycle);
     leader.report(&batch.lane, vec![blocked(), discarded]);
     assert_eq!(leader.discards(), [(DiscardReason::Cycle, 1)]);
-    let progress = &leader.progress;
-    assert!(progress.named.is_empty() && discards_of(&progress.totals).total() == 0);
-    assert_eq!(
-        progress.queue,
-        progress.queue.map(QueueInfo::without_outcomes)
-    );
-    assert!(matches!(progress.state_of(0), ShareState::Queued(s) if s.pending_targets.is_none()));
 }
 
 #[test]
@@ -174,7 +173,6 @@ fn a_queue_does_not_expire_while_its_topic_is_protected() {
 #[test]
 fn the_last_move_changes_for_dead_letters_and_forwarded_messages_but_not_for_consumed_ones() {
     let mut leader = limited(10, Overflow::DropOldest);
-    leader.engine.replicates_moves = true;
     let last_move = |leader: &Leader| leader.progress.queue.and_then(|info| info.last_move);
     leader.publish_keys(b"abc");
     for (offset, disposition) in [(0, Disposition::Accept), (1, Disposition::Reject)] {

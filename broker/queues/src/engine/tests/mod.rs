@@ -111,9 +111,9 @@ impl Leader {
 
     fn fail_over(&mut self) {
         let (queue, log) = (self.engine.queue.clone(), self.engine.source.clone());
-        let flags = (self.engine.has_append_time, self.engine.replicates_timers);
+        let has_append_time = self.engine.has_append_time;
         self.engine = Engine::new(queue, log, self.progress.clone(), self.now_ms);
-        (self.engine.has_append_time, self.engine.replicates_timers) = flags;
+        self.engine.has_append_time = has_append_time;
         self.engine.restore_ids_from(0);
     }
 
