@@ -256,7 +256,7 @@ impl Writer {
         let key = key.map_err(|error| (DeadLetterError::NoKey(error.to_string()), count))?;
         let sending = self.sending.clone();
         let _permit = sending.acquire().await;
-        let built = build_batch(cluster, topic, &source, (&group, &to), &dead, key.as_ref());
+        let built = build_batch(cluster, topic, &source, (&group, &to), &dead, &key);
         let Some(built) = built.map_err(|error| (error, count))? else {
             return Ok(Outcome::Finished);
         };
@@ -323,7 +323,7 @@ fn build_batch(
     source: &Source,
     (group, to): (&GroupValues, &Topic),
     dead: &[DeadRecord],
-    key: Option<&SigningKey>,
+    key: &SigningKey,
 ) -> Result<Option<DeadLetterBatch>, DeadLetterError> {
     let Ok(found) = find_leader(cluster, from, source.partition, -1) else {
         return Ok(None);
@@ -338,7 +338,7 @@ fn build_batch(
         topic_id: from.id,
         partition: source.partition,
         group: &source.group,
-        key,
+        key: Some(key),
     };
     let copies = group.errors_deadletterqueue_copy_record_enable;
     let write = || {

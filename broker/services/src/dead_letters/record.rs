@@ -30,7 +30,7 @@ pub struct Origin<'a> {
     pub topic_id: Uuid,
     pub partition: i32,
     pub group: &'a str,
-    /// The key that vouches for the other fields, from `metadata.version` 9.
+    /// The key that vouches for the other fields.
     pub key: Option<&'a SigningKey>,
 }
 

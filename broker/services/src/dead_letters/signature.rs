@@ -12,7 +12,6 @@ use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::controller::catalog::change;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, DocumentRecord};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_SIGNED_DEAD_LETTERS;
 use tidelog_messaging::{Error, Message, SIGNATURE_EXTENSION, record};
 use uuid::Uuid;
 
@@ -25,11 +24,6 @@ pub const HEADER_BYTES: usize = 72;
 #[derive(Debug)]
 pub struct SigningKey(hmac::Key);
 
-/// Returns whether the brokers sign their dead letters.
-pub fn is_enabled(image: &MetadataImage) -> bool {
-    image.metadata_version() >= FIRST_WITH_SIGNED_DEAD_LETTERS
-}
-
 impl SigningKey {
     fn new(secret: &[u8]) -> SigningKey {
         SigningKey(hmac::Key::new(hmac::HMAC_SHA256, secret))
@@ -40,15 +34,19 @@ impl SigningKey {
         Some(SigningKey::new(&image.catalog.document(DOCUMENT)?.value))
     }
 
-    /// Returns the key, and creates it on first use. Returns `None` below `metadata.version` 9.
+    /// Returns the key, and creates it on first use.
     ///
     /// # Errors
     /// Fails if the key must be created while the metadata has no quorum.
-    pub async fn ensure(cluster: &Cluster) -> Result<Option<SigningKey>, Error> {
+    pub async fn ensure(cluster: &Cluster) -> Result<SigningKey, Error> {
         let image = cluster.metadata.load_full();
-        let key = SigningKey::of(&image);
-        if key.is_some() || !is_enabled(&image) {
+        if let Some(key) = SigningKey::of(&image) {
             return Ok(key);
+        }
+        if image.cluster_id.is_empty() {
+            return Err(Error::Unavailable(
+                "the cluster is still forming".to_owned(),
+            ));
         }
         let secret = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()];
         let document = DocumentRecord {
@@ -59,9 +57,7 @@ impl SigningKey {
         // Of concurrent proposals, only the first is applied.
         change(cluster, CatalogChange::SetDocument(document), None).await?;
         let behind = || Error::Unavailable("this broker's metadata is behind".to_owned());
-        SigningKey::of(&cluster.metadata.load())
-            .map(Some)
-            .ok_or_else(behind)
+        SigningKey::of(&cluster.metadata.load()).ok_or_else(behind)
     }
 
     /// `format` keeps a signature of one kind of dead letter from being valid for the other.
@@ -109,7 +105,7 @@ impl SigningKey {
     /// does not keep them.
     fn signature_of(&self, mut message: Message) -> String {
         (message.ttl_ms, message.due_ms) = (None, None);
-        // Older builds read a null value as an empty one, and must compute the same signature.
+        // Stored signatures were computed with an empty value in place of a null one.
         message.is_tombstone = false;
         let body = std::mem::take(&mut message.body);
         self.sign(

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::{self, PeerCall, ProducerPressure};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_CORRECTED_TIMERS;
 use tidelog_replication::tasks;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::log::ProducerExpiry;
@@ -106,7 +105,6 @@ impl ExpiryTask {
         let is_trusted = self
             .clock
             .is_trusted(Instant::now(), now_ms, periods.expiration_ms);
-        let corrects_future = is_trusted && image.metadata_version() >= FIRST_WITH_CORRECTED_TIMERS;
         let recent = 0..periods.tick_ms(false);
         self.ticked.retain(|_, at| recent.contains(&(now_ms - *at)));
         let node = &self.cluster.node;
@@ -128,7 +126,7 @@ impl ExpiryTask {
                 now_ms,
                 expiration_ms: periods.idle_max_ms(pressure, now_ms),
                 keep_max: u64::MAX,
-                corrects_future,
+                corrects_future: is_trusted,
             };
             // The role comes last, so that thousands of unused partitions cost little.
             let is_leader = || matches!(partition.role(), Role::Leader { ready: true, .. });

@@ -8,7 +8,6 @@ use tidelog_broker_cluster::controller::registration::confirm_move;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::releases::ReleaseCluster;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_RECLAIMED_STORES};
 use tidelog_proto_recovery::release::{ReleaseRequest, ReleaseResponse};
 
 /// Describes what the release starts, and releases the cluster unless the request is a dry run.
@@ -102,7 +101,6 @@ pub async fn handle(
 async fn reclaim_store(cluster: &Cluster) -> Result<bool, ApiError> {
     let invalid = |reason: &str| ApiError::new(ResponseError::InvalidRequest, reason.to_owned());
     let image = cluster.metadata.load_full();
-    version::require(&image, FIRST_WITH_RECLAIMED_STORES).map_err(|reason| invalid(&reason))?;
     if cluster.is_held() || cluster.is_recovering(&image) {
         return Err(invalid(
             "The cluster is held or recovering; see `tidelog cluster status`.",

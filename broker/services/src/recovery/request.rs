@@ -9,11 +9,10 @@ use tidelog_broker_cluster::controller::admission::probe;
 use tidelog_broker_cluster::controller::changes::{CATCH_UP_TIMEOUT, propose};
 use tidelog_broker_cluster::rpc::recovery::RecoveryStep;
 use tidelog_broker_metadata::api_error::ApiError;
+use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::command::{Command, brokers_of};
 use tidelog_broker_metadata::metadata::recoveries::begin::begin;
 use tidelog_broker_metadata::metadata::recoveries::commands::BeginRecovery;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_FORCED_RECOVERY;
-use tidelog_broker_metadata::metadata::{MetadataImage, version};
 use tidelog_proto_recovery::{PartitionOutcome, Recovery, RecoveryRequest, RecoveryResponse};
 use tidelog_replication::BrokerId;
 
@@ -38,8 +37,6 @@ pub async fn handle(
     }
     let probes = probe::ask_all(cluster).await;
     let image = cluster.metadata.load_full();
-    version::require(&image, FIRST_WITH_FORCED_RECOVERY)
-        .map_err(|reason| ApiError::new(ResponseError::UnsupportedVersion, reason))?;
     let alive: BTreeSet<i32> = probes.into_values().flat_map(|probe| probe.alive).collect();
     let lost = Vec::from_iter(BTreeSet::from_iter(request.lost.iter().copied()));
     let running = Vec::from_iter(lost.iter().copied().filter(|broker| alive.contains(broker)));

@@ -63,7 +63,6 @@ use tidelog_broker_coordinator::topic::ensure;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::Topic;
 use tidelog_broker_metadata::metadata::features::SHARE_VERSION;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_SHARES;
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TEMPORARY_QUEUES};
 use tidelog_broker_queues::QueueManager;
 use tidelog_replication::{GroupId, Partition, ProposeError};
@@ -345,8 +344,7 @@ impl Shares {
                 "The group id is empty.".to_owned(),
             ));
         }
-        let is_enabled = image.feature_level(SHARE_VERSION) > 0;
-        if !is_enabled || image.metadata_version() < FIRST_WITH_SHARES {
+        if image.feature_level(SHARE_VERSION) <= 0 {
             let message = "share groups are disabled because the cluster's share.version is 0";
             return Err(ShareError::InvalidRequest(message.to_owned()));
         }

@@ -16,7 +16,6 @@ use tidelog_broker_cluster::rpc::{
 };
 use tidelog_broker_coordinator::topic::create_compacted;
 use tidelog_broker_metadata::metadata::Topic;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_STATE_TOPICS};
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_values::clock::now_ms;
 
@@ -44,10 +43,7 @@ impl StateTopicClient {
     /// The topic, or `None` if it does not exist in the metadata leader's current state.
     async fn topic(&self) -> Result<Option<Arc<Topic>>, StateError> {
         let cluster = &self.cluster;
-        let is_known = {
-            let image = cluster.metadata.load();
-            image.topic(self.name).is_some() && image.metadata_version() >= FIRST_WITH_STATE_TOPICS
-        };
+        let is_known = cluster.metadata.load().topic(self.name).is_some();
         if !is_known {
             let caught_up = cluster.node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await;
             caught_up.map_err(|_| unavailable("the metadata quorum has no leader"))?;
@@ -56,7 +52,6 @@ impl StateTopicClient {
         if image.cluster_id.is_empty() {
             return Err(unavailable("the cluster is still forming"));
         }
-        version::require(&image, FIRST_WITH_STATE_TOPICS).map_err(StateError::Unusable)?;
         match image.topic(self.name) {
             Some(topic) if topic.partitions.len() != 1 => Err(StateError::Unusable(format!(
                 "the topic {} has {} partitions, and must have one",

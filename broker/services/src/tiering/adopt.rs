@@ -1,6 +1,6 @@
 //! Finds the objects of a recovered partition, and makes them the beginning of its log.
 
-use super::cut::{self, Found, Limits};
+use super::cut::{Found, Limits};
 use super::replica::{Replica, TaskError};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::ops::Range;
@@ -151,9 +151,6 @@ pub async fn find_objects(replica: &Replica) -> Result<Adoption, RemoteError> {
         ..Adoption::default()
     };
     let image = replica.cluster.metadata.load_full();
-    if !cut::is_supported(&image) {
-        return Ok(adoption);
-    }
     // A mirror gets the markers from its source.
     let found = match image.following_mirror(&replica.topic.name) {
         Some(_) => Found::default(),

@@ -12,10 +12,6 @@ use tidelog_broker_cluster::remote::{Bucket, RemoteError};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::remote::ClaimStore;
-use tidelog_broker_metadata::metadata::version::{
-    FIRST_WITH_RESTORED_CLUSTERS, FIRST_WITH_TIERING,
-};
-use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
 /// Whether the cluster has no objects of its own.
@@ -63,14 +59,10 @@ fn may_claim(image: &MetadataImage) -> bool {
 }
 
 /// How long a forced recovery waits for a sign that it was made on a copy of a running cluster. The
-/// release of a restored cluster has answered that question, and an older build would respond itself.
+/// release of a restored cluster has answered that question.
 fn wait_for_original(cluster: &Cluster) -> Duration {
-    let node = &cluster.node;
-    let is_current = |broker: &BrokerId| {
-        node.supported_metadata_version(*broker) >= Some(FIRST_WITH_RESTORED_CLUSTERS)
-    };
-    let latest = node.metadata_recoveries().pop();
-    match latest.is_some_and(|r| !r.is_restored) && node.alive_brokers().iter().all(is_current) {
+    let latest = cluster.node.metadata_recoveries().pop();
+    match latest.is_some_and(|r| !r.is_restored) {
         true => Duration::from_millis(cluster.config.fixed.remote_storage_takeover_wait_ms),
         false => Duration::ZERO,
     }
@@ -99,7 +91,7 @@ pub async fn check(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> 
         Err(RemoteError::Recovered) if !is_current => return stale(),
         checked => checked?,
     }
-    if !image.has_claimed_store && image.metadata_version() >= FIRST_WITH_TIERING {
+    if !image.has_claimed_store && !image.cluster_id.is_empty() {
         let recorded = changes::propose(cluster, Command::ClaimStore(ClaimStore {})).await;
         recorded.map_err(|error| TaskError::Interrupted(error.message))?;
     }

@@ -1,6 +1,5 @@
 //! Decides the next task of a replica, from its log, its settings and its earlier tasks.
 
-use super::cut;
 use super::policy::{self, UploadBounds};
 use super::replica::Replica;
 use std::ops::Range;
@@ -112,10 +111,8 @@ impl LeaderState {
             return Some(Task::Describe);
         }
         // A mirror or a sealed log accepts no marker.
-        let needs_search = summary.is_adopted
-            && !summary.is_searched
-            && cut::is_supported(&replica.cluster.metadata.load())
-            && log.mirror_status().rejection().is_none();
+        let needs_search =
+            summary.is_adopted && !summary.is_searched && log.mirror_status().rejection().is_none();
         match self.expired {
             Some((offset, due)) if due <= now => Some(Task::DeleteExpired(offset)),
             _ if owns_objects && self.next_sweep.is_some_and(|due| due <= now) => Some(Task::Sweep),

@@ -2,7 +2,7 @@
 //! and with it its prefix. The leader of each partition then [adopts](super::adopt) the objects.
 
 use super::adopt::Contents;
-use super::cut::{self, Limits, Searcher};
+use super::cut::{Limits, Searcher};
 use super::description::Description;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kafka_protocol::error::ResponseError;
@@ -19,7 +19,6 @@ use tidelog_broker_metadata::config::validate::{check, normalize, topic_setting}
 use tidelog_broker_metadata::metadata::command::{Command, TopicRecord};
 use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
 use tidelog_broker_metadata::metadata::remote::RemoteUse;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_READ_ONLY_TOPICS};
 use tidelog_values::clock::now_ms;
 use tidelog_values::escape::printable;
 use uuid::Uuid;
@@ -79,10 +78,6 @@ pub async fn recover(cluster: &Cluster, request: Request<'_>) -> Result<Recovery
         return Err(invalid("A recovered topic keeps its partitions."));
     }
     let is_read_only = request.access == Access::ReadOnly;
-    if is_read_only {
-        version::require(&cluster.metadata.load(), FIRST_WITH_READ_ONLY_TOPICS)
-            .map_err(|reason| invalid(format!("--read-only: {reason}")))?;
-    }
     let (id, description) = find(bucket, request.source).await?;
     // The description may be older than the last partitions.
     let prefixes = bucket.list(&id.to_string()).await?.prefixes;
@@ -176,7 +171,6 @@ async fn inspect(
     count: i32,
 ) -> Result<Vec<Contents>, RemoteError> {
     let verified = (VERIFIED_OBJECTS_MAX / count.max(1) as usize).max(1);
-    let may_abort = cut::is_supported(&cluster.metadata.load());
     let read = |partition| async move {
         let partition = PartitionKey { topic, partition };
         let mut contents = Contents::read(bucket, partition).await?;
@@ -187,7 +181,7 @@ async fn inspect(
             partition,
             limits: Limits::quick(count as usize),
         };
-        contents.cut = searcher.find(&contents.ranges, may_abort).await?;
+        contents.cut = searcher.find(&contents.ranges, true).await?;
         Ok(contents)
     };
     let partitions = stream::iter(0..count).map(read);

@@ -1,7 +1,7 @@
 //! Uploads a range of offsets as one object, and lists it.
 
 use super::replica::{Replica, TaskError};
-use super::{cut, ownership, policy};
+use super::{ownership, policy};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
@@ -76,11 +76,9 @@ pub async fn store(
 ) -> Result<RemoteRange, TaskError> {
     let log = replica.log();
     let mut writer = ObjectWriter::new(CHUNK_BYTES);
-    if cut::is_supported(&replica.cluster.metadata.load()) {
-        let mut cut = log.cut_transactions();
-        cut.retain(|cut| offsets.contains(&cut.marker_offset));
-        writer.trace_transactions(log.log_end_offset(), cut);
-    }
+    let mut cut = log.cut_transactions();
+    cut.retain(|cut| offsets.contains(&cut.marker_offset));
+    writer.trace_transactions(log.log_end_offset(), cut);
     let source = Source {
         next: offsets.start,
         offsets,

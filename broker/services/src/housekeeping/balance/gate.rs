@@ -146,7 +146,7 @@ impl SpaceGate {
         let mut state = self.0.lock();
         state.is_in_use = true;
         let reserve_bytes = cluster.config.fixed.disk_reserve_bytes;
-        // A source of an older build reports no size, and its copy must still stop at the capacity.
+        // A copy of unknown size must still stop at the capacity.
         let (bytes, now) = (need.remaining_bytes.max(1), Instant::now());
         if need.is_urgent {
             // A full disk would restore no writes, and would stop those of the complete replicas.

@@ -41,7 +41,6 @@ use tidelog_broker_metadata::metadata::command::{
 };
 use tidelog_broker_metadata::metadata::home::AutomaticMove;
 use tidelog_broker_metadata::metadata::placement::DiskLimit;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_HOMES;
 use tokio::time::Instant;
 
 /// Interval between checks, unless `balance.interval.ms` is shorter.
@@ -250,12 +249,11 @@ async fn request_moves(cluster: &Cluster, mut moves: Vec<Move>) {
     let count = moves.len();
     // Only a growth, or a redirected reassignment of an operator, changes the replication factor.
     let changes_factor = moves.iter().any(|m| m.original.len() != m.target.len());
-    let has_homes = cluster.metadata.load().metadata_version() >= FIRST_WITH_HOMES;
     let changes = moves.into_iter().map(|planned| ReassignmentChange {
         topic_id: planned.topic_id.as_bytes().to_vec(),
         partition: planned.partition,
         target: ids_of(&planned.target),
-        automatic: has_homes.then(|| AutomaticMove {
+        automatic: Some(AutomaticMove {
             kind: planned.reason.kind() as i32,
             replaces: ids_of(&planned.replaces),
         }),

@@ -28,7 +28,7 @@ pub struct Survey {
     pub stored: HashMap<(BrokerId, GroupId), u64>,
     /// The replicas whose copies have stopped because they do not fit.
     pub waiting: BTreeSet<(BrokerId, GroupId)>,
-    /// Older builds do not report their disks.
+    /// The disks that the brokers have reported.
     pub disks: BTreeMap<BrokerId, DiskRecord>,
     /// The live brokers that did not respond.
     pub silent: BTreeSet<BrokerId>,

@@ -21,7 +21,6 @@ use clocks::ClockReading;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_broker_api::stats::Finding;
-use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::rpc::{BrokerFinding, StatsQuery};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
@@ -54,7 +53,7 @@ pub async fn run(
     findings.extend(of_brokers.into_iter().chain(of_recovery).chain(of_damage));
     findings.extend(redundancy::overlapping_maintenance(&image));
     shortage.add_to_check(&mut findings);
-    findings.extend(old_feature_levels(cluster, &image));
+    findings.extend(old_feature_levels(&image));
     findings.sort_by(|a, b| a.check.cmp(&b.check));
     findings
 }
@@ -121,14 +120,11 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
     });
     let unchecked = (!unchecked.is_empty()).then(|| Finding {
         check: "unchecked".to_owned(),
-        problem:
-            "A broker was not checked, because it is down, did not respond in time, or runs an \
-                  older build."
-                .to_owned(),
-        remedy:
-            "Start or upgrade the broker, and check again. `tidelog cluster status` shows whether \
+        problem: "A broker was not checked, because it is down or did not respond in time."
+            .to_owned(),
+        remedy: "Start the broker, and check again. `tidelog cluster status` shows whether \
                  the cluster is available meanwhile."
-                .to_owned(),
+            .to_owned(),
         brokers: unchecked,
         topics: Vec::new(),
     });
@@ -137,23 +133,11 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
 }
 
 /// The features whose level is below one that every broker supports.
-fn old_feature_levels(cluster: &Cluster, image: &MetadataImage) -> impl Iterator<Item = Finding> {
+fn old_feature_levels(image: &MetadataImage) -> impl Iterator<Item = Finding> {
     FEATURES.iter().filter_map(|feature| {
         let (name, level) = (feature.name, image.feature_level(feature.name));
         let is_metadata_version = name == METADATA_VERSION;
-        let supported = |id: &BrokerId| {
-            let registered = image.broker_features.get(id).and_then(|all| all.get(name));
-            // The metadata of version 1 does not have the levels that brokers support.
-            let announced = || {
-                cluster
-                    .node
-                    .supported_metadata_version(*id)?
-                    .try_into()
-                    .ok()
-            };
-            let newest = registered.map(|(_, newest)| *newest);
-            newest.or_else(|| announced().filter(|_| is_metadata_version))
-        };
+        let supported = |id: &BrokerId| Some(image.broker_features.get(id)?.get(name)?.1);
         let newest = image.brokers.keys().map(supported).min()??;
         // The metadata version is raised one level at a time.
         let next = if is_metadata_version {

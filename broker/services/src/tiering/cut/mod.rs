@@ -8,8 +8,6 @@
 use super::replica::{Replica, TaskError};
 use bytes::Bytes;
 use tidelog_broker_cluster::remote::{Bucket, PartitionKey, RemoteError};
-use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_CUT_TRANSACTIONS;
 use tidelog_replication::Partition;
 use tidelog_replication::host::Host;
 use tidelog_storage::batch::EndTxnMarker;
@@ -22,11 +20,6 @@ use tidelog_values::clock::now_ms;
 /// request timeout.
 const QUICK_FOOTERS: usize = 2_000;
 const QUICK_BYTES: u64 = 256 << 20;
-
-/// Whether the cluster's version lets a recovery end cut transactions.
-pub fn is_supported(image: &MetadataImage) -> bool {
-    image.metadata_version() >= FIRST_WITH_CUT_TRANSACTIONS
-}
 
 /// How far back a search goes in one partition.
 #[derive(Debug, Clone, Copy)]

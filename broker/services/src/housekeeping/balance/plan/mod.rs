@@ -418,7 +418,7 @@ impl<'a> Planner<'a> {
     /// Whether a rule other than draining may make this move.
     fn can_move(&self, ReplicaMove { at, from, to }: ReplicaMove, reason: Reason) -> bool {
         let part = &self.partitions[at];
-        // An older build does not report its disk, so the goal does not limit a spread from it.
+        // The goal does not limit a spread from a broker whose disk is unknown.
         let has_space = || match self.space(ReplicaMove { at, from, to }) {
             Space::Ample => true,
             Space::Tight => !self.disks.is_known(from),
