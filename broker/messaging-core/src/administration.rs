@@ -161,7 +161,6 @@ impl Administration for Core {
             id: image.cluster_id.clone(),
             local_broker: cluster.id.0,
             brokers: brokers.collect(),
-            metadata_version: image.metadata_version(),
         }
     }
 

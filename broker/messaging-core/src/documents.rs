@@ -4,15 +4,13 @@ use super::Core;
 use futures_util::future::BoxFuture;
 use tidelog_broker_cluster::controller::catalog::{Proposed, change, wait_for_live_brokers};
 use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, DocumentRecord};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_DOCUMENTS;
 use tidelog_messaging::{Document, Documents, Result};
 
 impl Core {
-    /// Applies `read` to a document. Returns `None` below the `metadata.version` that documents
-    /// need.
+    /// Applies `read` to a document. Returns `None` until this broker has the cluster's metadata.
     fn read_document<T: Default>(&self, name: &str, read: fn(&DocumentRecord) -> T) -> Option<T> {
         let image = self.broker.cluster.metadata.load();
-        (image.metadata_version() >= FIRST_WITH_DOCUMENTS)
+        (!image.cluster_id.is_empty())
             .then(|| image.catalog.document(name).map(read).unwrap_or_default())
     }
 }

@@ -61,9 +61,6 @@ mod users;
 
 use std::sync::Arc;
 use tidelog_broker_metadata::config::feature_topics::FeatureTopics;
-use tidelog_broker_metadata::metadata::version::{
-    FIRST_WITH_ATOMIC_TRANSACTIONS, FIRST_WITH_QUEUE_OUTCOMES,
-};
 use tidelog_broker_services::broker::Broker;
 use tidelog_messaging::{Supervisor, TaskAttempt};
 use tidelog_replication::tasks::Tasks;
@@ -93,15 +90,6 @@ impl Core {
             producers: Arc::default(),
             read_allowances: Arc::default(),
         }
-    }
-
-    fn has_atomic_transactions(&self) -> bool {
-        self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_ATOMIC_TRANSACTIONS
-    }
-
-    /// Returns whether all leaders replicate the consumers and the waiting dead letters of queues.
-    fn replicates_outcomes(&self) -> bool {
-        self.broker.cluster.metadata.load().metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
     }
 
     fn tasks(&self) -> &Tasks {

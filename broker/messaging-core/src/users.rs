@@ -25,7 +25,6 @@ use tidelog_broker_metadata::metadata::access::users::{
     AlterUsers, Credential, CredentialRecord, ScramHash,
 };
 use tidelog_broker_metadata::metadata::command::Command;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_RABBITMQ_OPTIONS};
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Kind, NAME_BYTES_MAX};
 use tidelog_messaging::{
     ADMINISTRATOR_TAG, Client, Error, Expressions, MONITORING_TAG, OtherAcls, PasswordChange,
@@ -108,10 +107,9 @@ fn credentials(password: Option<&PasswordChange>) -> Vec<(ScramHash, Option<Cred
 
 impl Core {
     async fn may_change_users(&self, client: &Client) -> Result<()> {
-        let image = self.image().await?;
+        self.image().await?;
         let subject = (Kind::Namespace, &*client.namespace);
-        self.authorize_on_cluster(client, API, Operation::Alter, subject)?;
-        version::require(&image, FIRST_WITH_RABBITMQ_OPTIONS).map_err(Error::Invalid)
+        self.authorize_on_cluster(client, API, Operation::Alter, subject)
     }
 
     /// Repeats a proposal while the metadata has no leader, and then waits for the live brokers.

@@ -13,8 +13,6 @@ pub struct ClusterSummary {
     pub local_broker: i32,
     /// Each broker's id, and whether it is reachable.
     pub brokers: Vec<(i32, bool)>,
-    /// The `metadata.version` in use.
-    pub metadata_version: u32,
 }
 
 /// A permission on queues and exchanges.

@@ -64,8 +64,7 @@ pub struct RedrivenDeadLetters {
 }
 
 pub trait DeadLetters: Send + Sync + 'static {
-    /// Returns whether a client may have written or changed the message's history. Below
-    /// `metadata.version` 9 brokers sign nothing, and the result is always false.
+    /// Returns whether a client may have written or changed the message's history.
     fn is_unsigned(&self, message: &Message) -> bool;
 
     /// Checks the signatures of dead letters, and reads the histories of those of declared queues.

@@ -55,8 +55,7 @@ pub trait Definitions: Send + Sync + 'static {
     /// Creates `client.namespace`. Returns whether it is new.
     fn create_namespace<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<bool>>;
     /// Like [`Definitions::create_namespace`], and sets the attributes that adapters store with it.
-    /// Changing those of an existing namespace needs Alter on the cluster, and storing any needs
-    /// `metadata.version` 8.
+    /// Changing those of an existing namespace needs Alter on the cluster.
     fn declare_namespace<'a>(
         &'a self,
         client: &'a Client,

@@ -1,8 +1,8 @@
 //! Documents: small values that adapters keep in the cluster's metadata.
 //!
 //! Unlike an entry of the [keyed store](crate::KeyedStore), a document is read without a call, and
-//! all live brokers have a change before it is confirmed. Documents need `metadata.version` 8, suit
-//! only state that changes rarely, and are not part of a backup.
+//! all live brokers have a change before it is confirmed. Documents suit only state that changes
+//! rarely, and are not part of a backup.
 
 use crate::Result;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ pub struct Document {
 }
 
 pub trait Documents: Send + Sync + 'static {
-    /// Returns this broker's copy of a document, or `None` below `metadata.version` 8.
+    /// Returns this broker's copy of a document, or `None` until it has the cluster's metadata.
     fn document(&self, name: &str) -> Option<Document>;
 
     /// Returns the version that [`Documents::document`] would return.

@@ -34,7 +34,7 @@ pub struct FieldChange {
     pub ttl_ms: Option<i64>,
     /// The value that a field without `expires_ms` gets after `ttl_ms`. It keeps its precedence.
     pub tombstone: Option<Vec<u8>>,
-    /// The precedence of a view's field, from `metadata.version` 8 on.
+    /// The precedence of a view's field. A field stored before `metadata.version` 8 has none.
     pub precedence: Option<Precedence>,
 }
 
@@ -97,8 +97,8 @@ pub struct ViewUpdate {
 }
 
 impl ViewUpdate {
-    /// Stands for the records of another topic, from `metadata.version` 9 on. Such an update applies
-    /// wherever the view ends, and only the precedences of its changes can keep it out.
+    /// Stands for the records of another topic. Such an update applies wherever the view ends, and
+    /// only the precedences of its changes can keep it out.
     pub const OTHER_TOPIC: u32 = u32::MAX;
 }
 

@@ -195,8 +195,8 @@ pub trait Streams: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Option<i64>>>;
 
     /// Hides entries from scans and named leases, and returns how many existed. The log start
-    /// follows the deleted entries at the stream's beginning. Needs `metadata.version` 8.
-    /// The number can be unknown, like that of [`Streams::trim`].
+    /// follows the deleted entries at the stream's beginning. The number can be unknown, like that
+    /// of [`Streams::trim`].
     fn delete_entries<'a>(
         &'a self,
         stream: &'a Stream,

@@ -98,7 +98,7 @@ pub struct SharingMember {
     pub connection: Option<ConnectionId>,
 }
 
-/// The start of a new [`SharedSubscription`]. Both fields need `metadata.version` 8.
+/// The start of a new [`SharedSubscription`].
 #[derive(Debug, Clone, Default)]
 pub struct SharingStart {
     /// The time of the first record, in milliseconds since the Unix epoch. `None` is the end of the

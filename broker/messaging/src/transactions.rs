@@ -46,7 +46,7 @@ pub struct Committed {
 /// Publishes messages atomically.
 ///
 /// After an error, none of the messages is stored, except that after `Unavailable` all of them may
-/// be. Below `metadata.version` 8, that holds only for the messages of one batch in one partition.
+/// be.
 pub trait Transactions: Send + Sync + 'static {
     /// Authorizes and routes a message as [`Queues::publish`](crate::Queues::publish) does, but
     /// does not store it.

@@ -1,8 +1,7 @@
 //! Users, their tags and their permissions, as RabbitMQ's tools manage them.
 //!
 //! Reading needs Describe on the cluster, except for the caller's own record. Every change needs
-//! Alter on the cluster, as in Kafka's API, and `metadata.version` 8. It resolves once every live
-//! broker has applied it.
+//! Alter on the cluster, as in Kafka's API. It resolves once every live broker has applied it.
 
 use crate::{Client, Error, Result, User};
 use futures_util::future::BoxFuture;

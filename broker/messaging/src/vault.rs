@@ -7,7 +7,7 @@ pub const SEALED_PREFIX: &str = "tl-sealed.";
 /// form is useless anywhere else.
 pub trait Vault: Send + Sync + 'static {
     /// Encrypts a secret. Equal arguments have equal results. Returns the secret itself if the
-    /// cluster has no key or a `metadata.version` below 8, or the secret is encrypted already.
+    /// cluster has no key, or the secret is encrypted already.
     fn seal(&self, secret: &str, context: &str) -> String;
 
     /// Decrypts a text, or returns it as it is if it is not encrypted. Returns `None` if it was

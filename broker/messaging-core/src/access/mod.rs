@@ -29,7 +29,6 @@ use tidelog_broker_cluster::listeners::session::Session;
 use tidelog_broker_cluster::security::Decision;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, Permission, Principal, ResourceType};
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_MESSAGING};
 use tidelog_messaging::catalog::{BrokerSessionId, DEFAULT_NAMESPACE, Kind, Protocol, Queue, Use};
 use tidelog_messaging::{Client, Error, Result, User};
 
@@ -47,7 +46,7 @@ impl Core {
     /// Returns metadata that includes every change of the catalog that any broker has confirmed.
     ///
     /// # Errors
-    /// Returns `Unavailable` without a metadata leader, below `metadata.version` 7, and while a
+    /// Returns `Unavailable` without a metadata leader, while the cluster is forming, and while a
     /// required audit log cannot be written.
     pub async fn image(&self) -> Result<Arc<MetadataImage>> {
         let cluster = &self.broker.cluster;
@@ -56,7 +55,11 @@ impl Core {
         }
         self.definitions.freshness.ensure(cluster).await?;
         let image = cluster.metadata.load_full();
-        version::require(&image, FIRST_WITH_MESSAGING).map_err(Error::Unavailable)?;
+        if image.cluster_id.is_empty() {
+            return Err(Error::Unavailable(
+                "the cluster is still forming".to_owned(),
+            ));
+        }
         Ok(image)
     }
 

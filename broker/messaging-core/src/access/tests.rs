@@ -13,7 +13,7 @@ use tidelog_broker_metadata::config::{BrokerConfig, Source};
 use tidelog_broker_metadata::metadata::catalog::CatalogRecord;
 use tidelog_broker_metadata::metadata::catalog::records::{ExchangeRecord, QueueRecord};
 use tidelog_broker_metadata::metadata::command::{Command, Envelope, Replicas, TopicRecord};
-use tidelog_broker_metadata::metadata::state_machine;
+use tidelog_broker_metadata::metadata::{state_machine, version};
 use tidelog_messaging::catalog::{Parent, Protocol, Role};
 use tidelog_messaging::routing::Origin;
 use tidelog_messaging::{Message, Permission as Right, Value};

@@ -15,7 +15,6 @@ use super::subject::Subject;
 use std::ops::Deref;
 use std::sync::Arc;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_DELAYED_PUBLISHERS;
 use tidelog_messaging::catalog::{
     Kind, PARKING_QUEUE, Queue, QueueDefinition, QueueKind, SERVICE_BUS_FORWARDER,
 };
@@ -85,8 +84,7 @@ impl Gate<'_> {
         let permit = |destination: Arc<Queue>| {
             let is_recorded = matches!(destination.definition.kind, QueueKind::Forwarder { .. })
                 && self.authorizer.is_enabled()
-                && !self.user.name.is_empty()
-                && self.image.metadata_version() >= FIRST_WITH_DELAYED_PUBLISHERS;
+                && !self.user.name.is_empty();
             WritePermit {
                 destination,
                 publisher: is_recorded.then(|| Arc::from(self.user.name.as_str())),

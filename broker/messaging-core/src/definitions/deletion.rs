@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// queue. Only the clients of other protocols delete the dead letters without a route, as their own
 /// brokers do.
 async fn flush_dead_letters(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
-    if !queue.settings.has_dead_letter_target() || !core.replicates_outcomes() {
+    if !queue.settings.has_dead_letter_target() {
         return Ok(());
     }
     let deadline = Instant::now() + UNREACHABLE_TIMEOUT;

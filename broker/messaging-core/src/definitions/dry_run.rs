@@ -52,7 +52,7 @@ impl PrivateCopy {
             &self.core.broker.cluster,
             &client.user.name,
             (change, topic),
-        )?;
+        );
         let reply = catalog::alter(&mut self.image, command)
             .catalog
             .unwrap_or_default();

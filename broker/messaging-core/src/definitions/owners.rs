@@ -6,7 +6,6 @@ use tidelog_broker_cluster::controller::catalog::change_as;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_ROLES;
 use tidelog_messaging::catalog::{
     Forwarding, Kind, Protocol, Queue, QueueDefinition, QueueSettings, Use,
 };
@@ -14,8 +13,8 @@ use tidelog_messaging::{Client, Result, User};
 
 /// Returns whether queues record the owner of their dead letters. Without an authorizer they do
 /// not, so that securing the cluster later stops none of them.
-pub fn are_stored(core: &Core, image: &MetadataImage) -> bool {
-    core.broker.access.is_enabled() && image.metadata_version() >= FIRST_WITH_ROLES
+pub fn are_stored(core: &Core) -> bool {
+    core.broker.access.is_enabled()
 }
 
 fn target_of(queue: &QueueDefinition) -> [Option<&String>; 3] {
@@ -55,7 +54,7 @@ pub fn takes_dead_letters(
 ) -> bool {
     let (earlier, later) = (&current.definition, &changed.definition);
     match client.protocol {
-        _ if !are_stored(core, image) => false,
+        _ if !are_stored(core) => false,
         _ if target_of(earlier) != target_of(later) => true,
         // `tidelog queue alter` repeats a setting for this purpose.
         Protocol::Kafka => {
@@ -86,7 +85,7 @@ pub async fn after_redeclaration(
     (queue, declared): (&Queue, &QueueDefinition),
 ) -> Result<()> {
     let stored = &queue.definition;
-    if !are_stored(core, image)
+    if !are_stored(core)
         || stored.dead_letter_owner.is_none()
         || target_of(stored) != target_of(declared)
         || !can_repair(core, client, image, queue)

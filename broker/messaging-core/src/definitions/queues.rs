@@ -159,7 +159,7 @@ pub async fn bind_virtual_topic(core: &Core, client: &Client, queue: &Queue) -> 
 /// Keeps a queue that is about to be deleted automatically, because the client will now rely on it.
 async fn note_redeclaration(core: &Core, image: &MetadataImage, queue: &Queue) -> Result<()> {
     let definition = &queue.definition;
-    if definition.auto_delete && definition.owner.is_none() && core.replicates_outcomes() {
+    if definition.auto_delete && definition.owner.is_none() {
         for partition in partitions_of(image, queue) {
             (core.request(queue, partition, QueueCall::Redeclare(()))).await?;
         }
@@ -211,8 +211,7 @@ pub(super) fn plan(
         topic_id: adopted.map_or([0; 16], |topic| topic.id.into_bytes()),
         storage: adopted.map_or(Storage::Own, |_| Storage::Adopted),
     };
-    queue.definition.dead_letter_owner =
-        owners::are_stored(core, image).then(|| client.user.clone());
+    queue.definition.dead_letter_owner = owners::are_stored(core).then(|| client.user.clone());
     let subject = Subject::of(&queue);
     core.authorize(client, DECLARE, Operation::Create, &subject)?;
     if definition.subscription.is_some()

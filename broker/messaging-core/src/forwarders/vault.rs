@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::security::sealing;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
 use tidelog_messaging::{SEALED_PREFIX, Vault};
 
 pub struct ClusterVault(pub Arc<Cluster>);
@@ -14,8 +13,7 @@ impl ClusterVault {
     }
 
     pub fn is_enabled(&self) -> bool {
-        let image = self.0.metadata.load();
-        !self.broker_secret().is_empty() && version::require(&image, FIRST_WITH_OWNERS).is_ok()
+        !self.broker_secret().is_empty()
     }
 }
 

@@ -4,7 +4,7 @@ use super::store::Store;
 use crate::republish::origin::Origin;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_queues::Record;
-use tidelog_broker_services::dead_letters::signature::{self, SigningKey};
+use tidelog_broker_services::dead_letters::signature::SigningKey;
 use tidelog_messaging::catalog::{
     DEAD_LETTER_REASON, DEFAULT_NAMESPACE, Queue, Storage, resource_name,
 };
@@ -50,7 +50,7 @@ pub fn inspect(
         histories.extend(history(image, store, (offset, &message), is_signed));
     }
     let mut unsigned = offsets[..handled].to_vec();
-    unsigned.retain(|offset| signature::is_enabled(image) && signed.binary_search(offset).is_err());
+    unsigned.retain(|offset| signed.binary_search(offset).is_err());
     Ok(InspectedDeadLetters {
         handled,
         unsigned,

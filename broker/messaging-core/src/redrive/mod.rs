@@ -13,9 +13,8 @@ use crate::Core;
 use crate::access::not_found;
 use futures_util::future::BoxFuture;
 use store::Store;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_SIGNED_DEAD_LETTERS};
 use tidelog_broker_queues::group_settings;
-use tidelog_broker_services::dead_letters::signature::{self, SigningKey};
+use tidelog_broker_services::dead_letters::signature::SigningKey;
 use tidelog_messaging::catalog::Kind;
 use tidelog_messaging::{
     Client, DeadLetters, Error, InspectedDeadLetters, Message, RedrivenDeadLetters, Result,
@@ -28,8 +27,7 @@ const API: &str = "RedriveDeadLetters";
 impl DeadLetters for Core {
     fn is_unsigned(&self, message: &Message) -> bool {
         let image = self.broker.cluster.metadata.load();
-        signature::is_enabled(&image)
-            && !SigningKey::of(&image).is_some_and(|key| key.has_signed_message(message))
+        !SigningKey::of(&image).is_some_and(|key| key.has_signed_message(message))
     }
 
     fn inspect_dead_letters<'a>(
@@ -55,7 +53,6 @@ impl DeadLetters for Core {
     ) -> BoxFuture<'a, Result<RedrivenDeadLetters>> {
         Box::pin(async move {
             let image = self.image().await?;
-            version::require(&image, FIRST_WITH_SIGNED_DEAD_LETTERS).map_err(Error::Invalid)?;
             let store = Store::open(self, (client, API), &image, stored)?;
             store.check_removal(client, &image)?;
             let queue = group_settings::queue_of(&image, group);

@@ -104,21 +104,16 @@ async fn attempt(
             (batch.lane.as_ref(), &mut report.reasons),
         )
         .await;
-        match &key {
-            Some(key) if is_dead_letter => {
-                let offset = stored.offset;
-                let position = partition.map(|partition| Position { partition, offset });
-                Origin::of(source, position).write(&mut message);
-                key.sign_message(&mut message);
-            }
+        if is_dead_letter {
+            let offset = stored.offset;
+            let position = partition.map(|partition| Position { partition, offset });
+            Origin::of(source, position).write(&mut message);
+            key.sign_message(&mut message);
+        } else if message.extension(SIGNATURE_EXTENSION).is_some()
+            && key.has_signed_message(&as_published(&stored))
+        {
             // A logged exchange changes the dead letters that pass through it.
-            Some(key)
-                if message.extension(SIGNATURE_EXTENSION).is_some()
-                    && key.has_signed_message(&as_published(&stored)) =>
-            {
-                key.sign_message(&mut message);
-            }
-            _ => {}
+            key.sign_message(&mut message);
         }
         let (fields, mut copies) = (record::encode(&message), Vec::<Sent>::new());
         for target in targets.iter().flatten() {

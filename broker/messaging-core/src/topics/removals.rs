@@ -3,17 +3,15 @@
 use crate::Core;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_broker_cluster::rpc::topics::TopicCall;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_CALL_RESULTS;
 use tidelog_messaging::{Result, Stream};
 use uuid::Uuid;
 
-impl Core {
-    /// Returns the id under which the leader replicates a call's count, if all brokers can do that.
-    pub(super) fn new_removal_id(&self) -> Option<u64> {
-        let version = self.broker.cluster.metadata.load().metadata_version();
-        (version >= FIRST_WITH_CALL_RESULTS).then(|| Uuid::new_v4().as_u64_pair().1)
-    }
+/// Returns the id under which the leader replicates a call's count.
+pub(super) fn new_removal_id() -> u64 {
+    Uuid::new_v4().as_u64_pair().1
+}
 
+impl Core {
     /// Returns the number of entries that the call has removed, if that is known.
     pub(super) async fn remove_entries(
         &self,

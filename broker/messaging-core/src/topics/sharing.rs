@@ -9,7 +9,6 @@ use tidelog_broker_cluster::controller::catalog::{Proposed, change, change_as, d
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_DOCUMENTS;
 use tidelog_messaging::catalog::{
     DEFAULT_NAMESPACE, Kind, Queue, QueueDefinition, QueueId, QueueSettings, Role, Storage,
     Subscription,
@@ -196,9 +195,7 @@ fn plan(
     shared: &SharedSubscription,
 ) -> Queue {
     let mut attributes = Table::new();
-    if let Some(start) = &shared.creation
-        && image.metadata_version() >= FIRST_WITH_DOCUMENTS
-    {
+    if let Some(start) = &shared.creation {
         attributes.clone_from(&start.attributes);
         attributes.extend(start.since_ms.map(|ms| (SINCE.to_owned(), Value::I64(ms))));
         let mut members = Members::default();

@@ -1,5 +1,6 @@
 //! Implements [`Streams`] at the broker that holds the client's connection.
 
+use super::removals::new_removal_id;
 use crate::Core;
 use crate::access::{Subject, check_owner, forbidden, not_found};
 use bytes::Bytes;
@@ -13,7 +14,6 @@ use tidelog_broker_cluster::controller::catalog::delete_queue;
 use tidelog_broker_cluster::rpc::topics::{DeleteEntries, TopicCall};
 use tidelog_broker_cluster::rpc::{NamedRequest, QueueCall, QueueStatus};
 use tidelog_broker_metadata::acl::Operation;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_DELETED_ENTRIES};
 use tidelog_broker_metadata::metadata::{self, MetadataImage};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_messaging::catalog::{Kind, Queue, Storage, Use, namespace_prefix};
@@ -213,7 +213,7 @@ impl Streams for Core {
         mut trim: Trim,
         is_counted: bool,
     ) -> BoxFuture<'a, Result<Option<i64>>> {
-        trim.call_id = is_counted.then(|| self.new_removal_id()).flatten();
+        trim.call_id = is_counted.then(new_removal_id);
         Box::pin(self.remove_entries(stream, TopicCall::Trim(trim)))
     }
 
@@ -223,11 +223,10 @@ impl Streams for Core {
         ids: Vec<EntryId>,
     ) -> BoxFuture<'a, Result<Option<i64>>> {
         Box::pin(async move {
-            version::require(&*self.image().await?, FIRST_WITH_DELETED_ENTRIES)
-                .map_err(Error::Invalid)?;
+            self.image().await?;
             let call = TopicCall::Delete(DeleteEntries {
                 ids,
-                call_id: self.new_removal_id(),
+                call_id: Some(new_removal_id()),
             });
             self.remove_entries(stream, call).await
         })
@@ -239,9 +238,7 @@ impl Streams for Core {
         offset: i64,
     ) -> BoxFuture<'a, Result<DeletedEntries>> {
         Box::pin(async move {
-            if self.image().await?.metadata_version() < FIRST_WITH_DELETED_ENTRIES {
-                return Ok(DeletedEntries::default());
-            }
+            self.image().await?;
             let call = TopicCall::CountDeleted(offset);
             let reply = self.request_topic(stream.log(), call).await?;
             let last = match reply.offsets[..] {

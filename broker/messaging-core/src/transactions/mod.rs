@@ -109,7 +109,7 @@ impl Core {
         account: &Account,
     ) -> BoxFuture<'static, Result<()>> {
         let is_atomic = parts.len() <= 1 && parts.iter().all(|part| part.is_atomic(self));
-        if !is_atomic && self.has_atomic_transactions() {
+        if !is_atomic {
             return ready(Box::pin(producer::commit(self, &parts, account)).await).boxed();
         }
         let mut commits = Vec::new();

@@ -17,7 +17,8 @@ pub const AMQP_APPLY_TO: &str = "amqp.apply-to";
 /// RabbitMQ. Older releases applied every policy, and theirs keep their effect.
 pub const AMQP_CHECKS_KEYS: &str = "amqp.checks-keys";
 /// Marks a policy that applies to the queues of other protocols only if its `apply-to` is
-/// [`ALL_PROTOCOLS`]. It needs `metadata.version` 9, and the policies from before keep their effect.
+/// [`ALL_PROTOCOLS`]. The policies stored before `metadata.version` 9 lack it, and keep their
+/// effect.
 pub const AMQP_CHECKS_ROLES: &str = "amqp.checks-roles";
 pub const ALL_PROTOCOLS: &str = "all_protocols";
 /// The attribute that names the dead-letter queue which Service Bus has given to another protocol's

@@ -61,8 +61,8 @@ pub struct QueueDefinition {
     /// Whether the catalog infers `role` and `parent` instead of storing them. It does so below
     /// `metadata.version` 9, and for a standby's copy from such a cluster.
     pub is_role_inferred: bool,
-    /// The user with whose permissions the dead letters are published. The broker sets it from
-    /// `metadata.version` 9 on, if it has an authorizer.
+    /// The user with whose permissions the dead letters are published. The broker sets it if it has
+    /// an authorizer. A queue stored before `metadata.version` 9 has none.
     pub dead_letter_owner: Option<User>,
     /// The only connection that may use the queue, other than to publish. The queue is deleted when
     /// this connection ends.
@@ -249,8 +249,7 @@ pub struct Policy {
     pub priority: i32,
     pub applies_to_queues: bool,
     pub applies_to_exchanges: bool,
-    /// Whether the policy sets the retention of the streams that AMQP clients have declared. This
-    /// field and the next need `metadata.version` 8.
+    /// Whether the policy sets the retention of the streams that AMQP clients have declared.
     pub applies_to_streams: bool,
     /// Whether this is an operator policy. Operator policies have their own names and priorities.
     /// The one that applies to a queue caps the limits of its other policy.

@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The part of a message that a hash exchange hashes. All messages without that part go to the same
-/// target. Anything but the routing key needs `metadata.version` 8.
+/// target.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum HashedValue {
     #[default]

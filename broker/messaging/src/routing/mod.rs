@@ -125,7 +125,8 @@ impl Router {
         let mut index = Index::new(self.kind);
         index.bind((target.clone(), None), key, arguments)?;
         let binding = (target, key.into(), encode_table(arguments));
-        // Older releases accept any value in this argument, so an invalid action is no error here.
+        // A binding stored before `metadata.version` 8 may have any value in this argument, so an
+        // invalid action is no error here.
         let sql = arguments.iter().find(|(name, _)| name == ACTION_ARGUMENT);
         let sql = sql.and_then(|(_, sql)| sql.as_str());
         if let Some(sql) = sql
