@@ -91,9 +91,6 @@ struct Latest {
     dropped: Option<MqttDiscard>,
 }
 
-/// The first `metadata.version` with [`ViewUpdate::OTHER_TOPIC`].
-const FIRST_WITH_REMOVALS: u32 = 9;
-
 /// The values that other topics have for some names.
 #[derive(Default)]
 struct Elsewhere {
@@ -344,9 +341,6 @@ impl Retained {
         names_by_topic: Vec<(Topic, Vec<String>)>,
         latest: &BTreeMap<String, Latest>,
     ) -> Result<()> {
-        if names_by_topic.is_empty() || self.core.cluster().metadata_version < FIRST_WITH_REMOVALS {
-            return Ok(());
-        }
         for (topic, names) in names_by_topic {
             let removal = |name: String| FieldChange {
                 precedence: Some(latest[&name].stored.precedence()),

@@ -2,7 +2,6 @@
 
 use crate::oidc::Issuer;
 use crate::schema::Cache;
-use crate::status::{FIRST_WITH_DOCUMENTS, Result, needs_documents};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_messaging::budget::Account;
@@ -44,15 +43,6 @@ pub struct Call {
 impl Call {
     pub fn core(&self) -> &dyn Messaging {
         &*self.context.core
-    }
-
-    /// Fails until the cluster can store the documents that the feature needs, because it may have
-    /// brokers that would ignore the feature.
-    pub fn require_documents(&self, feature: &str) -> Result<()> {
-        match self.core().cluster().metadata_version >= FIRST_WITH_DOCUMENTS {
-            true => Ok(()),
-            false => Err(needs_documents(feature)),
-        }
     }
 
     pub fn client(&self, project: &str) -> Client {

@@ -193,10 +193,8 @@ impl Subscription {
     }
 
     /// Returns the queue settings of a normalized subscription, apart from those for dead letters.
-    /// They include the topic's retention, unless `is_inherited` says that the catalog applies it.
-    pub(crate) fn settings(&self, is_inherited: bool) -> QueueSettings {
-        let topic_retention_ms =
-            ms(self.topic_message_retention_duration).filter(|_| !is_inherited);
+    /// The catalog applies the topic's retention.
+    pub(crate) fn settings(&self) -> QueueSettings {
         let retention_ms = ms(self.message_retention_duration);
         let (retry_delay_ms, retry_delay_max_ms) = self.backoff_ms().unzip();
         let forwarding = self
@@ -216,7 +214,7 @@ impl Subscription {
         QueueSettings {
             message_ttl_ms: match self.detached {
                 true => Some(1),
-                false => retention_ms.max(topic_retention_ms),
+                false => retention_ms,
             },
             discards_expired: true,
             retention_ms: retention_ms.filter(|_| self.retain_acked_messages && !self.detached),

@@ -86,15 +86,6 @@ pub fn refuse(features: &[(bool, &str)]) -> Result<()> {
     requested.map_or(Ok(()), |(_, feature)| Err(unsupported(feature)))
 }
 
-/// The first `metadata.version` with schemas, IAM policies and the keys of OIDC tokens.
-pub const FIRST_WITH_DOCUMENTS: u32 = 8;
-
-pub fn needs_documents(feature: &str) -> Status {
-    Code::FailedPrecondition.because(format!(
-        "{feature} need metadata.version {FIRST_WITH_DOCUMENTS}"
-    ))
-}
-
 /// Converts the status NOT_FOUND into `None`.
 pub fn optional<T>(result: Result<T>) -> Result<Option<T>> {
     match result {

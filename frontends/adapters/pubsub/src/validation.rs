@@ -118,7 +118,6 @@ impl Call {
 
     /// Checks the settings that a client has sent, and turns them into the stored ones.
     pub async fn attach_schema(&self, settings: &mut SchemaSettings) -> Result<()> {
-        self.require_documents("schemas")?;
         schema::check_encoding(settings.encoding())?;
         let name = Schemas.parse(&settings.schema)?;
         let schema: Revisions = resource(&*self.entry(name).await?, name)?;

@@ -12,8 +12,6 @@ use tidelog_messaging::catalog::Queue;
 /// The key in an entry's state that has the patterns of the actions that need TLS, in lower case
 /// and separated by spaces.
 const TLS_ACTIONS: &str = "TlsActions";
-/// The first `metadata.version` at which every broker enforces the statement.
-const FIRST_WITH_TLS_POLICIES: u32 = 8;
 const PATTERN_BYTES_MAX: usize = 64;
 const PATTERNS_MAX: usize = 64;
 const MEMBERS: [&str; 6] = [
@@ -200,11 +198,7 @@ impl Call<'_> {
 
     fn check_enforceable(&self, service: Service, patterns: &str) -> Result<()> {
         let mut policy_actions = service.policy_actions().into_iter();
-        let obstacle = if self.core.cluster().metadata_version < FIRST_WITH_TLS_POLICIES {
-            return Err(Error::unsupported(format!(
-                "A policy that demands TLS needs metadata.version {FIRST_WITH_TLS_POLICIES}."
-            )));
-        } else if self.config.ignores_tls_policies {
+        let obstacle = if self.config.ignores_tls_policies {
             return Ok(());
         } else if let Some(setting) = self.config.plaintext_listener {
             format!(

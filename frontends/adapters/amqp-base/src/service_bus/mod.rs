@@ -22,22 +22,6 @@ pub use tidelog_messaging::catalog::SERVICE_BUS_FORWARDER as HANDLER;
 use tidelog_messaging::catalog::{Exchange, ExchangeKind};
 use tidelog_messaging::{Client, Error, Messaging, Result};
 
-/// The `metadata.version` from which the catalog stores the actions of rules and all properties of
-/// an entity. From this version on, every forwarder also gives a copy its origin as the
-/// deduplication id, and the time to live of its target.
-pub const FIRST_WITH_ADMINISTRATION: u32 = 8;
-
-/// Fails with `Invalid` if the cluster's `metadata.version` is below [`FIRST_WITH_ADMINISTRATION`].
-pub fn require_version(core: &dyn Messaging, feature: &str) -> Result<()> {
-    match core.cluster().metadata_version >= FIRST_WITH_ADMINISTRATION {
-        true => Ok(()),
-        false => Err(Error::Invalid(format!(
-            "{feature} needs metadata.version {FIRST_WITH_ADMINISTRATION}: raise it with \
-             `tidelog cluster feature set metadata.version {FIRST_WITH_ADMINISTRATION}`"
-        ))),
-    }
-}
-
 /// Creates the exchange whose bindings are the rules of the topic's subscriptions.
 pub async fn declare_topic_exchange(
     core: &dyn Messaging,

@@ -348,16 +348,6 @@ impl Properties {
         self.store(kind, queue, Some(&earlier));
     }
 
-    /// Removes the attribute that brokers below `metadata.version` 8 do not know. Returns the names
-    /// of the properties that have lost their effect.
-    pub fn remove_newer_attributes(&self, queue: &mut QueueDefinition) -> Vec<&str> {
-        set_attribute(queue, OTHERS, None);
-        let names = self.others.keys().map(String::as_str);
-        names
-            .filter(|name| [STATUS, "UserMetadata"].contains(name))
-            .collect()
-    }
-
     fn store(&self, kind: EntityKind, queue: &mut QueueDefinition, earlier: Option<&Properties>) {
         let differs = |name| earlier.is_none_or(|earlier| earlier.get(name) != self.get(name));
         if differs("LockDuration") {

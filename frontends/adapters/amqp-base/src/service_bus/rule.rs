@@ -4,7 +4,7 @@ use crate::arguments::find;
 use tidelog_messaging::catalog::{Binding, Destination};
 use tidelog_messaging::filter::{Action, FILTER_BYTES_MAX};
 use tidelog_messaging::routing::{ACTION_ARGUMENT, FILTER_ARGUMENT};
-use tidelog_messaging::{Error, Filter, Messaging, Result, Table, Value};
+use tidelog_messaging::{Error, Filter, Result, Table, Value};
 
 /// The name of the rule that a new subscription gets, which lets all messages pass.
 pub const DEFAULT_RULE: &str = "$Default";
@@ -81,14 +81,6 @@ impl Rule {
         Rule {
             filter,
             action: sql(ACTION_TEMPLATE, ACTION_ARGUMENT),
-        }
-    }
-
-    /// Fails if the cluster may have brokers that would ignore the rule's action.
-    pub fn check_version(&self, core: &dyn Messaging) -> Result<()> {
-        match self.action {
-            Some(_) => super::require_version(core, "a rule with an action"),
-            None => Ok(()),
         }
     }
 

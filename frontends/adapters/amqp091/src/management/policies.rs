@@ -83,7 +83,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str], is_operator: bool) 
     match (method, existing) {
         ("PUT", existing) => {
             let body: PolicyBody = call.json().await?;
-            let policy = body.policy(call, (vhost, name), is_operator)?;
+            let policy = body.policy((vhost, name), is_operator)?;
             checked(client, core.set_policy(client, policy).await)?;
             declared(existing.is_none())
         }
@@ -133,7 +133,6 @@ impl PolicyBody {
 
     pub fn policy(
         self,
-        call: &Call,
         (vhost, name): (&str, &str),
         is_operator: bool,
     ) -> Result<Policy, ApiError> {
@@ -166,15 +165,6 @@ impl PolicyBody {
                 "'max-age' must be a number and Y, M, D, h, m or s",
             ));
         }
-        // Below `metadata.version` 8, the core rejects a policy that applies to streams. Only a
-        // policy that is meant for streams is marked as one there, so that other policies still
-        // apply to queues.
-        let is_meant_for_streams = apply_to == "streams" || max_age.is_some();
-        let applies_to_streams = if call.supports_rabbitmq_options() {
-            applies_to_streams
-        } else {
-            is_meant_for_streams
-        };
         let arguments = definition.iter();
         let arguments = arguments.map(|(key, value)| (format!("x-{key}"), value.clone()));
         let arguments: Table = arguments.collect();
@@ -185,15 +175,12 @@ impl PolicyBody {
         });
         let priority = i32::try_from(self.priority.unwrap_or(0));
         let alternate_exchange = alternate.transpose()?;
-        let mut attributes = vec![
+        let attributes = vec![
             (DEFINITION.to_owned(), Value::Table(definition)),
             (APPLY_TO.to_owned(), Value::text(apply_to)),
             (AMQP_CHECKS_KEYS.to_owned(), Value::Bool(true)),
+            (AMQP_CHECKS_ROLES.to_owned(), Value::Bool(true)),
         ];
-        attributes.extend(
-            call.has_roles()
-                .then(|| (AMQP_CHECKS_ROLES.to_owned(), Value::Bool(true))),
-        );
         Ok(Policy {
             namespace: vhost.to_owned(),
             name: name.to_owned(),

@@ -17,9 +17,6 @@ use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::json::tree_bytes;
 use tidelog_messaging::{Client, Messaging, Session, User};
 
-const FIRST_WITH_RABBITMQ_OPTIONS: u32 = 8;
-const FIRST_WITH_ROLES: u32 = 9;
-
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a large body, which is a definitions file or the largest message in Base64.
 const LARGE_BODY_BYTES_MAX: usize = 32 << 20;
@@ -112,16 +109,6 @@ impl Call {
         }
         let names = self.core().namespaces(&self.user);
         Ok(names.iter().map(|name| self.client(name)).collect())
-    }
-
-    /// Returns whether the cluster can store policies for streams and the settings of virtual hosts.
-    pub fn supports_rabbitmq_options(&self) -> bool {
-        self.core().cluster().metadata_version >= FIRST_WITH_RABBITMQ_OPTIONS
-    }
-
-    /// Returns whether policies can tell the queues of other protocols from RabbitMQ's.
-    pub fn has_roles(&self) -> bool {
-        self.core().cluster().metadata_version >= FIRST_WITH_ROLES
     }
 
     pub fn parameter(&self, name: &str) -> Option<&str> {

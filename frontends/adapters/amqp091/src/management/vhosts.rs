@@ -32,7 +32,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
             let body: VhostBody = call.json().await?;
             // This call waits for current metadata, which the next line reads.
             checked(&client, core.has_namespace(name).await)?;
-            let attributes = body.attributes(call, &core.namespace_attributes(name))?;
+            let attributes = body.attributes(&core.namespace_attributes(name))?;
             let is_new = checked(&client, core.declare_namespace(&client, attributes).await)?;
             if is_new {
                 grant_to_creator(call, &client).await?;
@@ -112,16 +112,13 @@ pub struct VhostBody {
 impl VhostBody {
     /// Returns the attributes `current` with the changes that the body asks for. Default values are
     /// left out.
-    pub fn attributes(self, call: &Call, current: &Table) -> Result<Table, ApiError> {
+    pub fn attributes(self, current: &Table) -> Result<Table, ApiError> {
         let mut attributes = of_table(current);
-        // Below `metadata.version` 8, the description and the tags are accepted and dropped.
-        if call.supports_rabbitmq_options() {
-            if let Some(description) = self.description {
-                attributes[DESCRIPTION] = description.into();
-            }
-            if let Some(tags) = self.tags {
-                attributes[TAGS] = tags.into();
-            }
+        if let Some(description) = self.description {
+            attributes[DESCRIPTION] = description.into();
+        }
+        if let Some(tags) = self.tags {
+            attributes[TAGS] = tags.into();
         }
         match self.default_queue_type.or(self.defaultqueuetype).as_deref() {
             None | Some("" | "undefined") => {}

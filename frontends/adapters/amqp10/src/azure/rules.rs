@@ -85,7 +85,6 @@ pub async fn add(entity: &Entity, body: &Item) -> Result {
         filter,
         action: expression("sql-rule-action").map(Sql::new),
     };
-    rule.check_version(&*entity.caller.core)?;
     let binding = rule.binding((topic, entity.name()), name)?;
     Ok(entity
         .caller

@@ -57,13 +57,10 @@ impl Link {
         }
     }
 
-    /// Records the user in a persistent session, if the cluster's `metadata.version` can store it.
+    /// Records the user in a persistent session.
     pub fn store_user(&mut self) {
         let session = &mut self.session;
-        if self.layout.version.is_some()
-            && session.is_persistent()
-            && session.state.lifetime.user.is_empty()
-        {
+        if session.is_persistent() && session.state.lifetime.user.is_empty() {
             session.state.lifetime.user.clone_from(&session.user);
             session.touch(Part::Lifetime);
         }

@@ -226,14 +226,7 @@ async fn add(
 
 pub fn store(link: &mut Link, filter: &str, subscription: Subscription) {
     let session = &mut link.session;
-    // A subscription to `$SYS` values is only stored once the cluster has layouts, because a broker
-    // without them would end a session that has such a subscription.
-    if link.layout.version.is_some()
-        || !subscription.starts.is_empty()
-        || !Address::of(filter).is_system()
-    {
-        session.touch(Part::Subscription(filter.to_owned()));
-    }
+    session.touch(Part::Subscription(filter.to_owned()));
     session.state.subscriptions.insert(filter, subscription);
     session.touch(Part::Progress);
 }

@@ -86,7 +86,7 @@ impl Layouts {
         layout
     }
 
-    /// Records this broker's routes as those of the cluster, once the cluster can store a layout.
+    /// Records this broker's routes as those of the cluster, once the broker has the metadata.
     /// Only a broker with MQTT listeners calls this method.
     pub async fn adopt(self: &Arc<Self>) -> Result<()> {
         if !self.has_adopted.load(Ordering::Acquire) && self.current().version.is_some() {

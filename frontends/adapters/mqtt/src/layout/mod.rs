@@ -27,7 +27,7 @@ pub const DOCUMENT: &str = "mqtt-layout";
 
 /// One version of the history.
 pub struct Layout {
-    /// The version of the document, or `None` below `metadata.version` 8.
+    /// The version of the document, or `None` until this broker has the cluster's metadata.
     pub version: Option<u64>,
     history: History,
     /// The parsed routes of each generation. Without a history, the list has only this broker's own

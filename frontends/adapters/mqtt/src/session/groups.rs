@@ -63,7 +63,6 @@ pub fn shared(
 pub async fn leave(server: &Server, user: &str, filter: &str, member: SharingMember) -> Result<()> {
     let (layout, address) = (server.layouts.current(), Address::of(filter));
     let topics = match address.direct {
-        _ if layout.version.is_none() => Vec::new(),
         Some(topic) => vec![topic],
         None => layout.topics_reached_by(address.keys),
     };

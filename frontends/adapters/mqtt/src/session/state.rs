@@ -26,11 +26,11 @@ pub struct Lifetime {
     pub expiry_seconds: u32,
     #[prost(int64, optional, tag = "2")]
     pub disconnected_ms: Option<i64>,
-    /// The name of the user, which the broker that ends the session needs. It is empty below
-    /// `metadata.version` 8.
+    /// The name of the user, which the broker that ends the session needs. It is empty in a session
+    /// stored before `metadata.version` 8.
     #[prost(string, tag = "3")]
     pub user: String,
-    /// Set while the session is released. Older builds drop it, and count all time.
+    /// Set while the session is released. Without it, all time counts.
     #[prost(message, optional, tag = "4")]
     pub step: Option<super::absence::Step>,
 }
@@ -50,8 +50,8 @@ pub struct Intent {
     /// Whether the append is known to be committed.
     #[prost(bool, tag = "5")]
     pub is_done: bool,
-    /// A hash of the name and the payload of a QoS 2 publish. Older builds drop it, and then every
-    /// publish with the same packet id counts as a repetition.
+    /// A hash of the name and the payload of a QoS 2 publish. Without it, every publish with the
+    /// same packet id counts as a repetition.
     #[prost(fixed64, optional, tag = "6")]
     pub fingerprint: Option<u64>,
 }

@@ -86,7 +86,6 @@ pub async fn set_policy(call: &Call, request: SetPolicyRequest) -> Result<Policy
     let mut new = request
         .policy
         .ok_or_else(|| invalid("the request needs a policy"))?;
-    call.require_documents("IAM policies")?;
     refuse(&[(
         !new.audit_configs.is_empty(),
         "audit configurations in IAM policies",

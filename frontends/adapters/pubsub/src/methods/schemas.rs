@@ -72,7 +72,6 @@ async fn replace(call: &Call, name: Name<'_>, entry: &Queue, schema: &Revisions)
 }
 
 pub async fn create(call: &Call, request: CreateSchemaRequest) -> Result<Schema> {
-    call.require_documents("schemas")?;
     let text = full_name(name::project(&request.parent)?, Schemas, &request.schema_id);
     let (name, new) = (Schemas.parse(&text)?, request.schema.unwrap_or_default());
     call.parse_schema(&new).await?;

@@ -16,10 +16,6 @@ use std::sync::Arc;
 use tidelog_messaging::catalog::{self, Queue, QueueDefinition, QueueSettings};
 use tidelog_messaging::{SEALED_URL_REFUSAL, is_sealed_url};
 
-/// The `metadata.version` from which the catalog applies the retention of a topic to its
-/// subscriptions.
-const FIRST_WITH_INHERITED_RETENTION: u32 = 8;
-
 type Edit<'a> = dyn Fn(&mut Subscription) -> Result<()> + Sync + 'a;
 
 /// Returns the subscription as the caller may see it. Only a user who may change the subscription
@@ -59,7 +55,6 @@ async fn prepare(
     // A new target needs authorization, because a user who chooses the endpoint or the audience
     // gets the tokens.
     if let Some(token) = subscription.oidc_token().filter(|_| !is_same_target) {
-        call.require_documents("OIDC tokens")?;
         oidc::authorize(call.core(), &call.user, token)?;
     }
     if let Some(url) = subscription
@@ -73,8 +68,7 @@ async fn prepare(
         require(!is_sealed_url(url), SEALED_URL_REFUSAL)?;
         subscription.map_push_endpoint(|url| call.core().vault().seal_url(url));
     }
-    let is_inherited = call.core().cluster().metadata_version >= FIRST_WITH_INHERITED_RETENTION;
-    let mut settings = subscription.settings(is_inherited);
+    let mut settings = subscription.settings();
     let Some(policy) = &subscription.dead_letter_policy else {
         return Ok(settings);
     };

@@ -3,7 +3,7 @@
 //!
 //! A broker that cannot decrypt any key adds one, so changing that secret also replaces the key.
 
-use crate::status::{Code, Result, Status, needs_documents};
+use crate::status::{Code, Result, Status};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use parking_lot::Mutex;
 use prost::Message;
@@ -95,7 +95,8 @@ impl Keys {
 
     fn read(&self) -> Result<(u64, StoredKeys)> {
         let document = self.documents.document(DOCUMENT);
-        let document = document.ok_or_else(|| needs_documents("OIDC tokens"))?;
+        let document =
+            document.ok_or_else(|| Code::Unavailable.because("the broker is starting"))?;
         Ok((document.version, StoredKeys::decode(document.value)?))
     }
 

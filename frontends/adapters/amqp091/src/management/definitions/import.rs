@@ -329,19 +329,8 @@ impl<'a> Plan<'a> {
         let mut settings = entry.clone();
         extend(&mut settings, entry["metadata"].clone());
         let current = self.vhosts.get(name).cloned();
-        let attributes = body::<VhostBody>(&settings)?
-            .attributes(call, current.as_ref().unwrap_or(&Table::new()));
-        let attributes = match attributes? {
-            attributes if attributes.is_empty() || call.supports_rabbitmq_options() => attributes,
-            _ => {
-                self.report.skip(
-                    "vhosts",
-                    entry,
-                    "'default_queue_type' needs metadata.version 8",
-                );
-                Table::new()
-            }
-        };
+        let attributes =
+            body::<VhostBody>(&settings)?.attributes(current.as_ref().unwrap_or(&Table::new()))?;
         if as_object(&entry["limits"])
             .as_object()
             .is_some_and(|limits| !limits.is_empty())
@@ -389,7 +378,7 @@ impl<'a> Plan<'a> {
         }
         let (client, policy) = (
             call.client(&key.0),
-            body.policy(call, (&key.0, &key.1), is_operator)?,
+            body.policy((&key.0, &key.1), is_operator)?,
         );
         let described = (policies::describe(&policy), policy.applies_to_streams);
         if self.policies.insert((key, is_operator), described.clone()) == Some(described) {

@@ -30,7 +30,7 @@ use percent_encoding::percent_decode_str;
 use resource::Resource;
 use std::sync::Arc;
 use tidelog_amqp_base::destination::Caller;
-use tidelog_amqp_base::service_bus::{EntityKind, require_version};
+use tidelog_amqp_base::service_bus::EntityKind;
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Protocol};
 use tidelog_messaging::{Client, Error, HttpConnection, Messaging};
 use tidelog_net::Activity;
@@ -244,7 +244,6 @@ impl Call {
     /// Creates or updates a resource. `is_update` says that the client has asked for an update with
     /// the header `If-Match`.
     async fn put(&self, resource: Resource<'_>, body: &[u8], is_update: bool) -> Result<Reply> {
-        require_version(self.core(), "creating or updating an entity")?;
         let root = Element::parse(body).map_err(ApiError::invalid)?;
         let described = |element: &str| {
             let found = root

@@ -65,7 +65,6 @@ fn severity_of(note: &str) -> Severity {
         "the cluster was restored from copies",
         "data.dir holds",
     ];
-    // Older builds name a page with the same ending.
     let is_rejected_process = note.ends_with("copies.md");
     match is_rejected_process || BEGINNINGS.iter().any(|text| note.starts_with(text)) {
         true => Severity::Warning,

@@ -15,9 +15,9 @@ use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use syntax::Ignored;
 use tidelog_amqp_base::service_bus::{
-    CREATED_AT, DEFAULT_RULE, DETECTS_REPEATED_FORWARDS, EntityKind, FIRST_WITH_ADMINISTRATION,
-    Rule, UPDATED_AT, check_name, dead_letter_definition, declare_topic_exchange,
-    detect_repeated_forwards, only_match, require_version, set_attribute, subscription_queue,
+    CREATED_AT, DEFAULT_RULE, DETECTS_REPEATED_FORWARDS, EntityKind, Rule, UPDATED_AT, check_name,
+    dead_letter_definition, declare_topic_exchange, detect_repeated_forwards, only_match,
+    set_attribute, subscription_queue,
 };
 use tidelog_messaging::catalog::{Binding, DEFAULT_NAMESPACE, Protocol, QueueDefinition, Role};
 use tidelog_messaging::{Client, Error, Messaging, Result};
@@ -77,7 +77,7 @@ fn name_queues(entries: &mut [Entry], spellings: &mut Spellings) -> Vec<String> 
     names
 }
 
-fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings) -> Result<Entity> {
+fn entity(entry: Entry, name: &str, spellings: &Spellings) -> Result<Entity> {
     let Content {
         mut properties,
         rules,
@@ -93,17 +93,7 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
             return Err(Error::Invalid(reason.to_owned()));
         }
     }
-    let mut own = properties.definition(entry.kind, name, &entry.topic);
-    if core.cluster().metadata_version < FIRST_WITH_ADMINISTRATION {
-        if let Some(property) = properties.remove_newer_attributes(&mut own).first() {
-            require_version(core, &format!("the property {property}"))?;
-        }
-        // Below this version, a forwarder does not give a copy the time to live of its
-        // subscription, so the subscription's queue must apply it.
-        own.settings.message_ttl_ms = properties
-            .ttl_ms
-            .filter(|_| entry.kind == EntityKind::Subscription);
-    }
+    let own = properties.definition(entry.kind, name, &entry.topic);
     let mut targets =
         Vec::from_iter((entry.kind != EntityKind::Topic).then(|| dead_letter_definition(name)));
     let plain = |name| QueueDefinition {
@@ -111,10 +101,7 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
         ..QueueDefinition::default()
     };
     targets.extend(properties.forward_dead_letters_to.map(plain));
-    let binding = |(key, rule): (String, Rule)| {
-        rule.check_version(core)?;
-        rule.binding((&entry.topic, name), &key)
-    };
+    let binding = |(key, rule): (String, Rule)| rule.binding((&entry.topic, name), &key);
     let rules = rules.into_iter().map(binding).collect::<Result<_>>()?;
     Ok(Entity {
         own,
@@ -124,7 +111,7 @@ fn entity(core: &dyn Messaging, entry: Entry, name: &str, spellings: &Spellings)
 }
 
 /// Completes the entities that other entities forward messages or dead letters to.
-fn connect(entities: Vec<&mut Entity>, metadata_version: u32) {
+fn connect(entities: Vec<&mut Entity>) {
     let names = BTreeSet::from_iter(entities.iter().map(|entity| entity.own.name.clone()));
     let forwardings = entities
         .iter()
@@ -137,7 +124,7 @@ fn connect(entities: Vec<&mut Entity>, metadata_version: u32) {
             .targets
             .retain(|target| !names.contains(&target.name));
         let is_target = !entity.rules.is_empty() || targets.contains(&entity.own.name);
-        if is_target && metadata_version >= FIRST_WITH_ADMINISTRATION {
+        if is_target {
             detect_repeated_forwards(&mut entity.own);
         }
     }
@@ -167,12 +154,12 @@ pub async fn import(
         entries
             .into_iter()
             .zip(names)
-            .map(|(entry, name)| (entry.kind, entity(core, entry, &name, &spellings), name)),
+            .map(|(entry, name)| (entry.kind, entity(entry, &name, &spellings), name)),
     );
     let entities = all
         .iter_mut()
         .filter_map(|(_, entity, _)| entity.as_mut().ok());
-    connect(entities.collect(), core.cluster().metadata_version);
+    connect(entities.collect());
     let (mut report, mut bindings) = (Report::default(), core.bindings(&client));
     bindings.sort_by(|a, b| a.destination.cmp(&b.destination));
     let subject = |name: &str| json!({"name": name, "vhost": client.namespace});
