@@ -32,11 +32,6 @@ pub struct LinkView {
     pub mirrors: Vec<(Arc<Mirror>, u32)>,
     /// The latest seal of the whole cluster.
     pub seal: Option<Seal>,
-    /// Whether the `metadata.version` allows links of whole clusters, and the other fields that
-    /// were introduced with them.
-    pub supports_standbys: bool,
-    /// Whether the `metadata.version` lets a link store its last check and its source's recoveries.
-    pub supports_checks: bool,
     /// The cluster was restored from copies, and must not contact any source until it is released.
     pub is_held: bool,
 }
@@ -87,7 +82,7 @@ pub trait LinkHost: StandbyHost + Send + Sync + 'static {
     fn create_mirror(&self, mirror: Mirror, shape: TopicShape) -> Change<'_>;
     /// Adds partitions, and replaces the copied settings.
     fn reshape_mirror(&self, mirror: Mirror, shape: TopicShape) -> Change<'_>;
-    /// Deletes the topic. This change and the next three require `metadata.version` 8.
+    /// Deletes the topic.
     fn delete_mirror(&self, mirror: Mirror) -> Change<'_>;
     /// Stores the record, and replaces these partitions with empty ones.
     fn reset_partitions(&self, mirror: Mirror, partitions: Vec<u32>) -> Change<'_>;
@@ -219,7 +214,7 @@ pub trait LedReplica: Send + Sync {
     fn skip_to(&self, offset: i64) -> Change<'static>;
     /// Stores the time at which the mirror was last complete.
     fn record_synced(&self, time_ms: i64) -> Change<'static>;
-    /// Stores the lag for later leaders. It has no effect below `metadata.version` 8.
+    /// Stores the lag for later leaders.
     fn record_lag(&self, lag: Option<StoredLag>) -> Change<'static>;
     /// Moves the log to the topic's mode. When a mirror ends, its open transactions are aborted.
     fn enter_mode(&self, mirror: &Mirror) -> Change<'static>;

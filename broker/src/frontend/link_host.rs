@@ -17,7 +17,6 @@ use tidelog_broker_cluster::partitions::find::find_replica;
 use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::command::{AlterLinks, Command, Reply};
-use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LINK_CHECKS, FIRST_WITH_STANDBYS};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_proto_link::{Coverage, Link, Mirror, Seal};
 use tidelog_replication::BrokerAction;
@@ -55,10 +54,6 @@ impl FrontEnd {
 
     fn alter_links(&self, planned: Result<AlterLinks, ApiError>) -> Change<'_> {
         Box::pin(async move { self.propose_links(planned).await.map(drop) })
-    }
-
-    fn supports_standbys(&self) -> bool {
-        self.own_cluster().metadata.load().metadata_version() >= FIRST_WITH_STANDBYS
     }
 }
 
@@ -109,8 +104,6 @@ impl LinkHost for FrontEnd {
             mirrors: image.mirrors.values().filter_map(with_count).collect(),
             seal: image.standby.seal.clone(),
             is_held: self.is_held(),
-            supports_checks: image.metadata_version() >= FIRST_WITH_LINK_CHECKS,
-            supports_standbys: image.metadata_version() >= FIRST_WITH_STANDBYS,
         }
     }
 
@@ -159,10 +152,7 @@ impl LinkHost for FrontEnd {
     }
 
     fn update(&self, mut link: Option<Link>, mirrors: Vec<Mirror>) -> Change<'_> {
-        if let Some(link) = link
-            .as_mut()
-            .filter(|it| !(it.has_ended && self.supports_standbys()))
-        {
+        if let Some(link) = link.as_mut().filter(|it| !it.has_ended) {
             link.coverage = None;
         }
         self.alter_links(Ok(AlterLinks {

@@ -9,7 +9,6 @@ use tidelog_broker_api::link::{
     Change, CopiedProgress, HostError, LedReplica, LogSummary, StoredLag,
 };
 use tidelog_broker_cluster::cluster::Cluster;
-use tidelog_broker_metadata::metadata::version::{FIRST_WITH_LINK_CHECKS, FIRST_WITH_STANDBYS};
 use tidelog_proto_link::{Mirror, Mode};
 use tidelog_replication::{Partition, Proposal, ProposeError};
 use tidelog_storage::batch::{EndTxnMarker, HEADER_BYTES, rebuild};
@@ -141,14 +140,10 @@ impl LedReplica for Led {
         batches
             .extend((next < until).then(|| Bytes::from(rebuild::filler(next, until - 1, epoch))));
         let (appended, partition) = (self.append(batches, None), self.partition.clone());
-        let is_counted = self.cluster.metadata.load().metadata_version() >= FIRST_WITH_LINK_CHECKS;
         Box::pin(async move {
             appended.await?;
-            if is_counted {
-                let skipped = log.skipped_offsets + until - log.end;
-                propose(&partition, MirrorChange::Skipped(skipped)).await?;
-            }
-            Ok(())
+            let skipped = log.skipped_offsets + until - log.end;
+            propose(&partition, MirrorChange::Skipped(skipped)).await
         })
     }
 
@@ -158,9 +153,6 @@ impl LedReplica for Led {
     }
 
     fn record_lag(&self, lag: Option<StoredLag>) -> Change<'static> {
-        if self.cluster.metadata.load().metadata_version() < FIRST_WITH_STANDBYS {
-            return Box::pin(std::future::ready(Ok(())));
-        }
         let lag = lag.map_or_else(MirrorLag::default, |lag| MirrorLag {
             source_end: lag.source_end,
             since_ms: lag.since_ms,

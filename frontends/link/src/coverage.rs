@@ -265,7 +265,7 @@ pub async fn store(context: &Context, name: &str, due: Due) -> Result<()> {
         }
         Due::AnyChange => new != old,
     };
-    if is_due && context.host.view().supports_standbys {
+    if is_due {
         context.host.store_coverage(name.to_owned(), new).await?;
     }
     Ok(())

@@ -89,16 +89,14 @@ pub fn record_fence(link: &mut Link, fence: Fence, mirrors: &[&Mirror]) {
 }
 
 /// Fails with the first missing resource that the promotion must wait for. A forced one waits only for
-/// what the link is still expected to copy. Below `metadata.version` 8 the controller does not know
-/// whether a promotion is forced, and relies on the check at its start.
+/// what the link is still expected to copy.
 fn wait_for(
     context: &Context,
     link: &Link,
     promotion: &Promotion,
     missing: &[Missing],
 ) -> Result<()> {
-    let is_strict =
-        promotion.ends_link && !promotion.is_forced && context.host.view().supports_standbys;
+    let is_strict = promotion.ends_link && !promotion.is_forced;
     let reported = coverage::observed(context, link).missing;
     let is_accepted = |item: &Missing| match item.is_pending {
         true => {

@@ -32,7 +32,7 @@ impl std::fmt::Display for Difference {
     }
 }
 
-/// The outcome of `tidelog link check`. Storing it requires `metadata.version` 9.
+/// The outcome of `tidelog link check`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CheckResult {
     /// In milliseconds since the Unix epoch.

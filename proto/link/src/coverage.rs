@@ -78,8 +78,8 @@ impl std::fmt::Display for Missing {
     }
 }
 
-/// The controller's findings. From `metadata.version` 8 on they are stored, so that they outlast the
-/// controller and the source. Times are in milliseconds since the Unix epoch, and 0 means never.
+/// The controller's findings. They are stored, so that they outlast the controller and the source.
+/// Times are in milliseconds since the Unix epoch, and 0 means never.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Coverage {
     #[prost(message, repeated, tag = "1")]

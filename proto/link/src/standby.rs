@@ -1,5 +1,4 @@
 //! The state that a link of a whole cluster copies besides records. Only brokers read the values.
-//! All of it requires `metadata.version` 8.
 
 use prost::bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -38,7 +37,7 @@ pub enum DefinitionKind {
     GroupSettings = 12,
     /// Adds or removes the marks that the value lists, with eight bytes for each.
     Marks = 13,
-    /// Where forced recoveries have cut a topic. Requires `metadata.version` 9.
+    /// Where forced recoveries have cut a topic.
     LostTails = 14,
 }
 

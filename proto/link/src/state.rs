@@ -1,4 +1,4 @@
-//! Links and mirror topics, as the metadata stores them from `metadata.version` 7.
+//! Links and mirror topics, as the metadata stores them.
 
 use crate::check::CheckResult;
 use crate::coverage::{Coverage, Missing};
@@ -52,7 +52,6 @@ pub struct Link {
     #[prost(bytes = "vec", repeated, tag = "16")]
     pub switched_topic_ids: Vec<Vec<u8>>,
     /// The link copies the whole cluster, which makes this one a standby until the link has ended.
-    /// This field and the later ones require `metadata.version` 8.
     #[prost(bool, tag = "17")]
     pub copies_everything: bool,
     /// A reversed link has yet to learn which local definitions its source had copied.
@@ -67,7 +66,6 @@ pub struct Link {
     pub own_marks: Vec<u64>,
     #[prost(message, optional, tag = "21")]
     pub last_check: Option<CheckResult>,
-    /// Requires `metadata.version` 9.
     #[prost(message, repeated, tag = "22")]
     pub saved_topics: Vec<SavedTopic>,
 }
@@ -201,8 +199,8 @@ pub struct Mirror {
     /// The source has other records under the same leader epochs, as after the restore of a disk.
     #[prost(bool, tag = "16")]
     pub has_reused_epochs: bool,
-    /// The link [copies everything](Link::copies_everything), so the topic has the id of its source.
-    /// This field and the later ones require `metadata.version` 8.
+    /// The link [copies everything](Link::copies_everything), so the topic has the id of its
+    /// source.
     #[prost(bool, tag = "17")]
     pub is_of_whole_cluster: bool,
     /// With [`Failure::SourceGone`]: the source has confirmed that it has no such topic.
@@ -226,7 +224,7 @@ pub struct Promotion {
     pub fence: i32,
     #[prost(bool, tag = "4")]
     pub ends_link: bool,
-    /// The operator accepts that something is missing. Requires `metadata.version` 8.
+    /// The operator accepts that something is missing.
     #[prost(bool, tag = "5")]
     pub is_forced: bool,
 }
@@ -266,7 +264,7 @@ pub struct Seal {
     /// A lifted seal is kept, so that a delayed request cannot set it again.
     #[prost(bool, tag = "4")]
     pub is_lifted: bool,
-    /// The seal also stops queues, the catalog and MQTT's sessions. Requires `metadata.version` 8.
+    /// The seal also stops queues, the catalog and MQTT's sessions.
     #[prost(bool, tag = "5")]
     pub is_of_whole_cluster: bool,
 }

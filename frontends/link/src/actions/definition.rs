@@ -77,10 +77,6 @@ pub fn requested_link(call: &Call<'_>) -> Result<Link> {
 
 /// Makes the link one that copies the whole cluster.
 pub fn select_everything(call: &Call<'_>, link: &mut Link) -> Result<()> {
-    ensure!(
-        call.view.supports_standbys,
-        "a link that copies everything needs metadata.version 8; raise it with `tidelog cluster feature set metadata.version 8`"
-    );
     let mut others = call.view.links.iter().filter(|it| it.name != link.name);
     if let Some(other) = others.find(|it| it.is_standby()) {
         let reason = format!("this cluster is already the standby of link {}", other.name);

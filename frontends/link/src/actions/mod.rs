@@ -102,7 +102,7 @@ async fn record_check(call: &Call<'_>) -> Result<Plan> {
         }
     });
     Ok(Plan {
-        link: call.view.supports_checks.then_some(link),
+        link: Some(link),
         ..Plan::default()
     })
 }

@@ -72,8 +72,7 @@ pub async fn resync(call: &Call<'_>) -> Result<Plan> {
 /// topic's id, so the new copy would meet those of the old one.
 fn keeps_topic(call: &Call<'_>, topic: &TopicStatus, source: &Topology) -> bool {
     let (mirror, count) = (&topic.mirror, topic.partition_count as usize);
-    call.view.supports_standbys
-        && mirror.failure() != Failure::SourceGone
+    mirror.failure() != Failure::SourceGone
         && source
             .source_of(mirror)
             .is_some_and(|it| it.leaders.len() >= count)

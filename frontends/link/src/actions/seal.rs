@@ -16,10 +16,6 @@ pub fn seal(call: &Call<'_>) -> Result<Plan> {
     let seal = seal.ok_or_else(|| Error::new("the request lacks the seal or a topic id"))?;
     // Both appear in the error messages of producers.
     check_name(&seal.link).and(check_name(&seal.cluster_id))?;
-    ensure!(
-        call.view.supports_standbys || !seal.is_of_whole_cluster,
-        "the seal of a whole cluster needs metadata.version 8"
-    );
     let mut plan = Plan {
         seal: Some(seal.clone()).filter(|seal| seal.is_of_whole_cluster),
         ..Plan::default()

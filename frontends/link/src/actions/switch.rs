@@ -187,7 +187,7 @@ pub async fn promote(call: &Call<'_>) -> Result<Plan> {
             deadline_ms,
             fence: fence.into(),
             ends_link,
-            is_forced: request.is_forced && call.view.supports_standbys,
+            is_forced: request.is_forced,
         });
     }
     Ok(plan)
@@ -377,7 +377,7 @@ pub async fn fail_over(call: &Call<'_>) -> Result<Plan> {
     plan.link = call.request.topics.is_empty().then_some(Link {
         has_ended: true,
         is_paused: false,
-        coverage: Some(coverage).filter(|_| call.view.supports_standbys),
+        coverage: Some(coverage),
         ..link
     });
     Ok(plan)

@@ -321,12 +321,11 @@ impl DefinitionSync {
                 released: released.clone(),
                 ..Removals::default()
             };
-            let supports_checks = context.host.view().supports_checks;
             additions.retain(|wanted| match find(&listed.0.all, wanted.key()) {
                 Some(stored) if context.host.replaces_queue(stored, wanted) => {
                     held.admits_definition(stored)
                 }
-                _ => supports_checks || wanted.kind() != DefinitionKind::LostTails,
+                _ => true,
             });
             additions.extend(
                 removals

@@ -2,7 +2,7 @@
 //! progress of queues.
 
 use crate::context::{Context, Listing, blocking};
-use crate::error::{Error, Result, ensure};
+use crate::error::{Error, Result};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use tidelog_proto_link::{Definition, DefinitionsPage, LinkRequest, LinkResponse, digest};
@@ -53,10 +53,6 @@ pub async fn definitions(context: &Context, request: &LinkRequest) -> Result<Lin
         request.definitions.clone().unwrap_or_default(),
     );
     let view = host.view();
-    ensure!(
-        view.supports_standbys,
-        "the cluster's metadata.version is below 8"
-    );
     let mut page = DefinitionsPage {
         secret_key_mark: host.secret_key_mark(),
         ..DefinitionsPage::default()

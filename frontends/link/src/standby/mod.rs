@@ -59,7 +59,7 @@ pub async fn check_source(source: &Peer) -> Result<()> {
     };
     call(&source.0, &probe).await.map(drop).map_err(|error| {
         Error::new(format!(
-            "to copy everything, the source must be a Tidelog cluster at metadata.version 8, on which the link's user has Alter: {}",
+            "to copy everything, the source must be a Tidelog cluster on which the link's user has Alter: {}",
             Error::from(error)
         ))
     })
@@ -200,9 +200,7 @@ impl StateSync {
                 self.warnings.insert(format!("the progress of the queues that have moved messages is not copied until topic {name} is, because that has dead letters"));
                 Box::pin(snapshot.apply_without_moves(context, link, local)).await?;
             }
-            Passage::Blocked(names)
-                if snapshot.barrier.has_records(&names) && context.host.view().supports_checks =>
-            {
+            Passage::Blocked(names) if snapshot.barrier.has_records(&names) => {
                 let mirrors =
                     Vec::from_iter(local.iter().filter(|it| names.contains(&it.mirror.topic)));
                 let saved = self.saver.save(context, link, &mirrors).await;

@@ -78,8 +78,9 @@ pub async fn queues(peer: &Peer, topology: &Topology) -> Result<BTreeMap<String,
     Ok(of_queues.map(|(group, topic, _)| (group, topic)).collect())
 }
 
-/// Only its leader lists the deleted entries of a partition, and an older broker lists none. After a
-/// change of the leader, a periodic copy can leave them to the next round, but the last one cannot.
+/// Only its leader lists the deleted entries of a partition, and the broker of an older source
+/// lists none. After a change of the leader, a periodic copy can leave them to the next round, but
+/// the last one cannot.
 fn check_leaders(listed: &Listed, topology: &Topology) -> Result<()> {
     let of_entries = listed.iter().filter(|((group, ..), _)| group.is_empty());
     let brokers = BTreeSet::from_iter(of_entries.map(|(_, (_, broker))| *broker));

@@ -37,12 +37,12 @@ struct Written {
 
 impl Written {
     /// Whether the local `offset` is a consumer's own. Without a memory of its commits, the link relies on
-    /// the stored list of kept groups, unless it `keeps_unknown` offsets because it has no such list.
-    fn is_foreign(&self, keeps_unknown: bool, partition: &TopicPartition, offset: i64) -> bool {
+    /// the stored list of kept groups.
+    fn is_foreign(&self, partition: &TopicPartition, offset: i64) -> bool {
         self.attempted.get(partition) != Some(&offset)
             && match self.commits.get(partition) {
                 Some(commit) => commit.offset != offset,
-                None => self.is_kept || keeps_unknown,
+                None => self.is_kept,
             }
     }
 
@@ -153,7 +153,6 @@ impl OffsetSync {
             });
             let round = Round {
                 source_groups,
-                keeps_unknown: !link.is_reversed && !context.host.view().supports_standbys,
                 synced_ms: coverage::observed(context, link).state_synced_ms,
                 local_groups,
                 context,
@@ -272,7 +271,6 @@ struct Round<'a> {
     is_last: bool,
     /// Unchanged offsets are committed too.
     is_renewal: bool,
-    keeps_unknown: bool,
     synced_ms: i64,
 }
 
@@ -353,7 +351,7 @@ impl Round<'_> {
                 return !is_share || new.offset != own.offset;
             }
             let is_ahead = own.offset > originals[partition].offset.max(start(partition))
-                && (is_share || written.is_foreign(self.keeps_unknown, partition, own.offset));
+                && (is_share || written.is_foreign(partition, own.offset));
             is_kept |= is_ahead;
             // Setting a share group's start, even to the same offset, discards its acknowledgements.
             !is_ahead && (!is_share || new.offset > own.offset)

@@ -176,9 +176,7 @@ impl TopicSync {
         let named = source.topology(Some(names(&absent))).await?;
         for mirror in absent {
             // A link of a whole cluster deletes the mirror once the source has confirmed the deletion.
-            let is_deleted = named.unknown.contains(&mirror.topic)
-                && view.supports_standbys
-                && !link.copies_everything;
+            let is_deleted = named.unknown.contains(&mirror.topic) && !link.copies_everything;
             let reason = match is_deleted {
                 true => {
                     "the source topic was deleted; delete the mirror unless you need its records"
