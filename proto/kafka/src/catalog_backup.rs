@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 pub const TAG: i32 = 10_002;
 
 /// A setting in CreateTopics that is not stored. It lets a restore create the topic of a queue although
-/// its name has the prefix of a namespace, and needs Alter on the cluster and `metadata.version` 8.
+/// its name has the prefix of a namespace, and needs Alter on the cluster.
 pub const IN_NAMESPACE: &str = "tidelog.restore.in.namespace";
 
 response!(CatalogResponse, 0-0, flexible 0+);

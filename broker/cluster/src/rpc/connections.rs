@@ -27,7 +27,7 @@ pub enum ConnectionsOperation {
     Close(String),
     #[prost(bytes = "bytes", tag = "6")]
     Call(Bytes),
-    /// Gets a response if a connection has claimed this name. An older build gives none.
+    /// Gets a response if a connection has claimed this name.
     #[prost(string, tag = "7")]
     FindClaim(String),
 }

@@ -22,7 +22,7 @@ pub enum KeyedCall {
     Update(UpdateCall),
     #[prost(message, tag = "5")]
     Read(ReadCall),
-    /// Imports records into a standby. Requires `metadata.version` 8.
+    /// Imports records into a standby.
     #[prost(message, tag = "6")]
     Import(ImportCall),
     /// A broker that does not know this call sends no reply.
@@ -88,10 +88,9 @@ pub struct Field {
     pub expires_ms: Option<i64>,
     #[prost(message, optional, tag = "4")]
     pub origin: Option<Origin>,
-    /// Ignored below `metadata.version` 10.
     #[prost(int64, optional, tag = "5")]
     pub ttl_ms: Option<i64>,
-    /// See [`tidelog_messaging::FieldChange::tombstone`]. Ignored below `metadata.version` 10.
+    /// See [`tidelog_messaging::FieldChange::tombstone`].
     #[prost(bytes = "vec", optional, tag = "6")]
     pub tombstone: Option<Vec<u8>>,
 }

@@ -126,7 +126,6 @@ pub struct ProbeReply {
     #[prost(uint64, repeated, tag = "4")]
     pub diverged: Vec<u64>,
     /// It takes no more steps for the metadata group's voters with metadata older than this index.
-    /// Absent from older builds.
     #[prost(uint64, optional, tag = "5")]
     pub voters_index: Option<u64>,
     /// By the id of each broker that was declared lost.
@@ -318,7 +317,7 @@ pub struct TopicIndex {
 pub struct PeerReply {
     #[prost(int32, repeated, tag = "1")]
     pub codes: Vec<i32>,
-    /// The markers that a [`ConfirmTransaction`] may follow. Older builds report none.
+    /// The markers that a [`ConfirmTransaction`] may follow.
     #[prost(message, repeated, tag = "2")]
     pub markers: Vec<WrittenMarker>,
     /// For [`DescribeQuorum`], if this broker is the leader.
@@ -327,7 +326,7 @@ pub struct PeerReply {
     /// For [`ReplicaSizes`].
     #[prost(message, repeated, tag = "17")]
     pub sizes: Vec<GroupSize>,
-    /// For [`ReplicaSizes`]. The releases up to `metadata.version` 8 do not report it.
+    /// For [`ReplicaSizes`].
     #[prost(message, optional, tag = "22")]
     pub disk: Option<DiskRecord>,
     /// For [`ForwardRequest`] and [`NextPartRequest`], and without a body for

@@ -22,8 +22,7 @@ pub struct QueueRequest {
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum QueueCall {
     /// Appends an uncompressed batch. If it has no producer id, the leader admits or refuses each
-    /// record. If it is transactional, the coordinator must know the partition, and
-    /// `metadata.version` 8 is required.
+    /// record. If it is transactional, the coordinator must know the partition.
     #[prost(bytes = "bytes", tag = "3")]
     Append(Bytes),
     #[prost(message, tag = "4")]
@@ -54,10 +53,10 @@ pub enum QueueCall {
     Delete(DeleteCall),
     /// Waits for a while until the dead letters have reached the targets that accept them. The
     /// reply counts those in transit as waiting, the refused ones as delayed, and those without a route
-    /// as ready. Requires `metadata.version` 8.
+    /// as ready.
     #[prost(message, tag = "16")]
     Flush(()),
-    /// A client has declared the existing queue. Requires `metadata.version` 8.
+    /// A client has declared the existing queue.
     #[prost(message, tag = "17")]
     Redeclare(()),
     #[prost(message, tag = "20")]
@@ -495,7 +494,7 @@ pub struct CountsRecord {
     /// [`tidelog_messaging::DiscardReason::ALL`].
     #[prost(uint64, repeated, tag = "10")]
     pub discarded: Vec<u64>,
-    /// Complete only for a queue with a limit in bytes. Older builds do not report it.
+    /// Complete only for a queue with a limit in bytes.
     #[prost(uint64, tag = "11")]
     pub ready_bytes: u64,
 }
@@ -520,8 +519,7 @@ pub struct Push {
     pub is_timed_out: bool,
 }
 
-/// A call to a transaction coordinator, for a transaction of the sending broker itself. Requires
-/// `metadata.version` 8.
+/// A call to a transaction coordinator, for a transaction of the sending broker itself.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TransactionCall {
     #[prost(string, tag = "1")]

@@ -37,12 +37,11 @@ pub enum TopicCall {
     /// that number too if it is known to cover all attempts of the call.
     #[prost(message, tag = "8")]
     Trim(tidelog_messaging::Trim),
-    /// Deletes single entries. The reply is like that for `Trim`. Needs `metadata.version` 8.
+    /// Deletes single entries. The reply is like that for `Trim`.
     #[prost(message, tag = "9")]
     Delete(DeleteEntries),
     /// Counts deleted entries. The reply's `next_offset` is the number of deleted entries from this
-    /// offset on, and its `offsets` has the offset and the timestamp of the last deleted one. Needs
-    /// `metadata.version` 8.
+    /// offset on, and its `offsets` has the offset and the timestamp of the last deleted one.
     #[prost(int64, tag = "10")]
     CountDeleted(i64),
 }
@@ -61,7 +60,7 @@ pub struct AppendOnce {
 pub struct DeleteEntries {
     #[prost(message, repeated, tag = "1")]
     pub ids: Vec<tidelog_messaging::EntryId>,
-    /// The same for all attempts. Needs `metadata.version` 10.
+    /// The same for all attempts.
     #[prost(fixed64, optional, tag = "2")]
     pub call_id: Option<u64>,
 }
