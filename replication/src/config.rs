@@ -28,6 +28,8 @@ pub struct NodeConfig {
     pub cluster_id: String,
     /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
+    /// Oldest `metadata.version` at which this build serves. Peers that do not support it are rejected.
+    pub metadata_version_min: u32,
     /// Builds without timelines can open the data directory, and may have run on it.
     pub allows_older_builds: bool,
     pub data_dir: PathBuf,

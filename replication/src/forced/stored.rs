@@ -199,6 +199,8 @@ impl StoredReplicas {
             seeds: String::new(),
             address: String::new(),
             metadata_version: 0,
+            // A running broker of any build is a reason not to force a recovery.
+            metadata_version_min: 0,
         };
         // No connection lasts long enough for a heartbeat.
         let timing = Timing {

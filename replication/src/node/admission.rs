@@ -138,12 +138,6 @@ impl Node {
         let addresses = transport.peer(sponsor).map(|peer| peer.addresses());
         let mut reasons = Vec::new();
         for address in addresses.unwrap_or_default() {
-            if replaces == Replaces::Nothing && !transport.can_keep_predecessor(&address).await {
-                reasons.push(format!(
-                    "{address} does not respond, or runs an older build"
-                ));
-                continue;
-            }
             let reply = transport.request_admission(&address, registration.clone(), replaces);
             match reply.await {
                 Ok(reply) => return Ok(reply),

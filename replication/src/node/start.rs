@@ -78,6 +78,7 @@ impl Node {
                 seeds: seeds_text(&config.seeds),
                 address: config.peer_address.clone(),
                 metadata_version: config.metadata_version,
+                metadata_version_min: config.metadata_version_min,
             },
             Timing {
                 heartbeat: Duration::from_millis(config.heartbeat_interval_ms),

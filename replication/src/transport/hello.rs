@@ -117,15 +117,44 @@ impl Transport {
         if hello.address.len() > ADDRESS_BYTES_MAX {
             return other(format!("the peer address of broker {id} is too long"));
         }
-        let known = supported_metadata_version(hello);
+        self.check_metadata_version(hello).map(|()| id)
+    }
+
+    /// Checks a hello that is part of a rejection or of the reply to a single request.
+    ///
+    /// # Errors
+    /// Returns the reason if the sender does not support the oldest level at which this build serves.
+    pub(super) fn check_floor(&self, hello: &wire::Hello) -> Result<(), String> {
+        if supported_metadata_version(hello) >= self.identity.metadata_version_min {
+            return Ok(());
+        }
+        self.check_metadata_version(hello).map_err(|why| why.reason)
+    }
+
+    /// [`Kind::TooOld`] makes the peer exit. Until the cluster has been migrated to the floor, the
+    /// peer may be the one that serves the clients, so it must go on.
+    fn check_metadata_version(&self, hello: &wire::Hello) -> Result<(), HelloRejection> {
+        let (id, known) = (BrokerId(hello.broker), supported_metadata_version(hello));
+        let floor = self.identity.metadata_version_min;
         let required = self.required_version.load(Ordering::Acquire);
-        if known < required {
+        if known < required && required >= floor {
             let reason = format!(
                 "broker {id} runs a build that supports metadata.version {known} at most, and the \
                  cluster is at {required}: upgrade it to the build of the other brokers"
             );
             return Err(HelloRejection::new(Kind::TooOld, reason));
         }
-        Ok(id)
+        if known < floor {
+            let reason = format!(
+                "broker {id} supports metadata.version {known} at most: stop all brokers and start \
+                 them with this binary, or upgrade through the previous release"
+            );
+            // Logged here, because the peer may never call this broker.
+            if self.rejections.should_log(hello.broker, &reason) {
+                tracing::error!("rejected a peer: {reason}");
+            }
+            return Err(HelloRejection::new(Kind::Other, reason));
+        }
+        Ok(())
     }
 }

@@ -116,6 +116,8 @@ pub struct Identity {
     pub address: String,
     /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
+    /// Oldest `metadata.version` at which this build serves. Peers that do not support it are rejected.
+    pub metadata_version_min: u32,
 }
 
 /// Timing of connections and of the failure detector.

@@ -142,6 +142,7 @@ mod tests {
             seeds: seeds.to_owned(),
             address: String::new(),
             metadata_version: 1,
+            metadata_version_min: 1,
         };
         Rejections::new(&identity, Arc::default(), Tasks::default())
     }

@@ -26,6 +26,11 @@ impl Transport {
         registration: Bytes,
         replaces: Replaces,
     ) -> Result<wire::AdmitReply, String> {
+        // A member rejects a new directory without a hello, so its build is not known yet. One below
+        // the floor would admit this directory, and might ignore `keeps_predecessor`.
+        if let Some(hello) = self.query_recovery(address).await?.hello {
+            self.check_floor(&hello)?;
+        }
         let request = Body::Admit(wire::Admit {
             hello: Some(self.hello()),
             registration,
@@ -36,15 +41,6 @@ impl Transport {
             Body::AdmitReply(reply) => Ok(reply),
             _ => Err(format!("{address} sent an unexpected response")),
         }
-    }
-
-    /// Whether the broker at `address` responds, and heeds `keeps_predecessor`. An older build would
-    /// ignore that field, and replace the predecessor.
-    pub async fn can_keep_predecessor(&self, address: &str) -> bool {
-        const FIRST_VERSION: u32 = 9;
-        let reply = self.query_recovery(address).await.ok();
-        let hello = reply.and_then(|reply| reply.hello);
-        hello.is_some_and(|hello| hello.metadata_version >= FIRST_VERSION)
     }
 
     /// Asks the broker at `address` for its part in a forced recovery.
@@ -59,7 +55,15 @@ impl Transport {
         });
         let request = Body::RecoveryQuery(wire::RecoveryQuery { survivor });
         match self.request_once(address, request, QUERY_TIMEOUT).await? {
-            Body::RecoveryReply(reply) => Ok(reply),
+            Body::RecoveryReply(mut reply) => {
+                // No agreement is made with a survivor below the floor. The rest of its reply still
+                // counts, because a running broker can show that the recovery is a mistake.
+                let hello = reply.hello.as_ref();
+                if hello.is_some_and(|hello| self.check_floor(hello).is_err()) {
+                    reply.pending = None;
+                }
+                Ok(reply)
+            }
             _ => Err(format!("{address} sent an unexpected response")),
         }
     }

@@ -7,8 +7,8 @@
 //!
 //! After the handshake, the accepting side sends one byte: [`ACCEPTED`], or the length of the
 //! rejection reason that follows. With TLS 1.3 the connecting side would otherwise only see the
-//! connection close. A rejection continues with a line for each unregistered broker, which older builds
-//! do not read. After a restart, the accepting side no longer knows the hosts of those brokers.
+//! connection close. A rejection continues with a line for each unregistered broker. After a restart,
+//! the accepting side no longer knows the hosts of those brokers.
 
 use super::Transport;
 use super::peer::HELLO_RESPONSE_TIMEOUT;
@@ -156,7 +156,7 @@ impl Transport {
             .network()
             .connect(address, &self.resolver, limit)
             .await?;
-        // An older build does not respond to probes.
+        // Probes supervise only the connections that have completed their handshake.
         stream.close_when_unresponsive();
         Ok(stream)
     }
@@ -462,6 +462,7 @@ mod tests {
             seeds: String::new(),
             address: String::new(),
             metadata_version: 1,
+            metadata_version_min: 1,
         };
         let timing = Timing {
             heartbeat: Duration::from_millis(100),

@@ -211,6 +211,7 @@ impl Member {
             cluster_id: String::new(),
             allows_older_builds: false,
             metadata_version: 1,
+            metadata_version_min: 1,
             data_dir: dir.clone(),
             journal_volume: None,
             peer_listener: seeds[id as usize - 1].address.clone(),

@@ -94,6 +94,7 @@ fn recover(prepare: impl FnOnce(&GroupLog)) -> (Disk, Arc<Replica>) {
         seeds: String::new(),
         address: String::new(),
         metadata_version: 1,
+        metadata_version_min: 1,
     };
     let timing = Timing {
         heartbeat: Duration::from_secs(1),

@@ -3,12 +3,17 @@ use crate::host::Host;
 use crate::transport::{Identity, PROTOCOL_VERSION, Timing};
 
 fn transport(broker: i32, metadata_version: u32) -> Arc<Transport> {
+    transport_with_floor(broker, metadata_version, 1)
+}
+
+fn transport_with_floor(broker: i32, metadata_version: u32, floor: u32) -> Arc<Transport> {
     let identity = Identity {
         broker: BrokerId(broker),
         incarnation: broker as u128,
         seeds: "1@a:1,2@b:1".to_owned(),
         address: String::new(),
         metadata_version,
+        metadata_version_min: floor,
     };
     let timing = Timing {
         heartbeat: Duration::from_millis(100),
@@ -46,6 +51,50 @@ fn builds_without_the_active_metadata_version_are_rejected() {
         "{}",
         rejection.reason
     );
+}
+
+#[test]
+fn a_build_below_the_floor_is_told_to_exit_only_after_the_migration() {
+    let here = transport_with_floor(1, 11, 10);
+    let (below, at_floor) = (transport(2, 7).hello(), transport(2, 10).hello());
+    let kind = |hello: &Hello| here.check_compatible(hello).err().map(|why| why.kind);
+    for (active, of_below, of_at_floor) in [
+        (0, Kind::Other, None),
+        (7, Kind::Other, None),
+        (9, Kind::Other, None),
+        (10, Kind::TooOld, None),
+        (11, Kind::TooOld, Some(Kind::TooOld)),
+    ] {
+        here.require_metadata_version(active);
+        assert_eq!(kind(&below), Some(of_below), "{active}");
+        assert_eq!(kind(&at_floor), of_at_floor, "{active}");
+        assert!(here.check_floor(&below).is_err(), "{active}");
+        assert_eq!(here.check_floor(&at_floor), Ok(()), "{active}");
+    }
+}
+
+#[tokio::test]
+async fn the_rejection_of_a_build_below_the_floor_is_logged_once_and_stops_neither_broker() {
+    let (here, there) = (transport_with_floor(1, 11, 10), transport(2, 7));
+    let (hello, facts) = (there.hello(), here.status.facts());
+    let reason = "broker 2 supports metadata.version 7 at most: stop all brokers and start them \
+                  with this binary, or upgrade through the previous release";
+    for direction in [Direction::Outgoing, Direction::Incoming] {
+        let accepted = here.accept_hello(&hello, direction).await;
+        let why = accepted.err().expect("rejected");
+        assert_eq!(why.reason, reason);
+        assert!(!here.rejections.should_log(2, reason));
+        here.rejections
+            .record_rejecting(BrokerId(2), why.kind, reason);
+        there
+            .rejections
+            .record_rejected_by(BrokerId(1), why.kind, reason);
+    }
+    let why = here.check_applicant(&hello).expect_err("rejected");
+    assert_eq!((why.kind, why.reason.as_str()), (Kind::Other, reason));
+    assert_eq!(here.status.facts(), facts);
+    assert!(here.tasks.failure().borrow().is_none());
+    assert!(there.tasks.failure().borrow().is_none());
 }
 
 /// Broker 1 of a cluster, with the roster that `dir` has.
@@ -131,7 +180,7 @@ async fn only_an_admitted_directory_replaces_another_or_revives_an_unregistered_
         rejection(&here, &wiped(true)).await,
         Some(Kind::NotAdmitted)
     );
-    // Older builds do not say that their directory is new.
+    // A directory that has helped to form a cluster is not new, although it is not registered yet.
     assert_eq!(rejection(&here, &wiped(false)).await, Some(Kind::LostData));
     here.set_unregistered([(BrokerId(2), 0)].into());
     assert_eq!(

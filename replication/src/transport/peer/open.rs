@@ -90,13 +90,11 @@ impl<'a> Attempt<'a> {
             .has_been_tried
             .store(true, Ordering::Release);
         let bulk = self.open_probed_bulk().await?;
-        if self.dialer.peer.reports_paths() {
-            // The peer sends receipts only after a first probe.
-            control
-                .channel
-                .outbox
-                .push(notice(Body::Probe(wire::Probe::default())));
-        }
+        // The peer sends receipts only after a first probe.
+        control
+            .channel
+            .outbox
+            .push(notice(Body::Probe(wire::Probe::default())));
         Ok(Opened {
             address: self.address.to_owned(),
             via: self.via.as_ref().map(|via| via.id),
@@ -114,9 +112,7 @@ impl<'a> Attempt<'a> {
         let stream = self.connect().await?;
         let bulk = timeout(HELLO_RESPONSE_TIMEOUT, self.open_bulk(stream)).await;
         let mut bulk = bulk.map_err(|_| "bulk connection: timed out".to_owned())??;
-        if self.dialer.peer.reports_paths() {
-            self.probe(&mut bulk).await?;
-        }
+        self.probe(&mut bulk).await?;
         Ok(bulk)
     }
 
@@ -271,6 +267,10 @@ impl<'a> Attempt<'a> {
                     return other_broker(other);
                 }
                 self.is_rejected = true;
+                // A peer below the floor counts as down, so its rejection has no consequence.
+                if let Some(hello) = &refused.hello {
+                    transport.check_floor(hello)?;
+                }
                 if refused.kind() == Kind::IdInUse {
                     self.has_found_peer = true;
                     *peer.id_in_use.lock() = Some(refused.reason.clone());

@@ -86,6 +86,7 @@ impl Cluster {
             cluster_id: String::new(),
             allows_older_builds: false,
             metadata_version: 1,
+            metadata_version_min: 1,
             data_dir: self.data_dir(broker),
             journal_volume: None,
             peer_listener: "0.0.0.0:9094".to_owned(),
