@@ -23,7 +23,7 @@ pub struct CopyProgress {
     pub replicas: usize,
     /// Those of them for which the disk has no room.
     pub waiting_for_space: usize,
-    /// Sources that run an older build do not report their part.
+    /// The sum of the sizes that the sources have reported.
     pub remaining_bytes: u64,
     pub bytes_per_second: u64,
     /// The total since the broker started.
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(backlogs.progress(now).outlook, CopyOutlook::LoadTooHigh);
         backlogs.throttled_at = Some(now);
         assert_eq!(backlogs.progress(now).outlook, CopyOutlook::ThrottleTooLow);
-        // An older build sends batches, but no size.
+        // A reply without a size.
         backlogs.record(GroupId(3), 100, None, now);
         assert_eq!(backlogs.progress(now).outlook, CopyOutlook::Unknown);
         backlogs.remove(GroupId(3));

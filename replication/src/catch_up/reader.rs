@@ -86,7 +86,7 @@ pub struct Reader<'a> {
     source: BrokerId,
     /// The offsets that have not been received yet.
     offsets: Range<i64>,
-    /// From the last reply. An older build sends none, and gets one request at a time.
+    /// From the last reply; `None` before the first.
     extent: Option<wire::ReadExtent>,
     /// Declared before the permits, so that it leaves the queue before they are returned.
     ticket: Option<Ticket>,
@@ -214,16 +214,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Asks for the size of the backlog, unless the source is an older build, which would send batches.
+    /// Asks for the size of the backlog.
     async fn measure(&mut self) -> io::Result<()> {
-        let peer = self
-            .recipient
-            .transport
-            .upgrade()
-            .and_then(|transport| transport.peer(self.source));
-        if peer.is_some_and(|peer| peer.is_connected() && !peer.reports_paths()) {
-            return Ok(());
-        }
         let (read, sent) = (
             wire::ReadLog {
                 omits_batches: true,

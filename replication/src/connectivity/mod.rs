@@ -75,7 +75,7 @@ pub struct Connectivity {
 }
 
 impl Connectivity {
-    /// Combines the reports of one broker and of the peers that it reaches. Older builds send none.
+    /// Combines the reports of one broker and of the peers that it reaches.
     pub fn of(reports: BTreeMap<BrokerId, Arc<Report>>) -> Connectivity {
         let reached = reports.values().flat_map(|report| report.keys());
         let mut all = Connectivity {

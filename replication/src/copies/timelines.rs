@@ -79,7 +79,7 @@ impl Seen {
 pub struct Claim {
     peer: BrokerId,
     address: String,
-    /// `None` for an older build.
+    /// `None` if the hello has no timeline of its sender.
     seen: Option<Arc<Seen>>,
     /// The process has begun to take part, so `seen` is what this broker knows of the peer.
     is_recorded: AtomicBool,

@@ -235,7 +235,7 @@ mod tests {
         })
     }
 
-    fn catching_up(longest: Option<Option<LogId>>) -> VoteGuard {
+    fn catching_up(longest: Option<LogId>) -> VoteGuard {
         VoteGuard::new(Phase::CatchingUp(Bounds { term: 7, longest }))
     }
 
@@ -258,7 +258,7 @@ mod tests {
         let lease = Duration::from_millis(250);
         let guard = VoteGuard::new(Phase::Lost).no_vote_until(Instant::now() + lease);
         tokio::time::advance(4 * lease).await;
-        let (term, longest) = (7, Some(None));
+        let (term, longest) = (7, None);
         guard.end_survey(Bounds { term, longest }, lease);
         assert!(!guard.admits(&vote(8, None)) && !guard.may_campaign(7, None));
         assert!(guard.admits(&append(7)));
@@ -285,16 +285,16 @@ mod tests {
 
     #[test]
     fn a_rebuilding_replica_follows_and_takes_over_from_leaders_of_the_known_term_on() {
-        let guard = catching_up(None);
+        let guard = catching_up(Some(log_id(4, 90)));
         assert!(!guard.admits(&append(6)) && !guard.admits(&transfer(6)));
         assert!(guard.admits(&append(7)) && guard.admits(&append(8)));
         assert!(guard.admits(&transfer(7)));
-        assert!(!guard.admits(&vote(9, Some((9, 999)))) && !guard.may_vote());
+        assert!(!guard.admits(&vote(9, None)) && !guard.may_vote());
     }
 
     #[test]
     fn a_rebuilding_replica_elects_only_a_log_as_long_as_the_longest() {
-        let guard = catching_up(Some(Some(log_id(4, 90))));
+        let guard = catching_up(Some(log_id(4, 90)));
         for (allowed, term, last) in [
             (true, 8, Some((4, 90))),
             (true, 9, Some((5, 1))),
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn a_rebuilding_replica_grants_a_pre_vote_for_a_term_that_it_may_not_vote_in() {
-        let guard = catching_up(Some(Some(log_id(4, 90))));
+        let guard = catching_up(Some(log_id(4, 90)));
         let pre_vote = |index| {
             Body::Vote(wire::VoteRequest {
                 vote: in_term(7),

@@ -342,7 +342,7 @@ mod tests {
         assert_eq!(receive(led(3, 4), &[3]), Some(vec![2, 1]), "an older epoch");
         table.record_observed(GROUP, Some(led(1, 6)));
         assert_eq!(in_sync(), Some(vec![2, 1]), "inherited by this broker");
-        assert_eq!(receive(led(3, 7), &[]), None, "an older build reports none");
+        assert_eq!(receive(led(3, 7), &[]), None, "a new leader reports none");
     }
 
     #[test]

@@ -13,8 +13,8 @@ use tidelog_proto_peer::peer as wire;
 pub struct ReplicaState {
     /// The highest term that the replica has voted in or seen.
     pub term: u64,
-    /// The last entry of its log. The outer `None` is from builds that do not report it.
-    pub last: Option<Option<LogId>>,
+    /// The last entry of its log.
+    pub last: Option<LogId>,
     /// The replica has never been part of a bootstrapped group.
     pub is_empty: bool,
     /// It is not a voter.
@@ -23,8 +23,8 @@ pub struct ReplicaState {
     pub is_lost: bool,
     /// It leads in `term`, and has committed an entry of that term.
     pub is_established_leader: bool,
-    /// The latest membership that it knows to be committed; `None` from builds that do not report it.
-    pub committed: Option<GroupMembership>,
+    /// The latest membership that it knows to be committed.
+    pub committed: GroupMembership,
     /// The membership after that one in its log.
     pub pending: Option<GroupMembership>,
 }
@@ -36,7 +36,7 @@ impl ReplicaState {
         let is_bootstrapped = !raft.members().configs.is_empty();
         ReplicaState {
             term: raft.term(),
-            last: Some(raft.last()),
+            last: raft.last(),
             is_empty: raft.leader().is_none() && raft.end() == 0 && !is_bootstrapped,
             is_learner: match is_bootstrapped {
                 true => !raft.members().is_voter(me),
@@ -44,7 +44,7 @@ impl ReplicaState {
             },
             is_lost: phase.is_lost(),
             is_established_leader: raft.is_leader() && applied_term == raft.term(),
-            committed: Some(committed.clone()),
+            committed: committed.clone(),
             pending: pending.cloned(),
         }
     }
@@ -53,28 +53,26 @@ impl ReplicaState {
     /// counts as one that is lost.
     pub fn absent() -> ReplicaState {
         ReplicaState {
-            last: Some(None),
             is_empty: true,
             is_lost: true,
-            committed: Some(GroupMembership::default()),
             ..ReplicaState::default()
         }
     }
 
-    /// The newest membership in its log, if it reports memberships.
-    pub fn newest(&self) -> Option<&GroupMembership> {
-        self.pending.as_ref().or(self.committed.as_ref())
+    /// The newest membership in its log.
+    pub fn newest(&self) -> &GroupMembership {
+        self.pending.as_ref().unwrap_or(&self.committed)
     }
 
     pub fn to_wire(&self) -> wire::RebuildStateReply {
         wire::RebuildStateReply {
             term: self.term,
             empty: self.is_empty,
-            log_end: self.last.map(|last| wire::LogEnd {
-                last: last.as_ref().map(log_id_to_proto),
+            log_end: Some(wire::LogEnd {
+                last: self.last.as_ref().map(log_id_to_proto),
             }),
             joining: self.is_learner,
-            committed: self.committed.as_ref().map(stored_membership_to_proto),
+            committed: Some(stored_membership_to_proto(&self.committed)),
             pending: self.pending.as_ref().map(stored_membership_to_proto),
             lost: self.is_lost,
             established_leader: self.is_established_leader,
@@ -86,12 +84,12 @@ impl ReplicaState {
         let last = |end: &wire::LogEnd| end.last.as_ref().map(log_id_from_proto);
         ReplicaState {
             term: reply.term,
-            last: reply.log_end.as_ref().map(last),
+            last: reply.log_end.as_ref().and_then(last),
             is_empty: reply.empty,
             is_learner: reply.joining,
             is_lost: reply.lost,
             is_established_leader: reply.established_leader,
-            committed: reply.committed.as_ref().map(membership),
+            committed: stored_membership_from_proto(reply.committed.as_ref()),
             pending: reply.pending.as_ref().map(membership),
         }
     }
@@ -102,9 +100,8 @@ impl ReplicaState {
 pub struct Bounds {
     /// It has voted in no later term.
     pub term: u64,
-    /// A log that ends here or later has every entry that it helped to commit. `None` when a voter
-    /// did not report the end of its log.
-    pub longest: Option<Option<LogId>>,
+    /// A log that ends here or later has every entry that it helped to commit.
+    pub longest: Option<LogId>,
 }
 
 impl Bounds {
@@ -115,7 +112,7 @@ impl Bounds {
 
     /// Whether a log that ends with `last` has every entry that the replica helped to commit.
     pub fn allow_log(self, last: Option<LogId>) -> bool {
-        self.longest.is_some_and(|longest| last >= longest)
+        last >= self.longest
     }
 
     /// Whether the replica, in `term` and with a log that ends with `last`, must move to the term of
@@ -127,9 +124,7 @@ impl Bounds {
     /// The floor of a new replica that replaces a voter. No marker file restarts its rebuild after a
     /// crash, so the floor must cover all that its predecessor helped to commit.
     pub fn raise(self, floor: LogId) -> LogId {
-        self.longest
-            .flatten()
-            .map_or(floor, |longest| longest.max(floor))
+        self.longest.map_or(floor, |longest| longest.max(floor))
     }
 
     /// Every completed survey gives valid bounds. An earlier one may have counted a term or an entry
@@ -137,7 +132,7 @@ impl Bounds {
     pub fn lowest(self, other: Bounds) -> Bounds {
         Bounds {
             term: self.term.min(other.term),
-            longest: self.longest.into_iter().chain(other.longest).min(),
+            longest: self.longest.min(other.longest),
         }
     }
 }
@@ -207,7 +202,7 @@ impl Survey {
     /// The latest committed membership that was reported, and the pending ones after it.
     fn memberships(&self) -> Vec<&GroupMembership> {
         let states = || self.responses.values();
-        let committed = states().filter_map(|state| state.committed.as_ref());
+        let committed = states().map(|state| &state.committed);
         let latest = committed.max_by_key(|membership| membership.log_id);
         let since = end_of(latest.and_then(|latest| latest.log_id));
         let pending = states().filter_map(|state| state.pending.as_ref());
@@ -249,14 +244,12 @@ impl Survey {
         let is_voter = |id: &BrokerId| memberships.iter().any(|m| m.members.is_voter(*id));
         let nodes = nodes.filter(|id| needs_learners || is_voter(id));
         let mut required: BTreeSet<BrokerId> = nodes.copied().collect();
-        // An older build may have a later membership than those that were reported.
-        let from_older_build = self.responses.values().any(|s| s.committed.is_none());
-        if !from_older_build && let Some(members) = self.members_with_two_voters() {
+        if let Some(members) = self.members_with_two_voters() {
             required.retain(|id| members.contains(id));
         }
         if required.is_empty() {
             required.extend(known.iter().chain(&self.members));
-        } else if from_older_build || self.known == ReplicaSource::Replicas {
+        } else if self.known == ReplicaSource::Replicas {
             required.extend(known);
         }
         required.remove(&self.me);
@@ -300,10 +293,9 @@ impl Survey {
         if self.responses.values().all(|s| s.term == 0 && s.is_empty) {
             return Conclusion::NotBootstrapped;
         }
-        let ends: Option<Vec<Option<LogId>>> = voters().map(|state| state.last).collect();
         Conclusion::Bounded(Bounds {
             term: states().map(|state| state.term).max().unwrap_or(0),
-            longest: ends.and_then(|ends| ends.into_iter().max()),
+            longest: voters().filter_map(|state| state.last).max(),
         })
     }
 
@@ -333,11 +325,11 @@ mod tests {
         let members = Membership::of_voters(ids(voters).into_iter().collect());
         let state = ReplicaState {
             term,
-            last: Some(Some(log_id(1, index))),
-            committed: Some(GroupMembership {
+            last: Some(log_id(1, index)),
+            committed: GroupMembership {
                 log_id: Some(log_id(1, config_index)),
                 members: members.into(),
-            }),
+            },
             ..ReplicaState::default()
         };
         ReplicaState::from_wire(&state.to_wire())
@@ -362,7 +354,7 @@ mod tests {
     }
 
     fn bounded(term: u64, index: u64) -> Option<Conclusion> {
-        let longest = Some(Some(log_id(1, index)));
+        let longest = Some(log_id(1, index));
         Some(Conclusion::Bounded(Bounds { term, longest }))
     }
 
@@ -389,8 +381,7 @@ mod tests {
     #[test]
     fn a_dead_learner_delays_a_rebuild_only_while_there_is_no_leader() {
         let mut voter = state(2, 10, 9, &[1, 2, 3]);
-        let membership = voter.committed.as_mut().expect("reported");
-        std::sync::Arc::make_mut(&mut membership.members)
+        std::sync::Arc::make_mut(&mut voter.committed.members)
             .nodes
             .insert(BrokerId(4));
         let leader = |term| ReplicaState {
@@ -423,8 +414,6 @@ mod tests {
     fn a_former_member_proves_that_the_group_was_bootstrapped() {
         let empty = ReplicaState {
             is_empty: true,
-            last: Some(None),
-            committed: Some(GroupMembership::default()),
             ..ReplicaState::default()
         };
         let conclusion = survey(&[(2, empty), (3, state(2, 10, 9, &[1, 2]))]);
@@ -435,7 +424,7 @@ mod tests {
     fn a_removed_replica_need_not_respond_only_if_two_voters_remain() {
         let required = |source, remaining: &[i32], known: &[i32]| {
             let mut survey = Survey::new(BrokerId(1), source);
-            let pending = state(2, 10, 10, remaining).committed;
+            let pending = Some(state(2, 10, 10, remaining).committed);
             let state = state(2, 10, 9, &[1, 2, 3, 4]);
             survey.record(BrokerId(2), ReplicaState { pending, ..state });
             Vec::from_iter(survey.required(&ids(known)))
@@ -448,9 +437,9 @@ mod tests {
     }
 
     #[test]
-    fn with_two_voters_learners_must_respond_and_beside_an_older_build_all_must() {
+    fn with_two_voters_learners_must_respond() {
         let mut reported = state(2, 10, 9, &[1, 2, 4]);
-        reported.pending = state(2, 10, 10, &[1, 2]).committed;
+        reported.pending = Some(state(2, 10, 10, &[1, 2]).committed);
         let pending = reported.pending.as_mut().expect("reported");
         std::sync::Arc::make_mut(&mut pending.members)
             .nodes
@@ -459,8 +448,6 @@ mod tests {
         let required = |survey: &Survey| Vec::from_iter(survey.required(&ids(&[1, 2])));
         survey.record(BrokerId(3), reported);
         assert_eq!(required(&survey), ids(&[2, 3]));
-        survey.record(BrokerId(2), ReplicaState::default());
-        assert_eq!(required(&survey), ids(&[2, 3, 4]));
     }
 
     #[test]
@@ -488,20 +475,12 @@ mod tests {
     }
 
     #[test]
-    fn learners_alone_prove_nothing_and_a_voter_without_a_log_end_prevents_votes() {
-        let voter = state(2, 10, 0, &[1, 2, 3]);
+    fn learners_alone_prove_nothing() {
         let learner = ReplicaState {
             is_learner: true,
-            ..voter.clone()
+            ..state(2, 10, 0, &[1, 2, 3])
         };
         let learners = [(2, learner.clone()), (3, learner)];
         assert_eq!(survey(&learners), Some(Conclusion::TooFewIntact));
-        let oldest_build = ReplicaState {
-            term: 3,
-            ..ReplicaState::default()
-        };
-        let (term, longest) = (3, None);
-        let expected = Conclusion::Bounded(Bounds { term, longest });
-        assert_eq!(survey(&[(2, voter), (3, oldest_build)]), Some(expected));
     }
 }

@@ -209,8 +209,7 @@ pub fn best_transferee(shared: &NodeShared, group: &RaftGroup) -> Option<BrokerI
 
 /// A follower learns the commit index from the leader's next message, or from a delayed
 /// notification. If that notification is lost and nothing more is written, the follower has to ask
-/// the leader. It also has to ask after a restart if the leader runs an older build, which sends
-/// nothing to the followers of an idle partition.
+/// the leader.
 fn request_commit_indexes(shared: &NodeShared, lagging: &mut HashMap<GroupId, (u64, Instant)>) {
     let now = Instant::now();
     let me = shared.transport.identity.broker;

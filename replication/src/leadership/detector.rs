@@ -15,8 +15,6 @@ use tokio::time::{Instant, sleep_until};
 const IDLE_JOURNAL_MS: u64 = 1_000;
 /// Late probes cause a verification of all paths at most this often, because an overload makes many late.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
-/// The builds that support this `metadata.version` know the write faults of their peers.
-const FIRST_VERSION_WITH_WRITE_FAULTS: u32 = 9;
 
 /// Sends heartbeats, supervises the peers and their connections, and shares the result.
 pub async fn heartbeats(shared: Arc<NodeShared>) {
@@ -119,12 +117,9 @@ pub async fn send_heartbeats(shared: &NodeShared) {
         .lock()
         .has_copying_voter(Instant::now());
     for peer in shared.transport.peers() {
-        // An older build would keep returning leadership, but not to a broker that is stopping.
-        let ignores_fault = disk.faults.any()
-            && peer.supported_metadata_version() < Some(FIRST_VERSION_WITH_WRITE_FAULTS);
         peer.send_heartbeat(wire::Heartbeat {
             sent_at_us: shared.transport.now_ms() * 1000,
-            stopping: shared.is_stopping() || ignores_fault,
+            stopping: shared.is_stopping(),
             catching_up,
             ..disk.to_wire()
         });

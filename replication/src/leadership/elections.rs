@@ -190,7 +190,7 @@ fn is_led_beyond_reach(shared: &NodeShared, group: &RaftGroup) -> bool {
         // The report of a peer that has just connected may not have arrived.
         transport
             .peer(voter)
-            .is_some_and(|peer| peer.is_alive() && peer.reports_paths())
+            .is_some_and(|peer| peer.is_alive() && peer.has_sent_hello())
             && all
                 .reports()
                 .get(&voter)

@@ -164,7 +164,7 @@ impl Partition {
         let reported = group.context.leaders.in_sync(group.id);
         let is_in_sync = |id: &BrokerId| match &reported {
             Some(reported) => reported.contains(id),
-            // The leader runs an older build, or has only just been elected.
+            // The leader has only just been elected.
             None => group.is_voter(*id) && (*id != me || !self.is_catching_up()),
         };
         let replicas = group.replicas();
@@ -195,7 +195,7 @@ impl Partition {
 
 impl Node {
     /// The in-sync replicas of any partition, as its leader has last reported them. `None` if it has
-    /// not: older builds never do.
+    /// not done so yet.
     pub fn reported_in_sync(&self, group: GroupId) -> Option<Arc<[BrokerId]>> {
         self.shared().leaders.in_sync(group)
     }

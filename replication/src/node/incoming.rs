@@ -82,10 +82,8 @@ impl Handler for Incoming {
             },
             // A membership may name a broker that will never open the replica. Only a leader can
             // correct that, and there may be none until the sender is rebuilt.
-            Body::RebuildState(request)
-                if request.accepts_lost
-                    && GroupId(group) != METADATA_GROUP
-                    && !shared.has_group(GroupId(group)) =>
+            Body::RebuildState(_)
+                if GroupId(group) != METADATA_GROUP && !shared.has_group(GroupId(group)) =>
             {
                 to.send(Body::RebuildStateReply(ReplicaState::absent().to_wire()));
             }
@@ -188,7 +186,7 @@ fn dispatch_to_group(
         }
     }
     match body {
-        Body::RebuildState(request) => return rebuild_state(group, from, request, to),
+        Body::RebuildState(_) => return rebuild_state(group, from, to),
         Body::Barrier(_) => return barrier(group, to),
         _ => {}
     }
@@ -226,14 +224,8 @@ fn dispatch_to_group(
 
 /// Reports this replica's state to a replica that has none. A leader also discards that replica's
 /// earlier acknowledgements.
-fn rebuild_state(group: &Arc<RaftGroup>, from: BrokerId, request: wire::RebuildState, to: ReplyTo) {
+fn rebuild_state(group: &Arc<RaftGroup>, from: BrokerId, to: ReplyTo) {
     let phase = group.guard.phase();
-    if phase.is_lost() && !request.accepts_lost {
-        let id = group.id.0;
-        return to.reject(&format!(
-            "the replica of Raft group {id} on this broker is also being rebuilt"
-        ));
-    }
     group.submit(Input::Survey(SurveyRequest { from, phase, to }));
 }
 

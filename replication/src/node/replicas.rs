@@ -126,7 +126,7 @@ impl Node {
         if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && has_dir() {
             return Err(ReplicationError::Rejected(format!(
                 "the only replica of {}-{} was in the corrupt or missing journal: its records in \
-                 {} cannot be trusted or rebuilt; raise metadata.version to 9, which marks the \
+                 {} cannot be trusted or rebuilt; wait until the controller marks the \
                  partition as lost, or delete the topic",
                 spec.topic,
                 spec.partition,

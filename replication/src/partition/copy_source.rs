@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 const READ_BYTES_MAX: usize = 4 << 20;
 /// The recipient waits for as long as the connection works, so the source reports a disk that hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
-/// No read begins while this much waits on its connection. Only an older build requests as much.
+/// No read begins while this much waits on its connection. A recipient's window stays below it.
 const QUEUED_BYTES_MAX: usize = 2 * WINDOW_BYTES_MAX;
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 

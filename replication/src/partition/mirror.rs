@@ -1,4 +1,4 @@
-//! The operations of cluster linking on one replica. They need `metadata.version` 7.
+//! The operations of cluster linking on one replica.
 
 use super::{Partition, Proposal};
 use crate::raft::types::Command;

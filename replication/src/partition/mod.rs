@@ -180,7 +180,7 @@ impl Partition {
     /// Like [`Partition::propose`], for a transactional batch after the coordinator has verified
     /// that the transaction includes this partition. `last_marker` is the result of
     /// [`PartitionLog::transaction_status`] from before the verification. `keeps_sequence` is as
-    /// in [`BatchOrigin::Verified`](tidelog_storage::log::BatchOrigin), and needs `metadata.version` 8.
+    /// in [`BatchOrigin::Verified`](tidelog_storage::log::BatchOrigin).
     pub fn propose_verified(
         &self,
         batch: Bytes,

@@ -10,7 +10,7 @@ use tidelog_storage::log::RemoteChange;
 
 impl Partition {
     /// Changes the list of remote ranges on all replicas, if this replica still leads in `epoch`.
-    /// Returns false if the change does not fit the list. Needs `metadata.version` 7.
+    /// Returns false if the change does not fit the list.
     ///
     /// # Errors
     /// After any error but [`ProposeError::NotLeader`], the change may still be committed.

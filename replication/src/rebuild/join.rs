@@ -25,13 +25,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// replicas, or that of a leader which has confirmed its leadership since the replica was created.
 /// Either includes the entry that removed the predecessor.
 pub fn floor_of(me: BrokerId, states: &[ReplicaState]) -> (LogId, Phase) {
-    let memberships = states.iter().filter_map(ReplicaState::newest);
+    let memberships = states.iter().map(ReplicaState::newest);
     let latest = memberships.max_by_key(|membership| membership.log_id);
-    // Older builds report no membership, and the replica may be promoted before it has their last
-    // entries. Only their term is a floor that it certainly reaches.
-    let older = states.iter().filter(|state| state.newest().is_none());
-    let terms = older.filter_map(|state| Some(log_id(state.last.flatten()?.term, 0)));
-    let floor = terms.max().max(latest.and_then(|latest| latest.log_id));
+    let floor = latest.and_then(|latest| latest.log_id);
     let floor = floor.unwrap_or(log_id(0, 0));
     match latest {
         // The predecessor was deleted while it was still a voter.

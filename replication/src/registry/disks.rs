@@ -34,7 +34,7 @@ pub struct DiskUse {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskReport {
     pub faults: DiskFaults,
-    /// `None` from an older build, and in the simulation.
+    /// `None` if the size of the volume is unknown, as in the simulation.
     pub space: Option<DiskUse>,
 }
 

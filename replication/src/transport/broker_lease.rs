@@ -23,7 +23,7 @@ use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Older builds never respond. No second request goes to a peer within this time.
+/// No second request goes to a peer within this time.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leases that this broker grants and holds.
@@ -46,7 +46,7 @@ struct Granted {
 struct Held {
     period: Option<Period>,
     is_renewing: bool,
-    /// The last renewal failed, as all do with an older build.
+    /// The last renewal failed.
     has_failed: bool,
 }
 

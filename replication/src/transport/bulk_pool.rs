@@ -145,7 +145,7 @@ mod tests {
 
     fn pool() -> Arc<BulkPool> {
         let first = Outbox::new();
-        first.carry_appends(3 << 20, true);
+        first.carry_appends(3 << 20);
         BulkPool::new(first, Thresholds::of(&Host::System))
     }
 

@@ -42,8 +42,8 @@ pub enum PeerStanding {
     Willing,
     /// It belongs to no cluster, and does not help to form one.
     Unwilling,
-    /// It belongs to a cluster. Older builds do not handle requests for admission.
-    Member { handles_admission: bool },
+    /// It belongs to a cluster.
+    Member,
 }
 
 impl Formation {
@@ -96,10 +96,10 @@ impl Formation {
         match standing {
             PeerStanding::Willing => drop(state.willing.insert(peer)),
             PeerStanding::Unwilling => {}
-            PeerStanding::Member { handles_admission } => {
+            PeerStanding::Member => {
                 state.has_met_cluster = true;
                 self.status.update(|facts| facts.may_form = false);
-                state.sponsors.extend(handles_admission.then_some(peer));
+                state.sponsors.insert(peer);
             }
         }
     }
@@ -173,12 +173,10 @@ mod tests {
 
     #[test]
     fn a_directory_that_has_met_any_member_founds_no_cluster() {
-        for handles_admission in [true, false] {
-            let formation = new_seed();
-            formation.record_peer(BrokerId(3), PeerStanding::Willing);
-            formation.record_peer(BrokerId(4), PeerStanding::Member { handles_admission });
-            assert!(!formation.try_found(|| unreachable!()) && formation.forbids_formation());
-            assert_eq!(formation.sponsors().len(), usize::from(handles_admission));
-        }
+        let formation = new_seed();
+        formation.record_peer(BrokerId(3), PeerStanding::Willing);
+        formation.record_peer(BrokerId(4), PeerStanding::Member);
+        assert!(!formation.try_found(|| unreachable!()) && formation.forbids_formation());
+        assert_eq!(formation.sponsors(), [BrokerId(4)]);
     }
 }

@@ -75,7 +75,7 @@ struct Queue {
     appends: AppendWindow,
     envelope_bytes: usize,
     written: Written,
-    /// The peer reassembles fragments.
+    /// Only a connection that carries appends splits its messages into fragments.
     may_split: bool,
     /// The stream's task has taken an envelope, and has not asked for the next one yet.
     is_writing: bool,
@@ -151,9 +151,9 @@ impl Outbox {
     }
 
     /// Prepares the outbox for appends, of which `window_bytes` may be unacknowledged.
-    pub fn carry_appends(&self, window_bytes: usize, may_split: bool) {
+    pub fn carry_appends(&self, window_bytes: usize) {
         let mut queue = self.queue.lock();
-        (queue.appends, queue.may_split) = (AppendWindow::new(window_bytes), may_split);
+        (queue.appends, queue.may_split) = (AppendWindow::new(window_bytes), true);
         // The line counts as slow until it has carried large frames quickly.
         queue.envelope_bytes = ENVELOPE_BYTES / 16;
     }
@@ -283,7 +283,9 @@ mod tests {
         };
         for (may_split, expected) in [(true, [2, 1]), (false, [1, 2])] {
             let (outbox, mut reassembly) = (Outbox::new(), fragments::Reassembly::default());
-            outbox.carry_appends(0, may_split);
+            if may_split {
+                outbox.carry_appends(0);
+            }
             outbox.record_frame(ENVELOPE_BYTES, Duration::from_secs(1));
             outbox.push(message(1, ENVELOPE_BYTES));
             let first = outbox.take();

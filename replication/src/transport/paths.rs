@@ -77,7 +77,7 @@ impl Transport {
             let received = self.paths.received.lock();
             let reporting = peers
                 .iter()
-                .filter(|peer| own.contains_key(&peer.id) && peer.reports_paths());
+                .filter(|peer| own.contains_key(&peer.id) && peer.has_sent_hello());
             BTreeMap::from_iter(
                 reporting.filter_map(|peer| Some((peer.id, received.get(&peer.id)?.clone()))),
             )
@@ -101,9 +101,7 @@ impl Transport {
 
     pub(super) fn send_report(&self, peer: &Peer) {
         let report = self.paths.sent.lock();
-        if peer.reports_paths() {
-            peer.send(0, Body::Paths(to_wire(&report)));
-        }
+        peer.send(0, Body::Paths(to_wire(&report)));
     }
 
     pub(super) fn receive_report(&self, from: BrokerId, paths: &wire::Paths) {

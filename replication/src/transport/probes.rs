@@ -88,7 +88,7 @@ impl Watchdog {
 /// Sends the receipts of an incoming connection.
 pub struct Receipts {
     outbox: Arc<Outbox>,
-    /// `None` before the first probe, which an older build never sends.
+    /// `None` before the first probe.
     last_sent: Mutex<Option<Instant>>,
 }
 

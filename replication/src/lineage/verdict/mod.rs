@@ -35,8 +35,7 @@ pub struct Evidence {
     pub is_peer_new: bool,
     /// This broker belongs to a cluster, or knows an earlier directory of the peer.
     pub is_member: bool,
-    /// The peer belongs to a cluster, and handles requests for admission. Through an older build, a
-    /// new directory registers on an ordinary connection instead.
+    /// The peer belongs to a cluster, so it handles requests for admission.
     pub is_peer_sponsor: bool,
     pub is_peer_unregistered: bool,
     pub has_peer_halted: bool,

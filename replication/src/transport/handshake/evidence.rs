@@ -9,7 +9,7 @@ use crate::transport::Transport;
 use crate::transport::hello::incarnation_from_wire;
 use tidelog_proto_peer::peer::{Hello, Timeline};
 
-/// The sender's timeline of its own directory, unless its build is older.
+/// The sender's timeline of its own directory.
 pub fn own_timeline(hello: &Hello) -> Option<&Timeline> {
     let mut timelines = hello.timelines.iter();
     timelines.find(|timeline| timeline.broker == hello.broker)
@@ -35,7 +35,7 @@ impl Transport {
             is_new: facts.is_new,
             is_peer_new: hello.is_new,
             is_member: !self.has_no_cluster() || accepted.is_some(),
-            is_peer_sponsor: !hello.cluster.is_empty() && hello.handles_admission,
+            is_peer_sponsor: !hello.cluster.is_empty(),
             is_peer_unregistered: last_generation.is_some_and(|last| hello.generation <= last),
             has_peer_halted: !hello.halt.is_empty(),
             recoveries,

@@ -48,9 +48,7 @@ impl Transport {
         let standing = match (hello.cluster.is_empty(), hello.forbids_formation) {
             (true, false) => PeerStanding::Willing,
             (true, true) => PeerStanding::Unwilling,
-            (false, _) => PeerStanding::Member {
-                handles_admission: hello.handles_admission,
-            },
+            (false, _) => PeerStanding::Member,
         };
         self.record_standing(id, standing, &hello.cluster).await;
         // A directory that belongs to no cluster is not registered yet, and may still be exchanged.
@@ -225,10 +223,8 @@ impl Transport {
             Kind::Conflict | Kind::IdInUse => {}
             Kind::Unregistered if self.may_be_copy(refused.hello.as_ref()) => {}
             Kind::NotAdmitted if !refused.cluster.is_empty() => {
-                let standing = PeerStanding::Member {
-                    handles_admission: true,
-                };
-                self.record_standing(peer, standing, &refused.cluster).await;
+                self.record_standing(peer, PeerStanding::Member, &refused.cluster)
+                    .await;
             }
             Kind::Replaced => self.record_replaced().await,
             kind => self

@@ -41,9 +41,6 @@ pub const HELLO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats use the bulk connection once it has been idle for this long. Otherwise they could be
 /// delayed behind batches on a slow link.
 const BULK_IDLE_TIME: Duration = Duration::from_secs(10);
-/// The builds that support this `metadata.version` respond to probes, report their paths, and open
-/// tunnels.
-const FIRST_VERSION_WITH_PATHS: u32 = 10;
 /// Larger RPCs use the bulk connection, where they do not delay heartbeats.
 const SMALL_CALL_BYTES_MAX: usize = 64 << 10;
 
@@ -218,9 +215,9 @@ impl Peer {
         self.liveness.is_heard()
     }
 
-    /// False for an older build.
-    pub fn reports_paths(&self) -> bool {
-        self.supported_metadata_version() >= Some(FIRST_VERSION_WITH_PATHS)
+    /// Whether this process has accepted a hello of the peer.
+    pub fn has_sent_hello(&self) -> bool {
+        self.supported_metadata_version().is_some()
     }
 
     pub(super) fn is_connected_directly(&self) -> bool {

@@ -92,10 +92,7 @@ impl Dialer {
         bulk_tasks: &mut JoinSet<()>,
     ) -> Channel {
         let outbox = bulk.channel.outbox.clone();
-        outbox.carry_appends(
-            self.transport.follower_memory_bytes() / 2,
-            self.peer.reports_paths(),
-        );
+        outbox.carry_appends(self.transport.follower_memory_bytes() / 2);
         bulk_tasks.spawn(tasks::erased(self.clone().send_bulk(bulk.to, outbox)));
         let receiving = self
             .clone()

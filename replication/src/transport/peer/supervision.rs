@@ -173,7 +173,7 @@ impl Peer {
         suspicion: Duration,
     ) -> Option<&'static str> {
         let mut locked = self.connection.lock();
-        let connection = locked.as_mut().filter(|_| self.reports_paths())?;
+        let connection = locked.as_mut()?;
         let is_direct = connection.via.is_none();
         connection.unsampled += counted;
         if connection.unsampled >= SAMPLE_INTERVAL && is_direct {
@@ -209,12 +209,7 @@ impl Peer {
     /// Makes the bulk connection stall if its path drops full-sized packets. Little traffic would not
     /// reveal that.
     pub(crate) fn verify_path(&self) {
-        if let Some(connection) = self
-            .connection
-            .lock()
-            .as_mut()
-            .filter(|_| self.reports_paths())
-        {
+        if let Some(connection) = self.connection.lock().as_mut() {
             connection.use_bulk().push(notice(large_probe()));
             connection.bulk.watchdog.hurry();
         }
