@@ -31,3 +31,7 @@ pub use tidelog_broker_kafka as kafka;
 pub use tidelog_broker_metadata::{config, log_levels, metadata};
 pub use tidelog_broker_services::inspection::recent_log;
 pub use tidelog_broker_services::{Broker, recovery};
+
+#[cfg(test)]
+#[path = "../../tests/released/replay/snapshots.rs"]
+mod replay;
