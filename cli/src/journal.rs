@@ -6,7 +6,6 @@ use clap::Subcommand;
 use tidelog_broker::config::BrokerConfig;
 use tidelog_broker::data_dir::{DataDirError, StoppedBroker};
 use tidelog_broker::formation::Formation;
-use tidelog_broker::metadata::version::FIRST_WITH_JOURNAL_DIR;
 use tidelog_replication::journal_volume::{JournalDirError, JournalId, Moved};
 
 #[derive(Debug, Subcommand)]
@@ -67,18 +66,6 @@ fn lock(config: &BrokerConfig) -> Result<StoppedBroker> {
 fn move_journal(config: &BrokerConfig) -> Result<()> {
     let broker = lock(config)?;
     let layout = &broker.layout;
-    if let Some(version) = broker.format_version
-        && version < FIRST_WITH_JOURNAL_DIR
-        && layout.journal_dir.is_some()
-        && layout.has_journal_in_data_dir()
-    {
-        bail!(
-            "journal.dir needs metadata.version {FIRST_WITH_JOURNAL_DIR}, and this data directory \
-             is at {version}: start the broker without journal.dir, and once every broker runs a \
-             build that supports it, raise it with `tidelog cluster feature set metadata.version \
-             {FIRST_WITH_JOURNAL_DIR}`"
-        );
-    }
     match layout.move_journal().map_err(explain)? {
         Moved::NoJournal => println!(
             "{} has no journal, so there is nothing to move",
@@ -111,8 +98,7 @@ fn order_rebuild(config: &BrokerConfig, lost: JournalId) -> Result<()> {
     let broker = lock(config)?;
     let me = config.broker_id();
     // An empty data directory that may not form a cluster waits for the brokers of its old one.
-    let awaits_cluster =
-        broker.format_version.is_none() && Formation::of(config) != Formation::Automatic;
+    let awaits_cluster = !broker.is_used && Formation::of(config) != Formation::Automatic;
     let expects_others = awaits_cluster || config.seeds().iter().any(|seed| seed.broker != me);
     let ordered = broker.layout.order_rebuild(lost, expects_others);
     if let Some(kept) = ordered.map_err(explain)?.set_aside {

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_broker_cluster::cluster::catch_up;
+use tidelog_broker_cluster::cluster::{Cluster, catch_up};
 use tidelog_broker_cluster::connections::shedding;
 use tidelog_broker_cluster::controller::admission::older_copy;
 use tidelog_broker_cluster::controller::catalog::broker_sessions;
 use tidelog_broker_cluster::controller::{
-    bootstrap_user, downtimes, members, rebuild, reconcile, registration, voters,
+    bootstrap_user, downtimes, members, migration, rebuild, reconcile, registration, voters,
 };
 use tidelog_broker_cluster::listeners::tls::watch_files;
 use tidelog_broker_cluster::quotas::QuotaTracker;
@@ -30,8 +30,9 @@ use tidelog_broker_metadata::config::Endpoint;
 pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) {
     start_essential(broker, endpoints);
     let (cluster, tasks) = (&broker.cluster, &broker.cluster.tasks);
-    tasks.periodic("queues", &broker.queues, queues::supervise);
-    tasks.periodic("dead-letters", &broker.appender, dead_letters::run);
+    tasks.periodic("migration", cluster, migration::run);
+    from_floor(cluster, "queues", &broker.queues, queues::supervise);
+    from_floor(cluster, "dead-letters", &broker.appender, dead_letters::run);
     let unread_timeout = Duration::from_millis(cluster.config.fixed.client_unread_timeout_ms);
     tasks.periodic("connections", broker, move |broker| {
         let memory = (broker.frames.clone(), broker.budget.clone());
@@ -43,27 +44,58 @@ pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) 
     tasks.periodic("certificates", &broker.tls, watch_files);
     tasks.periodic("client-metrics", &broker.telemetry, Telemetry::run);
     tasks.periodic("quotas", &broker.quotas, QuotaTracker::evict_unused);
-    tasks.periodic("reassignments", cluster, members::run);
-    tasks.periodic("voters", cluster, voters::run);
-    tasks.periodic("downtimes", cluster, downtimes::run);
-    tasks.periodic("balancer", &broker.balancer, balance::run);
+    from_floor(cluster, "reassignments", cluster, members::run);
+    from_floor(cluster, "voters", cluster, voters::run);
+    from_floor(cluster, "downtimes", cluster, downtimes::run);
+    from_floor(cluster, "balancer", &broker.balancer, balance::run);
     tasks.periodic("catch-up", cluster, catch_up::run);
-    tasks.periodic("retention", cluster, retention::run);
+    from_floor(cluster, "retention", cluster, retention::run);
     let (groups, removals) = (broker.groups.clone(), removals.clone());
     let consumed = move |cluster| consumed::run(cluster, groups.clone(), removals.clone());
-    tasks.periodic("consumed-records", cluster, consumed);
-    tasks.periodic("broker-sessions", cluster, broker_sessions::end_stale);
-    tasks.periodic("scrub", &broker.scrubber, Scrubber::run);
-    tasks.periodic("tiering", cluster, tiering::run);
-    tasks.periodic("producer-expiry", &broker.appender, |appender| {
+    from_floor(cluster, "consumed-records", cluster, consumed);
+    from_floor(
+        cluster,
+        "broker-sessions",
+        cluster,
+        broker_sessions::end_stale,
+    );
+    from_floor(cluster, "scrub", &broker.scrubber, Scrubber::run);
+    from_floor(cluster, "tiering", cluster, tiering::run);
+    from_floor(cluster, "producer-expiry", &broker.appender, |appender| {
         producer_expiry::run(appender.cluster.clone(), appender.producers.clone())
     });
     tasks.periodic("recent-batches", cluster, recent_batches::run);
-    tasks.periodic("token-expiry", cluster, token_expiry::run);
+    from_floor(cluster, "token-expiry", cluster, token_expiry::run);
     tasks.periodic("rebuild-progress", cluster, rebuild::run);
-    tasks.periodic("forced-recovery", cluster, recovery::controller::run);
+    from_floor(
+        cluster,
+        "forced-recovery",
+        cluster,
+        recovery::controller::run,
+    );
     tasks.periodic("removal", cluster, registration::fail_if_removed);
     tasks.periodic("first-user", cluster, bootstrap_user::create_with_retries);
+}
+
+/// Starts a periodic task that acts on the cluster's data, and so must wait for a migration.
+fn from_floor<C, F>(
+    cluster: &Arc<Cluster>,
+    name: &'static str,
+    context: &C,
+    run: impl Fn(C) -> F + Send + 'static,
+) where
+    C: Clone + Send + 'static,
+    F: Future<Output = ()> + Send + 'static,
+{
+    let context = (cluster.clone(), context.clone());
+    let waiting = move |(cluster, context): (Arc<Cluster>, C)| {
+        let task = Box::pin(run(context));
+        async move {
+            cluster.reach_floor().await;
+            task.await;
+        }
+    };
+    cluster.tasks.periodic(name, &context, waiting);
 }
 
 fn start_essential(broker: &Broker, endpoints: &[Endpoint]) {

@@ -26,9 +26,9 @@ use tidelog_broker_coordinator::keyed::KeyedCoordinator;
 use tidelog_broker_coordinator::transaction::verify::Verifier;
 use tidelog_broker_coordinator::transaction::{TransactionConfig, TransactionShard, markers};
 use tidelog_broker_metadata::config::{Address, BrokerConfig};
-use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::state_machine::{Hooks, StateMachine};
-use tidelog_broker_metadata::metadata::version::{FIRST_WITH_TIMELINES, NEWEST};
+use tidelog_broker_metadata::metadata::version::{FLOOR, NEWEST};
+use tidelog_broker_metadata::metadata::{MetadataImage, history};
 use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use tidelog_broker_queues::QueueManager;
 use tidelog_broker_queues::topic_logs::TopicLogs;
@@ -297,7 +297,8 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         incarnation: data_dir.incarnation.as_u128(),
         cluster_id: data_dir.cluster_id(),
         metadata_version: NEWEST,
-        allows_older_builds: data_dir.format_version() < FIRST_WITH_TIMELINES,
+        metadata_version_min: FLOOR,
+        allows_older_builds: history::may_lack_timelines(data_dir.format_version()),
         data_dir: data_dir.path().to_owned(),
         journal_volume: data_dir.journal_volume.clone(),
         peer_listener: fixed.peer_listener.clone(),

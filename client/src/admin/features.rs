@@ -6,7 +6,6 @@ use crate::error::{Error, Result};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 use std::collections::BTreeMap;
-use tidelog_proto_kafka::catalog_queues::SHORTEN_TAG;
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -90,48 +89,12 @@ impl Admin {
         downgrade: bool,
         validate_only: bool,
     ) -> Result<()> {
-        let request = UpdateFeaturesRequest::default().with_validate_only(validate_only);
-        self.send_feature_update(request, name, level, downgrade)
-            .await
-    }
-
-    /// Like [`Admin::update_feature`], but also if the level puts queues under policies that can
-    /// discard their messages.
-    ///
-    /// # Errors
-    /// Fails if the cluster rejects the update for another reason.
-    ///
-    /// # Cancel safety
-    /// If the call is cancelled, some or all of its changes may still take effect, as after a
-    /// timeout.
-    #[boxed]
-    pub async fn force_feature(
-        &self,
-        name: &str,
-        level: i16,
-        downgrade: bool,
-        validate_only: bool,
-    ) -> Result<()> {
-        let mut request = UpdateFeaturesRequest::default().with_validate_only(validate_only);
-        request
-            .unknown_tagged_fields
-            .insert(SHORTEN_TAG, bytes::Bytes::new());
-        self.send_feature_update(request, name, level, downgrade)
-            .await
-    }
-
-    async fn send_feature_update(
-        &self,
-        request: UpdateFeaturesRequest,
-        name: &str,
-        level: i16,
-        downgrade: bool,
-    ) -> Result<()> {
         let update = FeatureUpdateKey::default()
             .with_feature(text(name))
             .with_max_version_level(level)
             .with_upgrade_type(if downgrade { SAFE_DOWNGRADE } else { UPGRADE });
-        let request = request
+        let request = UpdateFeaturesRequest::default()
+            .with_validate_only(validate_only)
             .with_timeout_ms(self.broker_timeout_ms())
             .with_feature_updates(vec![update]);
         self.call_controller("update the feature", &request, |_, response| {

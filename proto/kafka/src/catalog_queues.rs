@@ -9,8 +9,6 @@ use kafka_protocol::protocol::StrBytes;
 
 /// Far above the tags that Kafka assigns.
 pub const TAG: i32 = 10_001;
-/// The empty field of an UpdateFeatures request which accepts that the new level shortens queues.
-pub const SHORTEN_TAG: i32 = 10_040;
 
 pub const DESCRIBE: i8 = 0;
 /// Lists the queues without their settings and counts.

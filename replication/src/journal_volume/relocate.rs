@@ -40,11 +40,6 @@ struct Source {
 }
 
 impl Layout {
-    /// Whether the journal is in the data directory, which builds without `journal.dir` can open.
-    pub fn has_journal_in_data_dir(&self) -> bool {
-        self.entry_path().is_dir()
-    }
-
     /// Moves the journal to `journal.dir`, or into the data directory if that is not set. The data
     /// directory must be locked. After a crash the journal is whole in one of the two places, and
     /// the move can be repeated.

@@ -1,6 +1,7 @@
 //! The state that most modules need: the broker's id, settings, replicas and cluster metadata.
 
 pub mod catch_up;
+mod floor;
 mod hold;
 mod rebuild;
 pub(crate) mod recovery;
@@ -78,8 +79,9 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn status(&self) -> BrokerStatus {
-        self.node
-            .status(self.metadata.load().recoveries.ordered_count())
+        let image = self.metadata.load();
+        let applied_recoveries = image.recoveries.ordered_count();
+        (self.node).status(applied_recoveries, self.is_below_floor(&image))
     }
 
     /// Whether the status of this broker permits the action.

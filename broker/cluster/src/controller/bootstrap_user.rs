@@ -9,8 +9,6 @@ use std::time::Duration;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::access::users::{AlterUsers, CredentialRecord, ScramHash};
 use tidelog_broker_metadata::metadata::command::Command;
-use tidelog_broker_metadata::metadata::version;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_ACCESS;
 use tokio::task::spawn_blocking;
 
 const RETRY: Duration = Duration::from_secs(5);
@@ -76,31 +74,20 @@ pub async fn create(cluster: &Cluster) -> bool {
     let image = cluster.metadata.load_full();
     match cluster.config.first_user() {
         Some((name, password)) if image.access.users.is_empty() => {
-            image.metadata_version() >= FIRST_WITH_ACCESS && add(cluster, name, password).await
+            !cluster.is_migrating() && add(cluster, name, password).await
         }
         _ => true,
     }
 }
 
-/// Retries until the user is created, for example until an older cluster reaches the
-/// `metadata.version` that supports users.
+/// Retries until the user is created, for example until the cluster is migrated.
 pub async fn create_with_retries(cluster: Arc<Cluster>) {
     let mut changed = cluster.metadata_changes.clone();
     cluster.node.wait_until(|facts| facts.is_registered).await;
-    let mut has_warned = false;
     loop {
         changed.borrow_and_update();
         if create(&cluster).await {
             return;
-        }
-        let image = cluster.metadata.load();
-        let command = Command::AlterUsers(AlterUsers::default());
-        if !has_warned
-            && !image.cluster_id.is_empty()
-            && let Err(missing) = version::check(&image, &command)
-        {
-            tracing::warn!("cannot create first.user yet: {missing}");
-            has_warned = true;
         }
         tokio::select! {
             () = tokio::time::sleep(RETRY) => {}

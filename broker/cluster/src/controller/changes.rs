@@ -1,6 +1,6 @@
 //! Metadata changes for request handlers: validate, propose, wait.
 
-use super::placement::{check_leader_racks, conditions, records_of};
+use super::placement::{conditions, records_of};
 use super::replication_factor::default_replication_factor;
 use crate::cluster::Cluster;
 use async_recursion::async_recursion as boxed;
@@ -85,6 +85,11 @@ fn depends_on_metadata(error: ResponseError) -> bool {
 /// Proposes a command and converts a rejection into an error for the client.
 #[boxed]
 pub async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, ApiError> {
+    // The writers of this build use forms that the old binary of this cluster could misread.
+    if cluster.is_migrating() && !matches!(command, Command::Migrate(_)) {
+        let reason = "the cluster has not been migrated yet";
+        return Err(ApiError::new(ResponseError::NotController, reason));
+    }
     // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     version::check(&cluster.metadata.load(), &command)
         .map_err(|missing| ApiError::new(ResponseError::UnsupportedVersion, missing))?;
@@ -181,8 +186,6 @@ pub fn plan_topic(
     let image = cluster.metadata.load();
     check_topic_settings(&new.configs)
         .and_then(|()| check_compaction_lags(&new.configs, &cluster.config, &image.broker_configs))
-        .and_then(|()| super::cleanup_policy::check(&image, &new.configs))
-        .and_then(|()| check_leader_racks(&image, &new.configs))
         .and_then(|()| super::schema_validation::check(cluster, &new.configs))
         .and_then(|()| super::tiering::check(cluster, &new.name, &new.configs, None))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::Command;
 use tidelog_broker_metadata::metadata::downtimes::{self, Downtimes, RecordDowntimes};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_DOWNTIMES;
 use tidelog_replication::{BrokerId, METADATA_GROUP};
 use tokio::time::{Instant, sleep_until};
 
@@ -45,9 +44,7 @@ async fn check(cluster: &Cluster, elapsed_ms: u64) {
         let counted = advance(before, down.copied(), elapsed_ms, timeout_ms);
         own.insert(counted).clone()
     };
-    if image.metadata_version() < FIRST_WITH_DOWNTIMES
-        || !needs_storing(&counted, &image.downtimes, timeout_ms)
-    {
+    if !needs_storing(&counted, &image.downtimes, timeout_ms) {
         return;
     }
     let downtimes_ms = downtimes::encode(&counted);

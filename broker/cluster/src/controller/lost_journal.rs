@@ -11,7 +11,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use tidelog_broker_metadata::metadata::command::{Command, LoseReplicas};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_LOST_JOURNALS;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_replication::GroupId;
 use tidelog_replication::replica_dir;
@@ -21,7 +20,7 @@ const PARTITIONS: &str = "partitions";
 /// Marks the replicas as lost that `image` does not show as such yet, and returns their groups. They
 /// must not be opened. `image` must be current.
 pub async fn mark(cluster: &Cluster, image: &MetadataImage) -> HashSet<GroupId> {
-    if !cluster.node.facts().is_rebuilding || image.metadata_version() < FIRST_WITH_LOST_JOURNALS {
+    if !cluster.node.facts().is_rebuilding {
         return HashSet::new();
     }
     let is_unmarked = |partition: &PartitionMeta| {

@@ -4,13 +4,9 @@ use crate::cluster::Cluster;
 use crate::data_dir::is_same_path;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use tidelog_broker_metadata::config::{BALANCE_PAUSE, CORDONED, LEADER_RACKS};
-use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::config::{BALANCE_PAUSE, CORDONED};
 use tidelog_broker_metadata::metadata::command::{Replicas, ids_of};
 use tidelog_broker_metadata::metadata::placement::{Conditions, DiskLimit, LeaderRacks, home_of};
-use tidelog_broker_metadata::metadata::version::{
-    self, FIRST_WITH_HOMES, FIRST_WITH_PLACEMENT_SETTINGS, METADATA_VERSION,
-};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::BrokerId;
 
@@ -66,29 +62,11 @@ fn filling(
     above
 }
 
-/// Checks `leader.racks`, if it is among the settings that a request sets.
-///
-/// # Errors
-/// Returns the reason for the rejection.
-pub fn check_leader_racks(
-    image: &MetadataImage,
-    set: &BTreeMap<String, String>,
-) -> Result<(), String> {
-    if !set.contains_key(LEADER_RACKS) {
-        return Ok(());
-    }
-    version::require(image, FIRST_WITH_PLACEMENT_SETTINGS)
-        .map_err(|reason| format!("{LEADER_RACKS}: {reason}"))
-}
-
 /// Checks a new value of `cordoned.log.dirs` for `broker`.
 ///
 /// # Errors
 /// Returns the reason for the rejection.
 pub fn check_cordon(cluster: &Cluster, broker: BrokerId, dirs: &str) -> Result<(), String> {
-    let image = cluster.metadata.load();
-    version::require(&image, FIRST_WITH_PLACEMENT_SETTINGS)
-        .map_err(|reason| format!("{CORDONED}: {reason}"))?;
     match dirs {
         "" | "*" => Ok(()),
         _ if broker != cluster.id => Err(format!(
@@ -106,17 +84,9 @@ pub fn check_cordon(cluster: &Cluster, broker: BrokerId, dirs: &str) -> Result<(
 ///
 /// # Errors
 /// Returns the reason for the rejection.
-pub fn check_pause(image: &MetadataImage, broker: Option<BrokerId>) -> Result<(), String> {
+pub fn check_pause(broker: Option<BrokerId>) -> Result<(), String> {
     if broker.is_some() {
         return Err(format!("{BALANCE_PAUSE} can only be set for all brokers"));
-    }
-    for (id, supported) in &image.broker_features {
-        let levels = supported.get(METADATA_VERSION);
-        if levels.is_some_and(|(_, newest)| i64::from(*newest) < i64::from(FIRST_WITH_HOMES)) {
-            return Err(format!(
-                "broker {id} runs a build that would ignore {BALANCE_PAUSE}; upgrade it first"
-            ));
-        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use tidelog_broker_metadata::config::table::DynamicValues;
 use tidelog_broker_metadata::metadata::deleted::Deleted;
 use tidelog_broker_metadata::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use tidelog_broker_metadata::metadata::topics::Topics;
-use tidelog_broker_metadata::metadata::version::{FIRST_WITH_REFERENCES, FIRST_WITH_STATE_FILES};
+use tidelog_broker_metadata::metadata::version::FLOOR;
 use tidelog_proto_recovery::Stage;
 use tidelog_replication::{BrokerId, GroupId, PartitionSpec};
 use tokio::time::Instant;
@@ -54,6 +54,12 @@ pub async fn run(cluster: Arc<Cluster>) {
         let own_generation = cluster.node.incarnation().generation;
         let current = current && image.replacements.generation(cluster.id) == own_generation;
         update_peers(&cluster, &image);
+        if cluster.is_below_floor(&image) {
+            match changed.changed().await {
+                Ok(()) => continue,
+                Err(_) => return,
+            }
+        }
         // Before any replica is opened, because a later topic may use the same directory.
         for group in removal::remove_deleted(&cluster, &image, &removed).await {
             opened.remove(&group);
@@ -170,9 +176,8 @@ fn update_peers(cluster: &Cluster, image: &MetadataImage) {
     cluster
         .node
         .require_metadata_version(image.metadata_version());
-    let references = image.metadata_version() >= FIRST_WITH_REFERENCES;
-    cluster.node.allow_references(references);
-    if image.metadata_version() >= FIRST_WITH_STATE_FILES {
+    // A broker that cannot migrate must leave a directory that its old binary opens.
+    if image.metadata_version() >= FLOOR {
         cluster.node.allow_state_files();
     }
     cluster.node.set_maintenance(image.in_maintenance());

@@ -13,9 +13,7 @@ use tidelog_broker_metadata::config::Endpoint;
 use tidelog_broker_metadata::metadata::command::{
     Command, EndpointRecord, Envelope, RegisterBroker, ReplaceBroker, Reply,
 };
-use tidelog_broker_metadata::metadata::version::{
-    FIRST, FIRST_WITH_ENDPOINTS, FIRST_WITH_FEATURES, NEWEST,
-};
+use tidelog_broker_metadata::metadata::version::{FIRST, FLOOR, NEWEST};
 use tidelog_broker_metadata::metadata::{MetadataImage, features};
 use tidelog_replication::BrokerId;
 use uuid::Uuid;
@@ -49,11 +47,13 @@ pub fn build(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) ->
 pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Result<(), String> {
     await_admission(cluster, registration).await?;
     let mut changed = cluster.metadata_changes.clone();
-    let mut registered = false;
+    // The `metadata.version` before the latest registration of this run.
+    let mut registered_at = None;
     let has_history =
         !cluster.data_dir.cluster_id().is_empty() || cluster.node.incarnation().generation > 0;
     loop {
         changed.borrow_and_update();
+        let registered = registered_at.is_some();
         // Only current metadata shows whether this broker has moved.
         if !registered
             && has_history
@@ -74,7 +74,8 @@ pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Resul
             peer_address: former_address.unwrap_or_else(|| registration.peer_address.clone()),
             ..registration.clone()
         };
-        if registered && is_up_to_date(&cluster.metadata.load(), registration) {
+        if registered_at.is_some_and(|at| is_up_to_date(&cluster.metadata.load(), registration, at))
+        {
             tokio::select! {
                 result = changed.changed() => if result.is_err() {
                     return Ok(());
@@ -96,6 +97,7 @@ pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Resul
             tokio::time::sleep(RETRY).await;
             continue;
         }
+        let level = cluster.metadata.load().metadata_version();
         let envelope = envelope(cluster, registration, version);
         let proposed = propose_unchecked(cluster, envelope).await;
         if proposed.is_ok() && !registered {
@@ -106,11 +108,8 @@ pub async fn maintain(cluster: &Cluster, registration: &RegisterBroker) -> Resul
         match proposed {
             Ok(reply) => {
                 joined(cluster, &reply)?;
-                if !std::mem::replace(&mut registered, true) {
-                    warn_if_only_first_listener(&cluster.metadata.load(), registration);
-                    if is_held {
-                        tracing::warn!("{}", Hold::REASON);
-                    }
+                if registered_at.replace(level).is_none() && is_held {
+                    tracing::warn!("{}", Hold::REASON);
                 }
             }
             Err(ApiError {
@@ -180,34 +179,21 @@ fn envelope(cluster: &Cluster, registration: &RegisterBroker, version: u32) -> E
     })))
 }
 
-/// Whether the metadata has everything that it can store about this broker.
-fn is_up_to_date(image: &MetadataImage, registration: &RegisterBroker) -> bool {
+/// Whether the metadata has everything that it can store about this broker, which has last registered
+/// at the `metadata.version` `registered_at`.
+fn is_up_to_date(image: &MetadataImage, registration: &RegisterBroker, registered_at: u32) -> bool {
     let id = BrokerId(registration.id);
     let Some(known) = image.brokers.get(&id) else {
         return true;
     };
-    let version = image.metadata_version();
-    let has_features = || {
-        let features = features::supported_levels(&registration.features);
-        image.broker_features.get(&id) == Some(&features)
-    };
-    known.peer_address == registration.peer_address
-        && (version < FIRST_WITH_FEATURES || has_features())
-        && (version < FIRST_WITH_ENDPOINTS || known.endpoints == registration.meta().endpoints)
-}
-
-/// Warns while clients of all listeners are directed to each broker's first listener.
-fn warn_if_only_first_listener(image: &MetadataImage, registration: &RegisterBroker) {
-    let version = image.metadata_version();
-    if version >= FIRST_WITH_ENDPOINTS || registration.endpoints.len() < 2 {
-        return;
+    // The first levels drop the features and the endpoints, so a comparison would never succeed.
+    if image.metadata_version() < FLOOR {
+        return image.metadata_version() == registered_at;
     }
-    tracing::warn!(
-        "only each broker's first listener is advertised, because the cluster is at \
-         metadata.version {version}: once every broker runs a build that supports \
-         {FIRST_WITH_ENDPOINTS}, raise it with `tidelog cluster feature set metadata.version \
-         {FIRST_WITH_ENDPOINTS}`"
-    );
+    let features = features::supported_levels(&registration.features);
+    known.peer_address == registration.peer_address
+        && image.broker_features.get(&id) == Some(&features)
+        && known.endpoints == registration.meta().endpoints
 }
 
 /// The version of the command. The first registration sets the `metadata.version` of a new cluster.

@@ -2,7 +2,6 @@
 
 use crate::cluster::Cluster;
 use std::collections::BTreeMap;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_STATE_TOPICS};
 
 /// The prefix of all four settings.
 const PREFIX: &str = "confluent.";
@@ -13,9 +12,6 @@ const PREFIX: &str = "confluent.";
 /// Returns the reason for the rejection.
 pub fn check(cluster: &Cluster, set: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in set.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
-        // Older brokers would ignore the setting.
-        version::require(&cluster.metadata.load(), FIRST_WITH_STATE_TOPICS)
-            .map_err(|reason| format!("{name}: {reason}"))?;
         if value == "true" && !cluster.config.fixed.schema_registry_enable {
             return Err(format!(
                 "{name} needs schema.registry.enable=true on every broker"

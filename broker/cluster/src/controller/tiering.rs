@@ -10,7 +10,6 @@ use tidelog_broker_metadata::config::remote::{
 use tidelog_broker_metadata::config::table::{TOPIC, TopicValues};
 use tidelog_broker_metadata::config::topic::broker_defaults;
 use tidelog_broker_metadata::config::value::Values as _;
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_RELAY, FIRST_WITH_TIERING};
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::BrokerId;
 
@@ -70,14 +69,12 @@ pub fn check(
     if is_internal(name) {
         return Err("Internal topics cannot use remote storage.".to_owned());
     }
-    version::require(&image, FIRST_WITH_TIERING)
-        .map_err(|reason| format!("{REMOTE_STORAGE_ENABLE}: {reason}"))
+    Ok(())
 }
 
 /// Checks a new value of `remote.replication.enable` for the topic `name`.
 fn check_relay(cluster: &Cluster, name: &str, is_enabled: bool) -> Result<(), String> {
     let image = cluster.metadata.load();
-    version::require(&image, FIRST_WITH_RELAY)?;
     let without_rack = image
         .brokers
         .iter()

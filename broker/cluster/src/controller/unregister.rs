@@ -17,7 +17,6 @@ use tidelog_broker_metadata::config::DECOMMISSION;
 use tidelog_broker_metadata::metadata::command::{
     AlterConfigs, Command, ConfigChange, Envelope, UnregisterBroker,
 };
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_GUARDED_UNREGISTERING;
 use tidelog_broker_metadata::metadata::{MetadataImage, state_machine};
 use tidelog_replication::{BrokerId, METADATA_GROUP, Members};
 use tokio::time::Instant;
@@ -76,9 +75,7 @@ impl Removal<'_> {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        let version = self.cluster.metadata.load().metadata_version();
-        let command = unregister(id, version >= FIRST_WITH_GUARDED_UNREGISTERING);
-        propose(self.cluster, command).await.map(drop)
+        propose(self.cluster, unregister(id, true)).await.map(drop)
     }
 
     /// Returns what the request must wait for, if anything.
@@ -115,7 +112,7 @@ impl Removal<'_> {
         let reply = rpc::send(self.cluster, controller, PeerCall::Probe(()), PROBE_TIMEOUT).await;
         reply.is_ok_and(|reply| {
             let seen = reply.probe.and_then(|probe| probe.voters_index);
-            seen.is_none_or(|seen| seen >= index)
+            seen.is_some_and(|seen| seen >= index)
         })
     }
 }

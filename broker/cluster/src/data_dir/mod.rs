@@ -255,8 +255,8 @@ pub fn journal_files_dir(config: &BrokerConfig) -> Result<PathBuf, DataDirError>
 /// The directories of a broker that is stopped, and cannot start while this value exists.
 pub struct StoppedBroker {
     pub layout: Layout,
-    /// The `metadata.version` of the data directory; `None` if no broker has used it.
-    pub format_version: Option<u32>,
+    /// Whether a broker has used the data directory.
+    pub is_used: bool,
     _lock: Option<FileLock>,
 }
 
@@ -275,7 +275,7 @@ impl StoppedBroker {
         }
         Ok(StoppedBroker {
             layout: layout(config, identity.as_ref())?,
-            format_version: identity.map(|identity| identity.format_version),
+            is_used: identity.is_some(),
             _lock: lock,
         })
     }

@@ -94,7 +94,8 @@ impl Health {
                 reasons.extend(connection_errors(cluster, &missing));
             }
         }
-        if cluster.opened_index.load(Ordering::Acquire) == 0 && !knows_no_voters {
+        let may_open = !knows_no_voters && status != BrokerStatus::Migrating;
+        if cluster.opened_index.load(Ordering::Acquire) == 0 && may_open {
             reasons.push(unopened_replicas_reason(cluster, &image, detail));
         }
         reasons.extend(conflicts::diverged_reason(cluster, &image, detail));

@@ -32,6 +32,7 @@ pub fn reasons(cluster: &Cluster, status: BrokerStatus, detail: Detail) -> Vec<S
         AwaitingSurvivors | Restoring => {
             vec!["a forced recovery is in progress, and has not reached the partitions".to_owned()]
         }
+        Migrating => vec![cluster.migration_state()],
         Moved => vec![
             "this broker has moved, and serves nothing until it finds a member of its cluster: unless \
              it is a copy, name a running member in seed.brokers"

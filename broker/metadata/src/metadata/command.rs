@@ -10,6 +10,7 @@ use super::catalog::CatalogRecord;
 use super::catalog::commands::{CatalogChange, CatalogReply};
 use super::downtimes::{self, RecordDowntimes};
 use super::features::supported_levels;
+use super::history::migration::Migrate;
 use super::home::{AutomaticMove, Home};
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::recoveries::commands::AdvanceRecovery;
@@ -36,7 +37,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52, 60"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52, 60, 61"
     )]
     pub command: Option<Command>,
 }
@@ -114,6 +115,8 @@ pub enum Command {
     LoseReplicas(LoseReplicas),
     #[prost(message, tag = "60")]
     RecordDowntimes(RecordDowntimes),
+    #[prost(message, tag = "61")]
+    Migrate(Migrate),
 }
 
 /// Registers a new data directory under an id that has been used, and marks the broker as
@@ -286,11 +289,10 @@ pub struct UpdateFeatures {
     pub updates: Vec<FeatureUpdate>,
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
-    /// Brokers whose peer handshake shows support for the new `metadata.version`. From version 2
-    /// on, the metadata records what each broker supports.
+    /// Only in the entry that has raised `metadata.version` from 1: the brokers that supported 2.
     #[prost(int32, repeated, tag = "3")]
     pub supporting_brokers: Vec<i32>,
-    /// The time of the request. It has an effect only when the version becomes 8.
+    /// Only in an entry that has raised `metadata.version` from below 8: the time of the request.
     #[prost(int64, tag = "4")]
     pub now_ms: i64,
 }

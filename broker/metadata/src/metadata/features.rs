@@ -4,14 +4,11 @@
 //! metadata and change by a committed command. A broker that does not support a level in use cannot
 //! register. A level that was never set defaults to the behavior of builds that predate stored
 //! levels, so an upgrade changes nothing until an operator raises it.
-//!
-//! Levels are stored from `metadata.version` 2 on ([`super::version`]). The command that raises
-//! that version from 1 is the only one that itself lists the supporting brokers, because older
-//! builds do not store supported levels, and their snapshots would erase them on other brokers too.
 
 use super::command::{FeatureRange, FeatureUpdate, Rejection, UpdateFeatures};
+use super::history::Rule;
 use super::image::MetadataImage;
-use super::version::{FIRST, FIRST_WITH_FEATURES, FIRST_WITH_SHARES, METADATA_VERSION, NEWEST};
+use super::version::{FIRST, METADATA_VERSION, NEWEST};
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 
@@ -65,7 +62,7 @@ pub const FEATURES: &[Feature] = &[
         min: 0,
         max: 2,
         default_level: 0,
-        min_metadata_version: FIRST_WITH_SHARES,
+        min_metadata_version: Rule::ShareGroups.first_level(),
     },
     // Level 2 bumps the epoch with every transaction and adds partitions implicitly (KIP-890).
     Feature {
@@ -142,7 +139,7 @@ pub fn register(
     broker: BrokerId,
     supported: SupportedLevels,
 ) -> Result<(), (Rejection, String)> {
-    if image.metadata_version() < FIRST_WITH_FEATURES {
+    if !image.follows(Rule::FeatureLevels) {
         return Ok(());
     }
     // A build that predates features exits only on this rejection.
@@ -225,8 +222,8 @@ fn check_one(
         return Err("A feature version cannot be less than 0.".to_owned());
     }
     let is_metadata_version = change.name == METADATA_VERSION;
-    if image.metadata_version() < FIRST_WITH_FEATURES {
-        let next = FIRST_WITH_FEATURES;
+    if !image.follows(Rule::FeatureLevels) {
+        let next = Rule::FeatureLevels.first_level();
         if !is_metadata_version || change.level != next as i32 {
             return Err(format!(
                 "{METADATA_VERSION} must be raised to level {next} first."
@@ -430,9 +427,12 @@ mod tests {
                 .into(),
             ..UpdateFeatures::default()
         };
-        let (_, reason) = check(&image, &both(FIRST_WITH_SHARES - 1)).unwrap_err();
+        let (_, reason) = check(&image, &both(Rule::ShareGroups.first_level() - 1)).unwrap_err();
         assert!(reason.contains("needs metadata.version 6"), "{reason}");
-        assert_eq!(update(&mut image, &both(FIRST_WITH_SHARES)), Ok(()));
+        assert_eq!(
+            update(&mut image, &both(Rule::ShareGroups.first_level())),
+            Ok(())
+        );
         assert_eq!(image.feature_level(SHARE_VERSION), 2);
 
         // The old build recognizes this rejection and exits.

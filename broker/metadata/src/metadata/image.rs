@@ -5,6 +5,7 @@ use super::catalog::Catalog;
 use super::deleted::Deleted;
 use super::downtimes::Downtimes;
 use super::features::SupportedLevels;
+use super::history::Rule;
 use super::home::Home;
 use super::recoveries::Recoveries;
 use super::releases::Releases;
@@ -12,7 +13,6 @@ use super::remote::RemoteUse;
 use super::replacements::Replacements;
 use super::standby::Standby;
 use super::topics::Topics;
-use super::version::{FIRST_WITH_SPREADING, FIRST_WITH_TYPED_SETTINGS};
 use crate::config::{BrokerConfigs, CORDONED, DECOMMISSION, Endpoint, MAINTENANCE};
 use crate::sorted::SortedMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -227,7 +227,7 @@ impl MetadataImage {
     /// Lets the catalog follow the rules of the `metadata.version`. `now_ms` is the time at which that
     /// was raised, or 0.
     pub(super) fn follow_version(&mut self, now_ms: i64) {
-        if self.metadata_version() >= FIRST_WITH_TYPED_SETTINGS {
+        if self.follows(Rule::TypedSettings) {
             self.catalog.adopt_typed_settings(now_ms);
         }
         if self.metadata_version() >= super::version::FIRST_WITH_SAFE_DEFAULTS {
@@ -351,7 +351,7 @@ impl MetadataImage {
 
     /// Requests that replicas be spread evenly, if the `metadata.version` supports such requests.
     pub fn request_spread(&mut self) {
-        if self.metadata_version() >= FIRST_WITH_SPREADING {
+        if self.follows(Rule::Spreads) {
             self.spread = Some(self.next_change_id());
         }
     }

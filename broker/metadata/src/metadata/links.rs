@@ -3,11 +3,11 @@
 
 use super::catalog::commands::CatalogChange;
 use super::command::{AlterLinks, Command, DeleteTopic, Rejection, Reply, TopicRecord, rejected};
+use super::history::Rule;
 use super::image::MetadataImage;
 use super::state_machine::{
     alter_configs, create_partitions, create_topic, delete_topic, find, reset_partitions,
 };
-use super::version::FIRST_WITH_FINAL_COVERAGE;
 use super::{catalog, definitions};
 use crate::topic_name::is_internal;
 use std::sync::Arc;
@@ -124,9 +124,7 @@ fn follow_link(image: &mut MetadataImage, command: &AlterLinks) -> Outcome<Reply
 /// A link that no longer copies anything keeps the findings of its end, which a repeated failover reports.
 fn has_final_coverage(image: &MetadataImage, link: &Link) -> bool {
     let mut own = image.mirrors.values().filter(|m| m.link == link.name);
-    image.metadata_version() >= FIRST_WITH_FINAL_COVERAGE
-        && link.has_ended
-        && !own.any(|m| m.is_copying())
+    image.follows(Rule::FinalCoverage) && link.has_ended && !own.any(|m| m.is_copying())
 }
 
 fn seal_cluster(image: &mut MetadataImage, seal: Seal) -> Outcome {
@@ -341,10 +339,10 @@ mod tests {
     fn late_findings_do_not_replace_those_of_a_failover() {
         use MirrorState::{Mirroring, Opening};
         for (version, has_ended, state, is_stored) in [
-            (FIRST_WITH_FINAL_COVERAGE, true, Opening, false),
-            (FIRST_WITH_FINAL_COVERAGE, true, Mirroring, true),
-            (FIRST_WITH_FINAL_COVERAGE, false, Opening, true),
-            (FIRST_WITH_FINAL_COVERAGE - 1, true, Opening, true),
+            (Rule::FinalCoverage.first_level(), true, Opening, false),
+            (Rule::FinalCoverage.first_level(), true, Mirroring, true),
+            (Rule::FinalCoverage.first_level(), false, Opening, true),
+            (Rule::FinalCoverage.first_level() - 1, true, Opening, true),
         ] {
             let mut image = linked();
             let feature = METADATA_VERSION.to_owned();

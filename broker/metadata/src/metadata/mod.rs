@@ -16,6 +16,7 @@
 //! - [`standby`] has the state of links that copy a whole cluster, and [`definitions`] exports and
 //!   imports the entries that they copy.
 //! - [`features`] has the cluster-wide feature levels, and [`version`] the `metadata.version`.
+//! - [`history`] has the rules of the old levels, and the migration from them.
 
 pub mod access;
 pub mod catalog;
@@ -25,6 +26,7 @@ pub mod definitions;
 pub mod deleted;
 pub mod downtimes;
 pub mod features;
+pub mod history;
 pub mod home;
 pub mod image;
 pub mod links;

@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn reclaiming_the_store_raises_the_fence_and_ends_no_hold() {
-        let (mut image, groups) = cluster(version::FIRST_WITH_RECLAIMED_STORES);
+        let (mut image, groups) = cluster(version::FLOOR);
         let command = ReleaseCluster {
             number: 0,
             stored_fence: 7,
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_release_needs_its_metadata_version() {
-        let (mut image, _) = cluster(version::FIRST_WITH_RELEASES - 1);
+        let (mut image, _) = cluster(8);
         assert_eq!(
             run(&mut image, release_of(1, 0)),
             Rejection::UnsupportedVersion

@@ -1,8 +1,8 @@
 //! What the metadata knows of remote storage: which topics may have objects, and which deleted
 //! topics still have some. The objects themselves are listed in each partition's Raft group.
 
+use super::history::Rule;
 use super::image::{MetadataImage, Topic};
-use super::version::FIRST_WITH_TIERING;
 use crate::config::remote::REMOTE_STORAGE_ENABLE;
 use prost::Message;
 
@@ -51,7 +51,7 @@ impl Topic {
 /// Marks `topic` if its settings enable tiering.
 pub(super) fn mark_if_enabled(image: &MetadataImage, topic: &mut Topic) {
     let setting = topic.configs.get(REMOTE_STORAGE_ENABLE);
-    if image.metadata_version() >= FIRST_WITH_TIERING && setting.is_some_and(|v| v == "true") {
+    if image.follows(Rule::Tiering) && setting.is_some_and(|v| v == "true") {
         topic.remote.get_or_insert_default();
     }
 }

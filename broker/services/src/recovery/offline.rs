@@ -14,7 +14,7 @@ use tidelog_broker_cluster::listeners::tls::Tls;
 use tidelog_broker_metadata::config::BrokerConfig;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::state_machine::{Hooks, StateMachine};
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_FORCED_RECOVERY;
+use tidelog_broker_metadata::metadata::version::FLOOR;
 use tidelog_proto_recovery::{Recovery, RecoveryResponse};
 use tidelog_replication::BrokerStatus;
 use tidelog_replication::forced::{RecoveryOrder, StoredReplicas};
@@ -100,7 +100,8 @@ impl Survivor {
     /// The address for clients, if the broker is serving.
     pub fn client_address(&self) -> Option<String> {
         let listeners = self.config.client_listeners().ok()?;
-        let first = listeners.first().filter(|_| self.is_serving())?;
+        let has_clients = self.is_serving() && self.identity.format_version >= FLOOR;
+        let first = listeners.first().filter(|_| has_clients)?;
         Some(first.advertised.to_string())
     }
 
@@ -134,12 +135,6 @@ impl Survivor {
         if let Some(latest) = repeated(&image, lost, &[]).filter(|_| !is_new) {
             return Ok(LocalPlan::report(latest));
         }
-        let version = self.identity.format_version;
-        ensure!(
-            version >= FIRST_WITH_FORCED_RECOVERY || stored.facts.is_rebuilding,
-            "a forced recovery needs metadata.version {FIRST_WITH_FORCED_RECOVERY}, and this data \
-             directory is at {version}; see docs/runbooks/lost-majority.md"
-        );
         let earlier = RecoveryOrder::read(&self.data_dir).ok().flatten();
         let order = RecoveryOrder {
             lost: lost.to_vec(),

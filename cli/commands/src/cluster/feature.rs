@@ -24,9 +24,6 @@ pub enum Feature {
         /// Allow a level lower than the current one
         #[arg(long)]
         downgrade: bool,
-        /// Set the level even if it puts queues under policies that can discard their messages
-        #[arg(long)]
-        force: bool,
         /// Only validate the change
         #[arg(long)]
         dry_run: bool,
@@ -41,21 +38,11 @@ impl Feature {
                 name,
                 level,
                 downgrade,
-                force,
                 dry_run,
             } => {
-                match force {
-                    true => {
-                        admin
-                            .force_feature(name, *level, *downgrade, *dry_run)
-                            .await?
-                    }
-                    false => {
-                        admin
-                            .update_feature(name, *level, *downgrade, *dry_run)
-                            .await?
-                    }
-                }
+                admin
+                    .update_feature(name, *level, *downgrade, *dry_run)
+                    .await?;
                 let done = if *dry_run { "could set" } else { "set" };
                 let mut out = std::io::stdout().lock();
                 if json {

@@ -54,7 +54,6 @@ async fn checks(admin: Admin) -> Result<()> {
 
 async fn balance(admin: Admin) -> Result<()> {
     let _: (ClusterInfo, Vec<BrokerInfo>) = admin.describe_brokers().await?;
-    let _: () = admin.force_feature("", 9_i16, false, false).await?;
     let _: ClusterBalance = admin.describe_balance().await?;
     let _: (ClusterBalance, BrokerBalance, BalanceMove) = Default::default();
     let value: ClusterBalance = any();

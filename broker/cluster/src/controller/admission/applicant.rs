@@ -145,8 +145,8 @@ async fn ask(cluster: &Cluster, sponsor: BrokerId, registration: &RegisterBroker
         .unwrap_or_else(|error| Admission::Wait(error.to_string()))
 }
 
-/// Registers on an ordinary connection: to an older build, or one that was opened before the
-/// cluster formed. `None` if the command was not committed.
+/// Registers on an ordinary connection that was opened before the cluster formed. `None` if
+/// the command was not committed.
 async fn register(cluster: &Cluster, registration: &RegisterBroker) -> Option<Admission> {
     let command = Envelope::of(Command::RegisterBroker(registration.clone())).encode_to_vec();
     let reply = cluster.node.forward_registration(command.into());

@@ -4,7 +4,6 @@ use crate::rpc::ProbeReply;
 use std::collections::BTreeMap;
 use tidelog_broker_metadata::metadata::replacements::apply::sole_replicas;
 use tidelog_broker_metadata::metadata::replacements::majority::Endangered;
-use tidelog_broker_metadata::metadata::version::FIRST_WITH_REPLACEMENTS;
 use tidelog_broker_metadata::metadata::{MetadataImage, PartitionMeta};
 use tidelog_replication::{Admission, BrokerId, Incarnation};
 
@@ -17,8 +16,6 @@ pub struct Facts<'a> {
     /// The latest incarnation that the sponsor knows under the applicant's id.
     pub known: Option<Incarnation>,
     pub image: &'a MetadataImage,
-    /// The `metadata.version` in use, which a stale image may lack.
-    pub version: u32,
     /// The voter sets of the metadata group.
     pub voters: &'a [Vec<BrokerId>],
     pub probes: &'a BTreeMap<BrokerId, ProbeReply>,
@@ -61,12 +58,8 @@ pub fn decide(facts: &Facts<'_>) -> Decision {
     // A forced recovery may have declared an id lost that its survivors had never heard of.
     let is_unused = known.is_none() && !is_retired && recorded == 0;
     let is_voter = facts.voters.iter().any(|set| set.contains(&applicant));
-    let can_replace = facts.version >= FIRST_WITH_REPLACEMENTS;
-    if is_unused && !(is_voter && can_replace) {
+    if is_unused && !is_voter {
         return Decision::Register;
-    }
-    if !can_replace {
-        return Decision::Respond(Admission::Rejected(old_version(facts, is_retired)));
     }
     let mut probes = facts.probes.iter();
     if known.is_some()
@@ -126,24 +119,6 @@ fn has_left(facts: &Facts<'_>, broker: BrokerId, partition: &PartitionMeta) -> b
         })
 }
 
-fn old_version(facts: &Facts<'_>, is_retired: bool) -> String {
-    let Facts {
-        applicant, version, ..
-    } = facts;
-    let (problem, remedy) = match is_retired {
-        true => ("was unregistered", "give it a new broker.id"),
-        false => (
-            "has lost its data directory since it registered",
-            "start it with its original data.dir, or with a new broker.id",
-        ),
-    };
-    format!(
-        "broker {applicant} {problem}, and an id can be used again only from metadata.version \
-         {FIRST_WITH_REPLACEMENTS} on, but the cluster is at {version}: raise the version if \
-         every registered broker supports it, or {remedy}; see docs/runbooks/lost-broker.md"
-    )
-}
-
 fn no_majority(facts: &Facts<'_>, endangered: &Endangered) -> String {
     let state = |broker: &BrokerId| match facts.probes.contains_key(broker) {
         true => format!("broker {broker} is being rebuilt"),
@@ -198,7 +173,6 @@ mod tests {
             directory: 9,
             known: Some(OLD),
             image,
-            version: FIRST_WITH_REPLACEMENTS,
             voters: &[brokers_of(&[1, 2, 3])],
             probes,
         };
@@ -222,23 +196,15 @@ mod tests {
 
     #[test]
     fn an_id_counts_as_used_if_it_is_a_voter_or_was_unregistered_or_declared_lost() {
-        let of = |id, version| {
+        let of = |id| {
             let change = |facts: &mut Facts<'_>| {
-                (facts.applicant, facts.known, facts.version) = (BrokerId(id), None, version);
+                (facts.applicant, facts.known) = (BrokerId(id), None);
             };
             decision(change, &intact())
         };
-        assert_eq!(of(4, 8), Decision::Register);
-        assert_eq!(
-            (of(3, 8), of(7, 8)),
-            (Decision::Replace(1), Decision::Replace(1))
-        );
-        assert_eq!(of(8, 8), Decision::Replace(1_001));
-        assert_eq!(of(3, 7), Decision::Register);
-        assert!(matches!(
-            of(7, 7),
-            Decision::Respond(Admission::Rejected(_))
-        ));
+        assert_eq!(of(4), Decision::Register);
+        assert_eq!((of(3), of(7)), (Decision::Replace(1), Decision::Replace(1)));
+        assert_eq!(of(8), Decision::Replace(1_001));
     }
 
     #[test]

@@ -29,6 +29,11 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         ));
     };
     let (node, me) = (&cluster.node, cluster.id);
+    if cluster.is_migrating() {
+        return Admission::Wait(format!(
+            "broker {me} is waiting for the migration of the cluster"
+        ));
+    }
     let has_tried_all_peers = node.has_tried_all_peers();
     let fences_alone = is_only_other_voter(me, applicant, &metadata_voters(cluster));
     let is_current = fences_alone || node.catch_up_with_metadata(CATCH_UP_TIMEOUT).await.is_ok();
@@ -42,7 +47,6 @@ pub async fn admit(cluster: &Cluster, application: Application) -> Admission {
         directory,
         known: node.incarnation_of(applicant),
         image: &image,
-        version: cluster.data_dir.format_version(),
         voters: &voters,
         probes: &probes,
     });

@@ -22,7 +22,6 @@ use tidelog_broker_metadata::acl::Principal;
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::catalog::commands::{Author, CatalogChange, Refusal};
 use tidelog_broker_metadata::metadata::command::{AlterCatalog, Command, TopicRecord};
-use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_OWNERS};
 use tidelog_messaging::catalog::{Kind, QueueId};
 use tidelog_messaging::{Error, Result};
 use tidelog_replication::BrokerId;
@@ -77,46 +76,25 @@ pub async fn change_as(
     user: &str,
     change: (CatalogChange, Option<TopicRecord>),
 ) -> Result<Proposed> {
-    let command = command_as(cluster, user, change)?;
+    let command = command_as(cluster, user, change);
     alter(cluster, command).await
 }
 
 /// Returns the command that [`change_as`] proposes.
-///
-/// # Errors
-/// Fails if the catalog is full, and the state machine is too old to notice that.
 pub fn command_as(
     cluster: &Cluster,
     user: &str,
     (mut change, topic): (CatalogChange, Option<TopicRecord>),
-) -> Result<AlterCatalog> {
-    let (image, fixed) = (cluster.metadata.load_full(), &cluster.config.fixed);
-    let bytes_max = fixed.catalog_max_bytes;
-    let has_owners = version::require(&image, FIRST_WITH_OWNERS).is_ok();
-    let is_full = image.catalog.usage().bytes as u64 >= bytes_max;
-    let has_roles = image.metadata_version() >= version::FIRST_WITH_ROLES;
-    drop(image);
-    let creator = match &mut change {
-        CatalogChange::CreateQueue(queue) => {
-            queue.role.take_if(|_| !has_roles);
-            Some(&mut queue.creator)
-        }
-        CatalogChange::CreateExchange(exchange) => Some(&mut exchange.creator),
-        CatalogChange::Bind(binding) => {
-            binding.subscriber_address.take_if(|_| !has_owners);
-            Some(&mut binding.creator)
-        }
-        _ => None,
-    };
-    match creator {
-        Some(creator) if has_owners => *creator = user.to_owned(),
-        Some(_) if is_full => {
-            let reason = format!("the catalog would exceed catalog.max.bytes = {bytes_max}");
-            return Err(Error::Invalid(reason));
-        }
+) -> AlterCatalog {
+    match &mut change {
+        CatalogChange::CreateQueue(queue) => user.clone_into(&mut queue.creator),
+        CatalogChange::CreateExchange(exchange) => user.clone_into(&mut exchange.creator),
+        CatalogChange::Bind(binding) => user.clone_into(&mut binding.creator),
         _ => {}
     }
-    let author = has_owners.then(|| Author {
+    let fixed = &cluster.config.fixed;
+    let bytes_max = fixed.catalog_max_bytes;
+    let author = Some(Author {
         user: user.to_owned(),
         now_ms: now_ms(),
         bytes_max,
@@ -127,11 +105,11 @@ pub fn command_as(
             false => fixed.catalog_max_bytes_per_user,
         },
     });
-    Ok(AlterCatalog {
+    AlterCatalog {
         topic,
         change: Some(change),
         author,
-    })
+    }
 }
 
 #[boxed]

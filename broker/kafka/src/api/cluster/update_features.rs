@@ -12,13 +12,10 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use tidelog_broker_cluster::controller::changes::propose;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::command::{Command, FeatureUpdate, UpdateFeatures};
 use tidelog_broker_metadata::metadata::features::{self, FEATURES};
-use tidelog_broker_metadata::metadata::version::{FIRST_WITH_FEATURES, METADATA_VERSION, NEWEST};
-use tidelog_proto_kafka::catalog_queues::SHORTEN_TAG;
-use tidelog_replication::BrokerId;
+use tidelog_broker_metadata::metadata::version::{METADATA_VERSION, NEWEST};
 
 /// The first version with an upgrade type. Version 0 has a flag instead.
 const FIRST_WITH_TYPE: i16 = 1;
@@ -89,52 +86,16 @@ async fn apply(
     });
     let cluster = &context.broker.cluster;
     let image = cluster.metadata.load_full();
-    let mut command = UpdateFeatures {
-        now_ms: tidelog_values::clock::now_ms(),
+    let command = UpdateFeatures {
         updates: translate_release(&image, updates.collect::<Result<_, ApiError>>()?),
         validate_only: request.validate_only,
-        supporting_brokers: Vec::new(),
+        ..UpdateFeatures::default()
     };
-    let supports_features = |id: &BrokerId| {
-        let known = cluster.node.supported_metadata_version(*id);
-        known.is_some_and(|known| known >= FIRST_WITH_FEATURES)
-    };
-    let requested = image.brokers.keys().filter(|id| supports_features(id));
-    command.supporting_brokers = requested.map(|id| id.0).collect();
-    // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     features::check(&image, &command)
         .map_err(|(_, message)| ApiError::new(ResponseError::InvalidUpdateVersion, message))?;
-    if !request.unknown_tagged_fields.contains_key(&SHORTEN_TAG) {
-        check_queues(&image, &command.updates)?;
-    }
     propose(&context.broker.cluster, Command::UpdateFeatures(command))
         .await
         .map(|_| ())
-}
-
-/// Refuses a `metadata.version` under which other policies would shorten queues.
-fn check_queues(image: &MetadataImage, updates: &[FeatureUpdate]) -> Result<(), ApiError> {
-    const NAMED_MAX: usize = 50;
-    let Some(update) = updates
-        .iter()
-        .find(|update| update.name == METADATA_VERSION)
-    else {
-        return Ok(());
-    };
-    let all = blocking(|| image.catalog.shortened_at(update.level.unsigned_abs()));
-    if all.is_empty() {
-        return Ok(());
-    }
-    let named = all.iter().take(NAMED_MAX);
-    let mut named =
-        Vec::from_iter(named.map(|it| format!("{} ({})", it.queue.resource, it.limits.join(", "))));
-    named.extend((all.len() > NAMED_MAX).then(|| format!("and {} more", all.len() - NAMED_MAX)));
-    let message = format!(
-        "at this level, these queues come under policies that can discard their messages: {}; change \
-         the policies, or run `tidelog cluster feature set` with --force",
-        named.join(", ")
-    );
-    Err(ApiError::new(ResponseError::InvalidUpdateVersion, message))
 }
 
 /// Translates `kafka-features upgrade --release-version`. Each feature that Tidelog has gets the
@@ -183,6 +144,7 @@ fn is_downgrade(update: &FeatureUpdateKey, version: i16) -> Result<bool, ApiErro
 mod tests {
     use super::*;
     use tidelog_broker_metadata::metadata::features::SupportedLevels;
+    use tidelog_replication::BrokerId;
 
     fn updates(levels: &[(&str, i32)], downgrade: bool) -> Vec<FeatureUpdate> {
         let update = |(name, level): &(&str, i32)| FeatureUpdate {

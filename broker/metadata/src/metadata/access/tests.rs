@@ -8,10 +8,10 @@ use crate::acl::{AclBinding, Operation, Pattern, ResourceType};
 use crate::metadata::MetadataImage;
 use crate::metadata::command::{Command, Envelope, Rejection, Reply, Snapshot};
 use crate::metadata::state_machine::apply;
-use crate::metadata::version::{FIRST_WITH_ACCESS, FIRST_WITH_MESSAGING, METADATA_VERSION};
+use crate::metadata::version::METADATA_VERSION;
 
 fn image() -> MetadataImage {
-    let version = FIRST_WITH_ACCESS as i16;
+    let version = 5;
     MetadataImage {
         features: [(METADATA_VERSION.to_owned(), version)].into(),
         ..Default::default()
@@ -179,7 +179,7 @@ fn access_keys_are_limited_and_removed_with_their_user() {
     alter_users(&mut image, &users, false);
     let too_early = alter(&mut image, "ann", 0..1);
     assert_eq!(too_early, Rejection::UnsupportedVersion);
-    let version = FIRST_WITH_MESSAGING as i16;
+    let version = 7;
     image.features.insert(METADATA_VERSION.to_owned(), version);
     for (user, ids, rejection, total) in [
         ("eve", 0..1, Rejection::UnknownResource, 0),

@@ -10,11 +10,9 @@ use super::records::{ExchangeRecord, SettingsRecord, UserRecord};
 use super::usage::creator;
 use super::{Catalog, roles, stream_retention};
 use crate::metadata::command::{AlterCatalog, DeleteTopic, Rejection, Reply, TopicRecord};
+use crate::metadata::history::Rule;
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::state_machine::{create_topic, delete_topic};
-use crate::metadata::version::{
-    FIRST_WITH_QUEUE_GROUPS, FIRST_WITH_QUEUE_OUTCOMES, FIRST_WITH_ROLES, FIRST_WITH_STABLE_HASHES,
-};
 use crate::topic_name::TEMPORARY_QUEUES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -153,8 +151,8 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
             Ok(end_owned_queues(image, &owned))
         }
         CatalogChange::CreateExchange(mut record) => {
-            record.hashes_names = image.metadata_version() >= FIRST_WITH_STABLE_HASHES
-                && record.exchange().kind == ExchangeKind::Hash;
+            record.hashes_names =
+                image.follows(Rule::StableHashes) && record.exchange().kind == ExchangeKind::Hash;
             create_exchange(image, &record, topic)
         }
         CatalogChange::DeleteExchange(command) => delete_exchange(image, &command),
@@ -417,7 +415,7 @@ fn delete_exchange(image: &mut MetadataImage, command: &DeleteExchange) -> Appli
 /// Kafka consumers that outlive their queue form a new share group. It must not start at the oldest
 /// record of a topic that stays, because it would repeat all finished jobs.
 fn remove_offset_reset(image: &mut MetadataImage, id: QueueId) {
-    if image.metadata_version() >= FIRST_WITH_QUEUE_GROUPS
+    if image.follows(Rule::QueueGroups)
         && let Some(queue) = image.catalog.queue_by_id(id)
         && queue.has_share_group()
         && let Some(mut configs) = image.group_configs.get(&queue.resource).cloned()
@@ -445,7 +443,7 @@ fn end_owned_queues(image: &mut MetadataImage, ids: &[QueueId]) -> bool {
     let catalog = &image.catalog;
     let owned = ids.iter().filter_map(|id| catalog.queue_by_id(*id));
     let retired = owned.filter(|queue| {
-        image.metadata_version() >= FIRST_WITH_QUEUE_OUTCOMES
+        image.follows(Rule::RetiredQueues)
             && matches!(queue.storage, Storage::Pooled { .. })
             && queue.settings.dead_letter_exchange.is_some()
     });
@@ -561,8 +559,7 @@ fn alter_queue(image: &mut MetadataImage, alter: AlterQueue) -> Applied {
     let current = (&settings, &encode_table(&definition.attributes));
     let owner = alter.dead_letter_owner.as_ref().and_then(UserRecord::user);
     let owner = owner.filter(|owner| {
-        image.metadata_version() >= FIRST_WITH_ROLES
-            && definition.dead_letter_owner.as_ref() != Some(owner)
+        image.follows(Rule::Roles) && definition.dead_letter_owner.as_ref() != Some(owner)
     });
     if current == (&alter.settings, &alter.attributes) && owner.is_none() {
         return Ok(false);

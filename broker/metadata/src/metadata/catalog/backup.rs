@@ -10,9 +10,9 @@ use super::policy::check_settings;
 use super::records::{PolicyRecord, QueueRecord};
 use super::{Catalog, CatalogRecord};
 use crate::metadata::command::{Rejection, TopicRecord};
+use crate::metadata::history::Rule;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::state_machine::create_topic;
-use crate::metadata::version::FIRST_WITH_STABLE_HASHES;
 use crate::topic_name::is_internal;
 use prost::Message as _;
 use tidelog_broker_api::link::CatalogContent;
@@ -210,7 +210,7 @@ pub(super) fn restore(
         let forwarder = forwarder.flatten();
         if record.is_logged == forwarder.is_some() {
             let mut record = record.clone();
-            record.hashes_names &= image.metadata_version() >= FIRST_WITH_STABLE_HASHES;
+            record.hashes_names &= image.follows(Rule::StableHashes);
             image.catalog.add_exchange(&record);
             add_queue(image, forwarder);
         }
@@ -273,7 +273,7 @@ fn linked(image: &MetadataImage, record: &QueueRecord) -> Result<Option<Queue>, 
 }
 
 fn add_queue(image: &mut MetadataImage, queue: Option<Queue>) {
-    let has_stable_hashes = image.metadata_version() >= FIRST_WITH_STABLE_HASHES;
+    let has_stable_hashes = image.follows(Rule::StableHashes);
     let catalog = &mut image.catalog;
     if let Some(mut queue) = queue {
         let original_id = queue.original_id.unwrap_or(queue.id);

@@ -77,7 +77,7 @@ impl Catalog {
 
     /// Adds a queue, or replaces the one with its id, and applies the policies.
     pub(super) fn put_queue(&mut self, mut queue: Queue) {
-        super::roles::infer(&mut queue.definition);
+        crate::metadata::history::roles::infer(&mut queue.definition);
         self.derive_settings(&mut queue);
         let Some(namespace) = self.namespaces.get_mut(&*queue.definition.namespace) else {
             return;
@@ -127,7 +127,8 @@ impl Catalog {
     /// Sets the queue's policy and its effective settings.
     fn derive_settings(&self, queue: &mut Queue) {
         if let Some(namespace) = self.namespaces.get(&*queue.definition.namespace) {
-            namespace.policies.apply_to(queue, self.has_typed_settings);
+            let has_queue_types = self.has_queue_types(queue);
+            namespace.policies.apply_to(queue, has_queue_types);
             self.inherit_retention(queue);
             queue.settings.has_default_target =
                 self.has_default_targets && super::dead_letters::needs_default_target(queue);

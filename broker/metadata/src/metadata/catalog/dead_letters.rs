@@ -2,7 +2,7 @@
 
 use super::Catalog;
 use crate::metadata::MetadataImage;
-use crate::metadata::version::{FIRST_WITH_AWAITED_EXCHANGES, FIRST_WITH_SAFE_DEFAULTS};
+use crate::metadata::version::FIRST_WITH_SAFE_DEFAULTS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
@@ -54,7 +54,7 @@ impl MetadataImage {
     pub fn with_awaited_target(&self, mut attributes: Table, settings: &QueueSettings) -> Table {
         attributes.retain(|(name, _)| name != AWAITS_TARGET);
         let exchange = settings.dead_letter_exchange.as_deref().unwrap_or_default();
-        if !exchange.is_empty() && self.metadata_version() >= FIRST_WITH_AWAITED_EXCHANGES {
+        if !exchange.is_empty() {
             attributes.push((AWAITS_TARGET.to_owned(), Value::Bool(true)));
         }
         attributes

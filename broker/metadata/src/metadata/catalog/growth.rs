@@ -2,8 +2,8 @@
 
 use super::apply::queues_of_topic;
 use super::policy::needs_one_partition;
+use crate::metadata::history::Rule;
 use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::version::FIRST_WITH_FIXED_PARTITIONS;
 use tidelog_messaging::Cursor;
 use tidelog_messaging::catalog::{Queue, REDIS_STREAM, Storage};
 
@@ -15,7 +15,7 @@ pub fn check_growth(image: &MetadataImage, topic: &Topic) -> Result<(), String> 
             "the topic's queue has {feature}, and must therefore keep one partition"
         ));
     }
-    if image.metadata_version() < FIRST_WITH_FIXED_PARTITIONS {
+    if !image.follows(Rule::FixedPartitions) {
         return Ok(());
     }
     // The producers of any other topic are Kafka's, which expect their keys to move.

@@ -32,6 +32,7 @@ pub use apply::{add_planned_topic, alter};
 pub use dead_letters::{SOURCE_TOPIC, SourceTopics};
 pub use growth::check_growth;
 pub use policy::check_pattern;
+pub use shortening::FORMER_POLICIES;
 pub use snapshot::CatalogRecord;
 pub use usage::Usage;
 
@@ -71,7 +72,7 @@ pub struct Catalog {
     exchange_count: usize,
     binding_count: usize,
     usage: Usage,
-    /// See [`FIRST_WITH_TYPED_SETTINGS`](super::version::FIRST_WITH_TYPED_SETTINGS).
+    /// Whether the metadata follows `Rule::TypedSettings`.
     has_typed_settings: bool,
     /// Whether queues can have a default dead-letter queue, which they do from `metadata.version` 11.
     has_default_targets: bool,
@@ -270,7 +271,7 @@ impl Catalog {
         let namespace = self.namespaces.get(&*queue.definition.namespace)?;
         namespace
             .policies
-            .of_queue(queue, true, self.has_typed_settings)
+            .of_queue(queue, true, self.has_queue_types(queue))
     }
 
     /// Returns the queues that a message goes to from an exchange, each once. A logged exchange

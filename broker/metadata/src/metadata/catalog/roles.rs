@@ -1,127 +1,19 @@
-//! Gives a role and a parent to the queues from before `metadata.version` 9.
-//!
-//! This is the only code that infers them from names and attributes. It describes what older
-//! releases have stored, so its texts do not follow later changes of the adapters.
+//! Stores the roles that are [inferred](crate::metadata::history::roles) for old queues.
 
 use super::Catalog;
 use super::records::QueueRecord;
+use crate::metadata::history::Rule;
+use crate::metadata::history::roles::{DEAD_LETTER_SUFFIX, has_dead_letter_queue, infer, role_of};
 use crate::metadata::image::MetadataImage;
-use crate::metadata::version::{FIRST_WITH_ROLES, FIRST_WITH_SAFE_DEFAULTS};
+use crate::metadata::version::FIRST_WITH_SAFE_DEFAULTS;
 use std::sync::Arc;
 use tidelog_messaging::Value;
-use tidelog_messaging::catalog::{
-    FALLBACK_TARGET, NAMED_SUBSCRIPTION_PREFIX, PARKING_QUEUE, Parent, Queue, QueueDefinition,
-    QueueKind, Role, SUBSCRIBED, TOPIC_EXCHANGE, virtual_topic,
-};
+use tidelog_messaging::catalog::{FALLBACK_TARGET, Parent, Queue, QueueDefinition, Role};
 use tidelog_messaging::record::encode_table;
-
-const DEAD_LETTER_SUFFIX: &str = ".dlq";
-const SUBSCRIPTION_INFIX: &str = ".subscriptions.";
-/// The attributes that only the entries of one role have.
-const MARKS: [(&str, Role); 7] = [
-    ("pubsub.topics", Role::PubSubTopic),
-    ("pubsub.subscriptions", Role::PubSubSubscription),
-    ("pubsub.snapshots", Role::PubSubSnapshot),
-    ("pubsub.schemas", Role::PubSubSchema),
-    ("redis-stream", Role::RedisStream),
-    ("redis-group", Role::RedisGroup),
-    ("shared.members", Role::MqttSubscription),
-];
-
-/// Returns whether the queue's dead letters end up in the queue that Service Bus names after it.
-fn has_dead_letter_queue(queue: &QueueDefinition) -> bool {
-    let parking = queue.attribute(PARKING_QUEUE).and_then(Value::as_str);
-    let target = parking.or(queue.dead_letter_queue());
-    target.and_then(|name| name.strip_suffix(DEAD_LETTER_SUFFIX)) == Some(&queue.name)
-}
-
-fn has_member(queue: &QueueDefinition, attribute: &str, member: &str) -> bool {
-    matches!(queue.attribute(attribute), Some(Value::Table(all)) if all.iter().any(|(name, _)| name == member))
-}
-
-fn is_service_bus_entity(queue: &QueueDefinition) -> bool {
-    let (has, settings) = (|name| queue.attribute(name).is_some(), &queue.settings);
-    let has_properties = queue
-        .attributes
-        .iter()
-        .any(|(name, _)| name.starts_with("service-bus."));
-    let has_defaults = settings.discards_expired && settings.delivery_limit == Some(9);
-    // An import records no time of creation.
-    let is_imported = has_properties || has_defaults || queue.name.contains(SUBSCRIPTION_INFIX);
-    has("service-bus.created-ms") || (is_imported && has_dead_letter_queue(queue))
-}
-
-fn role_of(queue: &QueueDefinition) -> Role {
-    if queue.is_amqp() {
-        return Role::General;
-    }
-    if let Some((_, role)) = MARKS
-        .iter()
-        .find(|(mark, _)| queue.attribute(mark).is_some())
-    {
-        return *role;
-    }
-    let (forwarding, name) = (queue.settings.forwarding.as_ref(), &queue.name);
-    match forwarding.map(|it| (&*it.handler, &*it.parameters)) {
-        Some(("sns", _)) => Role::SnsSubscription,
-        Some(("webhook", _)) => Role::Webhook,
-        Some(("service-bus", "")) => Role::ServiceBusTopic,
-        _ if queue.kind != QueueKind::Queue && queue.attribute("aws.state").is_some() => {
-            Role::SnsTopic
-        }
-        _ if queue.kind != QueueKind::Queue || queue.subscription.is_some() => Role::General,
-        _ if has_member(queue, "aws.attributes", "CreatedTimestamp") => Role::SqsQueue,
-        _ if is_service_bus_entity(queue) => match name.contains(SUBSCRIPTION_INFIX) {
-            true => Role::ServiceBusSubscription,
-            false => Role::ServiceBusQueue,
-        },
-        _ if name.ends_with(DEAD_LETTER_SUFFIX)
-            && queue.attributes.is_empty()
-            && queue.settings.dead_letter_exchange.is_none() =>
-        {
-            Role::ServiceBusDeadLetters
-        }
-        _ => Role::General,
-    }
-}
-
-fn parent_of(queue: &QueueDefinition) -> Option<Parent> {
-    let name = &queue.name;
-    let exchange = match (queue.role, queue.attribute(SUBSCRIBED)) {
-        (Role::ServiceBusDeadLetters, _) => {
-            return Some(Parent::Queue(
-                name.strip_suffix(DEAD_LETTER_SUFFIX)?.to_owned(),
-            ));
-        }
-        (Role::ServiceBusSubscription, _) => name.split_once(SUBSCRIPTION_INFIX)?.0,
-        (_, Some(Value::List(parts)))
-            if queue.is_temporary || name.starts_with(NAMED_SUBSCRIPTION_PREFIX) =>
-        {
-            parts.first()?.as_str()?
-        }
-        _ if queue.kind == QueueKind::Queue
-            && queue.subscription.is_none()
-            && virtual_topic(name).is_some() =>
-        {
-            TOPIC_EXCHANGE
-        }
-        _ => return None,
-    };
-    Some(Parent::Exchange(exchange.to_owned()))
-}
-
-/// Infers the role and the parent, unless they are stored. The result depends on no other entry, so
-/// it is the same after a snapshot.
-pub(super) fn infer(queue: &mut QueueDefinition) {
-    if queue.is_role_inferred {
-        queue.role = role_of(queue);
-        queue.parent = parent_of(queue);
-    }
-}
 
 /// Removes the fields that the cluster's version does not store, as its older brokers do.
 pub(super) fn restrict(image: &MetadataImage, queue: &mut QueueDefinition) {
-    if image.metadata_version() < FIRST_WITH_ROLES {
+    if !image.follows(Rule::Roles) {
         (queue.is_role_inferred, queue.dead_letter_owner) = (true, None);
     }
     queue.settings.discards_dead_letters &= image.metadata_version() >= FIRST_WITH_SAFE_DEFAULTS;
@@ -130,7 +22,7 @@ pub(super) fn restrict(image: &MetadataImage, queue: &mut QueueDefinition) {
 /// Brings a queue of this cluster into the form that its version stores.
 pub(super) fn conform(image: &MetadataImage, queue: &mut QueueDefinition) {
     restrict(image, queue);
-    if image.metadata_version() >= FIRST_WITH_ROLES {
+    if image.follows(Rule::Roles) {
         image.catalog.settle_role(queue);
     }
 }

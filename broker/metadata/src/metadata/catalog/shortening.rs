@@ -1,9 +1,17 @@
 //! Predicts which queues a change of the policies would let discard messages.
 
 use super::{Catalog, stream_retention};
-use crate::metadata::version::FIRST_WITH_TYPED_SETTINGS;
-use tidelog_messaging::Shortened;
+use std::sync::Arc;
 use tidelog_messaging::catalog::{Overflow, Policy, Queue};
+use tidelog_messaging::{Shortened, Value};
+
+/// Marks a queue whose policies are selected as below `metadata.version` 8, regardless of its type.
+/// The migration sets it if the other selection would shorten the queue, and an operator removes it.
+pub const FORMER_POLICIES: &str = "former.policies";
+
+fn keeps_former_policies(queue: &Queue) -> bool {
+    queue.definition.attribute(FORMER_POLICIES).is_some()
+}
 
 impl Catalog {
     /// Returns the queues that these policies would shorten.
@@ -16,35 +24,58 @@ impl Catalog {
         self.shortened_in(&changed)
     }
 
-    /// Returns the queues that the rules of this `metadata.version` would shorten.
-    pub fn shortened_at(&self, version: u32) -> Vec<Shortened> {
-        if self.has_typed_settings || version < FIRST_WITH_TYPED_SETTINGS {
-            return Vec::new();
-        }
+    /// Marks the queues that typed settings would shorten. The catalog must not have them yet.
+    pub(in crate::metadata) fn keep_former_policies(&mut self) {
         let mut changed = self.clone();
         changed.adopt_typed_settings(0);
-        self.shortened_in(&changed)
+        for shortened in self.shortened_in(&changed) {
+            let mut queue = Queue::clone(&shortened.queue);
+            let mark = (FORMER_POLICIES.to_owned(), Value::Bool(true));
+            queue.definition.attributes.push(mark);
+            self.put_queue(queue);
+        }
+    }
+
+    /// Returns the marked queues, each with the smaller limits that it would have without its mark.
+    pub fn with_former_policies(&self) -> Vec<Shortened> {
+        let marked = || self.queues().filter(|queue| keeps_former_policies(queue));
+        let mut changed = self.clone();
+        for queue in marked() {
+            let mut queue = Queue::clone(queue);
+            let attributes = &mut queue.definition.attributes;
+            attributes.retain(|(name, _)| name != FORMER_POLICIES);
+            changed.put_queue(queue);
+        }
+        Vec::from_iter(marked().filter_map(|queue| self.compared(queue, &changed)))
+    }
+
+    /// Returns whether the selection of the queue's policies depends on its type.
+    pub(super) fn has_queue_types(&self, queue: &Queue) -> bool {
+        self.has_typed_settings && !keeps_former_policies(queue)
     }
 
     fn shortened_in(&self, changed: &Catalog) -> Vec<Shortened> {
-        let all = self.queues().filter_map(|queue| {
-            let later = changed.queue_by_id(queue.id)?;
-            let pairs = self.limits(queue).into_iter().zip(changed.limits(later));
-            let mut limits = Vec::from_iter(pairs.filter_map(|((name, old), (_, new))| {
-                let new = new.filter(|new| old.is_none_or(|old| *new < old))?;
-                Some(format!("{name} {new}"))
-            }));
-            if queue.settings.dead_letter_exchange.is_some()
-                && later.settings.dead_letter_exchange.is_none()
-            {
-                limits.push("no dead-letter-exchange".to_owned());
-            }
-            (!limits.is_empty()).then(|| Shortened {
-                queue: queue.clone(),
-                limits,
-            })
-        });
-        all.collect()
+        let all = self
+            .queues()
+            .filter_map(|queue| self.compared(queue, changed));
+        all.filter(|it| !it.limits.is_empty()).collect()
+    }
+
+    /// Returns the queue with those of its limits that are smaller in `changed`.
+    fn compared(&self, queue: &Arc<Queue>, changed: &Catalog) -> Option<Shortened> {
+        let later = changed.queue_by_id(queue.id)?;
+        let pairs = self.limits(queue).into_iter().zip(changed.limits(later));
+        let mut limits = Vec::from_iter(pairs.filter_map(|((name, old), (_, new))| {
+            let new = new.filter(|new| old.is_none_or(|old| *new < old))?;
+            Some(format!("{name} {new}"))
+        }));
+        if queue.settings.dead_letter_exchange.is_some()
+            && later.settings.dead_letter_exchange.is_none()
+        {
+            limits.push("no dead-letter-exchange".to_owned());
+        }
+        let queue = queue.clone();
+        Some(Shortened { queue, limits })
     }
 
     /// Returns the limits at which the queue gives up messages that it has accepted.

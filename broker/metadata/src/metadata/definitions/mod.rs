@@ -11,9 +11,10 @@ use super::access::users::{self, AlterUsers, CredentialRecord, Users};
 use super::access::{Access, AccessRecord};
 use super::catalog::{self, copies::decode};
 use super::command::{GroupConfigs, Outcome, Rejection};
+use super::history::Rule;
 use super::image::MetadataImage;
 use super::recoveries::lost_tails;
-use super::version::{self, FIRST_WITH_LINK_CHECKS};
+use super::version;
 use crate::topic_name::is_internal;
 use prost::Message as _;
 use std::sync::Arc;
@@ -139,7 +140,7 @@ fn apply(image: &mut MetadataImage, change: &Definition) -> Result<(), String> {
     match kind.map_err(|_| "this cluster does not know its kind")? {
         DefinitionKind::Topic | DefinitionKind::Marks => {}
         DefinitionKind::LostTails => {
-            version::require(image, FIRST_WITH_LINK_CHECKS)?;
+            version::require(image, Rule::CopiedRecoveries.first_level())?;
             lost_tails::copy(
                 image,
                 &change.name,

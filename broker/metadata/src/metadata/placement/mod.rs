@@ -2,7 +2,6 @@
 
 use super::home::Home;
 use super::image::MetadataImage;
-use super::version::FIRST_WITH_HOMES;
 use crate::config::LEADER_RACKS;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,9 +228,6 @@ pub fn home_of(
     replicas: &[BrokerId],
     turn: usize,
 ) -> Option<Home> {
-    if image.metadata_version() < FIRST_WITH_HOMES {
-        return None;
-    }
     let mut unfit = alternate_racks(image, |broker| {
         let is_unfit =
             !conditions.alive.contains(&broker) || conditions.unwritable.contains(&broker);

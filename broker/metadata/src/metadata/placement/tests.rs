@@ -202,13 +202,6 @@ fn a_partition_that_is_created_without_a_rack_has_its_home_there() {
         conditions.alive.retain(|broker| !down.contains(&broker.0));
         home_of(image, &conditions, &replicas.map(BrokerId), turn).map(|home| home.replicas)
     };
-    assert_eq!(
-        home(&image, &[5, 6], [1, 3, 2], 0),
-        None,
-        "the version is too old"
-    );
-    let feature = crate::metadata::version::METADATA_VERSION.to_owned();
-    image.features.insert(feature, FIRST_WITH_HOMES as i16);
     assert_eq!(home(&image, &[5, 6], [1, 3, 2], 0), Some(vec![1, 3, 5]));
     assert_eq!(home(&image, &[5, 6], [1, 3, 2], 1), Some(vec![1, 3, 6]));
     assert_eq!(home(&image, &[6], [1, 3, 5], 0), None);

@@ -5,7 +5,7 @@ use crate::metadata::command::{
 use crate::metadata::command::{Replicas, ids_of};
 use crate::metadata::home::{AutomaticMove, MoveKind};
 use crate::metadata::state_machine::apply;
-use crate::metadata::version::{FIRST_WITH_HOMES, METADATA_VERSION};
+use crate::metadata::version::{FLOOR, METADATA_VERSION};
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -323,7 +323,7 @@ fn start(image: &mut MetadataImage, kind: MoveKind, target: &[i32]) -> Rejection
 
 #[test]
 fn an_older_version_records_no_home() {
-    let mut image = cluster_at(FIRST_WITH_HOMES - 1);
+    let mut image = cluster_at(9);
     assert_eq!(
         start(&mut image, MoveKind::Drain, &[4, 2, 3]),
         Rejection::UnsupportedVersion
@@ -332,7 +332,7 @@ fn an_older_version_records_no_home() {
 
 #[test]
 fn the_balancer_does_not_override_an_operator_who_was_faster() {
-    let mut image = cluster_at(FIRST_WITH_HOMES);
+    let mut image = cluster_at(FLOOR);
     let outdated = planned(&image, MoveKind::Relief, &[4, 2, 3]);
     change(&mut image, &[5, 2, 3], false);
     run(&mut image, outdated);
@@ -344,7 +344,7 @@ fn the_balancer_does_not_override_an_operator_who_was_faster() {
 
 #[test]
 fn the_home_follows_a_spread_and_loses_an_unregistered_broker() {
-    let mut image = cluster_at(FIRST_WITH_HOMES);
+    let mut image = cluster_at(FLOOR);
     start(&mut image, MoveKind::Drain, &[4, 2, 3]);
     assert!(meta(&image).is_moving_automatically());
     finish_current(&mut image);
@@ -365,7 +365,7 @@ proptest! {
     fn the_displaced_replicas_are_those_that_the_last_placement_lacks(
         steps in proptest::collection::vec((0..5_u8, 0..3_usize, 1..6_i32), 0..40)
     ) {
-        let mut image = cluster_at(FIRST_WITH_HOMES);
+        let mut image = cluster_at(FLOOR);
         let mut placed = vec![1, 2, 3];
         for (step, position, broker) in steps {
             let mut target = ids_of(meta(&image).target());

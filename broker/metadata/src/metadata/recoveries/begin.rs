@@ -5,9 +5,6 @@ use super::commands::BeginRecovery;
 use crate::metadata::command::{Rejection, Reply, ids_of, rejected};
 use crate::metadata::image::{MetadataImage, PartitionMeta};
 use crate::metadata::state_machine::skip_ids;
-use crate::metadata::version::{
-    FIRST_WITH_FORCED_RECOVERY, FIRST_WITH_RESTORED_CLUSTERS, METADATA_VERSION,
-};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_proto_recovery::{MetadataOutcome, PartitionRecovery, Recovery, Stage};
@@ -19,17 +16,6 @@ use uuid::Uuid;
 const ID_GAP: u64 = 1_000_000_000;
 /// The same for the generations of the lost brokers.
 const GENERATION_GAP: u64 = 1_000;
-
-/// Raises `metadata.version` for the recovery of copies that were taken below it. No command can do that
-/// without a controller, and only builds that support the level agree on such a recovery.
-pub fn raise_version_for(image: &mut MetadataImage, command: &BeginRecovery) {
-    let versions = FIRST_WITH_FORCED_RECOVERY..FIRST_WITH_RESTORED_CLUSTERS;
-    if command.is_restored && versions.contains(&image.metadata_version()) {
-        let level = FIRST_WITH_RESTORED_CLUSTERS as i16;
-        image.features.insert(METADATA_VERSION.to_owned(), level);
-        image.features_epoch += 1;
-    }
-}
 
 pub fn begin(image: &mut MetadataImage, command: &BeginRecovery) -> Reply {
     let is_outdated = match command.ordered_number {

@@ -6,8 +6,8 @@
 //! such offsets, and therefore also the cuts of its source.
 
 use super::{Beginning, Cut, TopicTails};
+use crate::metadata::history::Rule;
 use crate::metadata::image::{MetadataImage, Topic};
-use crate::metadata::version::FIRST_WITH_CUT_TERMS;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_proto_recovery::{PartitionRecovery, SurvivingRecords};
@@ -20,7 +20,7 @@ pub(super) fn record(image: &mut MetadataImage) {
         let cut = cuts.entry(part.topic.clone()).or_default();
         cut.recovery = recovery;
         cut.ends.insert(part.partition, records.end_offset);
-        if image.metadata_version() >= FIRST_WITH_CUT_TERMS {
+        if image.follows(Rule::CutTerms) {
             let (term, start_offset) = (part.term, records.start_offset);
             cut.beginnings
                 .insert(part.partition, Beginning { term, start_offset });
@@ -47,11 +47,7 @@ pub(super) fn record(image: &mut MetadataImage) {
         let tails = all.entry(name).or_default();
         tails.topic_id = topic_id;
         // The cuts of a former source have the numbers of that cluster.
-        if let Some(last) = tails
-            .cuts
-            .last()
-            .filter(|_| image.metadata_version() >= FIRST_WITH_CUT_TERMS)
-        {
+        if let Some(last) = tails.cuts.last().filter(|_| image.follows(Rule::CutTerms)) {
             cut.recovery = recovery.max(last.recovery.saturating_add(1));
         }
         tails.cuts.push(cut);

@@ -139,6 +139,25 @@ fn a_reader_goes_back_to_the_lowest_end_of_the_recoveries_that_it_has_missed() {
 }
 
 #[test]
+fn the_terms_of_cuts_are_stored_and_copied_from_level_9() {
+    let at = |level| {
+        let mut image = cluster(&[&[1, 2]]);
+        let feature = version::METADATA_VERSION.to_owned();
+        image.features.insert(feature, level);
+        image
+    };
+    for (level, is_stored) in [(8, false), (9, true)] {
+        let (mut source, mut standby) = (at(level), at(level));
+        begin(&mut source, &[2]);
+        while advance(&mut source) == Rejection::None {}
+        definitions::copy(&mut standby, "source", &definitions::export(&source));
+        assert_eq!(!standby.standby.lost_tails.is_empty(), is_stored);
+        let cut = &source.recoveries.change().lost_tails["t"].cuts[0];
+        assert_eq!(!cut.beginnings.is_empty(), is_stored);
+    }
+}
+
+#[test]
 fn a_standby_takes_the_cuts_of_its_source_and_continues_them() {
     let (mut source, mut standby) = (cluster(&[&[1, 2], &[1, 3]]), cluster(&[&[1, 2], &[1, 3]]));
     for lost in [2, 3] {

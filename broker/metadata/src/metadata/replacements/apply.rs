@@ -5,9 +5,9 @@ use crate::metadata::command::{
     FinishRebuild, LoseReplicas, Rejection, ReplaceBroker, Reply, RestoreReplicas, brokers_of,
     rejected,
 };
+use crate::metadata::history::Rule;
 use crate::metadata::image::{MetadataImage, PartitionMeta, Topic};
 use crate::metadata::state_machine::store_registration;
-use crate::metadata::version::FIRST_WITH_PROBED_VOTERS;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
@@ -70,7 +70,7 @@ fn endangered_by_rebuilds(image: &MetadataImage, command: &ReplaceBroker) -> Opt
     let voters = command.voters.iter().map(|set| brokers_of(&set.brokers));
     let replacements = &image.replacements;
     let is_intact = |other| !replacements.is_rebuilding(other) && !replacements.is_absent(other);
-    let is_probed = image.metadata_version() >= FIRST_WITH_PROBED_VOTERS;
+    let is_probed = image.follows(Rule::ProbedVoters);
     let has_left = |other, _: &PartitionMeta| is_probed && replacements.is_declared_lost(other);
     let endangered = Endangered::find(image, &Vec::from_iter(voters), broker, is_intact, has_left)?;
     let mut reason = format!(
@@ -83,10 +83,7 @@ fn endangered_by_rebuilds(image: &MetadataImage, command: &ReplaceBroker) -> Opt
             .iter()
             .any(|b| replacements.is_declared_lost(*b))
     {
-        reason += &format!(
-            " or were declared lost; from metadata.version {FIRST_WITH_PROBED_VOTERS} on, the latter \
-             do not count"
-        );
+        reason += " or were declared lost";
     }
     Some(reason)
 }
@@ -214,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_replacement_needs_its_metadata_version() {
-        let mut image = cluster(version::FIRST_WITH_REPLACEMENTS - 1, &[&[1, 2, 3]]);
+        let mut image = cluster(7, &[&[1, 2, 3]]);
         assert_eq!(admit(&mut image, 1, 1), Rejection::UnsupportedVersion);
     }
 

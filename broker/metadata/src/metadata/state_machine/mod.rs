@@ -10,6 +10,7 @@ use super::command::{
 use super::deleted::Deleted;
 use super::downtimes;
 use super::features;
+use super::history::{self, Rule, migration};
 use super::image::{MetadataImage, PartitionMeta, Topic};
 use super::links;
 use super::reassign;
@@ -143,7 +144,7 @@ impl MetadataMachine for StateMachine {
 /// Applies one command.
 pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
     if let Some(Command::BeginRecovery(begin)) = &envelope.command {
-        recoveries::begin::raise_version_for(image, begin);
+        history::raise_for_restore(image, begin);
     }
     if let Some(command) = &envelope.command
         && let Err(missing) = version::check(image, command)
@@ -159,14 +160,12 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
     }
     let now_ms = match &envelope.command {
         Some(Command::UpdateFeatures(command)) => command.now_ms,
+        Some(Command::Migrate(command)) => command.now_ms,
         _ => 0,
     };
-    let had_roles = image.metadata_version() >= version::FIRST_WITH_ROLES;
+    let level = image.metadata_version();
     let reply = dispatch(image, envelope);
-    image.follow_version(now_ms);
-    if !had_roles && image.metadata_version() >= version::FIRST_WITH_ROLES {
-        image.catalog.settle_roles();
-    }
+    image.follow_raise(level, now_ms);
     reply
 }
 
@@ -196,6 +195,7 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::ReleaseCluster(c)) => releases::release(image, &c),
         Some(Command::FinishMatch(c)) => releases::finish_match(image, &c),
         Some(Command::RecordDowntimes(c)) => downtimes::record(image, &c),
+        Some(Command::Migrate(c)) => migration::migrate(image, &c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
             Ok(()) => Reply::default(),
@@ -247,7 +247,7 @@ fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version:
     }
     if image.cluster_id.is_empty() {
         let known = features::supported_levels(&command.features);
-        version::init_features(image, version, &known);
+        history::init_features(image, version, &known);
         image.cluster_id.clone_from(&command.cluster_id);
     }
     store_registration(image, command)
@@ -260,8 +260,7 @@ pub(super) fn store_registration(image: &mut MetadataImage, command: &RegisterBr
     if let Err((rejection, reason)) = features::register(image, meta.id, known) {
         return rejected(rejection, reason);
     }
-    if image.metadata_version() < version::FIRST_WITH_ENDPOINTS {
-        // Older builds do not store endpoints.
+    if !image.follows(Rule::Endpoints) {
         meta.endpoints.clear();
     }
     let id = meta.id;
@@ -283,7 +282,7 @@ fn needs_share(image: &MetadataImage, broker: BrokerId, is_new: bool) -> bool {
     if image.topics.is_empty() || image.topics.load_of(broker).replicas > 0 {
         return false;
     }
-    if image.metadata_version() < version::FIRST_WITH_HOMES {
+    if !image.follows(Rule::Homes) {
         // The broker may have been drained, of which these versions have no record.
         return true;
     }
@@ -377,7 +376,7 @@ pub(super) fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> 
         );
     }
     let mut topic = command.topic();
-    topic.first_sequences = image.metadata_version() >= version::FIRST_WITH_FIRST_SEQUENCES
+    topic.first_sequences = image.follows(Rule::FirstSequences)
         && !had_topic(image, &topic.name)
         && topic.remote.is_none();
     if topic.remote.is_some()

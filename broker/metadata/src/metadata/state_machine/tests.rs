@@ -240,7 +240,7 @@ fn the_first_registration_sets_the_metadata_version() {
 /// their sequences.
 #[test]
 fn producers_begin_at_zero_in_a_topic_whose_name_is_new() {
-    let newest = version::FIRST_WITH_FIRST_SEQUENCES;
+    let newest = Rule::FirstSequences.first_level();
     for version in [1, newest - 1, newest] {
         let mut image = MetadataImage::default();
         let level = i16::try_from(version).expect("small");
@@ -294,7 +294,7 @@ fn with_listeners(names: &[&str]) -> RegisterBroker {
 /// Before that version, clients of all listeners get the first listener's address.
 #[test]
 fn addresses_are_by_listener_from_their_version_on() {
-    let first = version::FIRST_WITH_ENDPOINTS;
+    let first = Rule::Endpoints.first_level();
     for version in 1..=version::NEWEST {
         let mut image = MetadataImage::default();
         let mut register = |names: &[&str]| {

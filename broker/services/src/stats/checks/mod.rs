@@ -25,7 +25,6 @@ use tidelog_broker_cluster::rpc::{BrokerFinding, StatsQuery};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::features::FEATURES;
-use tidelog_broker_metadata::metadata::version::METADATA_VERSION;
 use tidelog_replication::BrokerId;
 use tidelog_values::clock::now_ms;
 
@@ -136,21 +135,14 @@ async fn ask_brokers(collector: &Collector, image: &MetadataImage) -> Vec<Findin
 fn old_feature_levels(image: &MetadataImage) -> impl Iterator<Item = Finding> {
     FEATURES.iter().filter_map(|feature| {
         let (name, level) = (feature.name, image.feature_level(feature.name));
-        let is_metadata_version = name == METADATA_VERSION;
         let supported = |id: &BrokerId| Some(image.broker_features.get(id)?.get(name)?.1);
         let newest = image.brokers.keys().map(supported).min()??;
-        // The metadata version is raised one level at a time.
-        let next = if is_metadata_version {
-            level + 1
-        } else {
-            newest
-        };
         (level < newest).then(|| Finding {
             check: "features".to_owned(),
             problem: format!("{name} is at level {level}, although all brokers support {newest}."),
             remedy: format!(
                 "Once you will not roll back to an older build, run `tidelog cluster feature set \
-                 {name} {next}`, and check again."
+                 {name} {newest}`, and check again."
             ),
             ..Finding::default()
         })

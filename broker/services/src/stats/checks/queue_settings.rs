@@ -1,10 +1,12 @@
-//! Reports the stored settings that have no effect on their declared queues.
+//! Reports the stored settings that have no effect on their declared queues, and the queues whose
+//! policies the migration has kept.
 
 use crate::shares::ineffective;
 use std::collections::BTreeMap;
 use tidelog_broker_api::stats::Finding;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::catalog::FORMER_POLICIES;
 use tidelog_broker_queues::group_settings;
 
 /// The most queues that one finding names.
@@ -48,7 +50,36 @@ pub fn check(
             ),
             ..Finding::default()
         });
-    findings.collect()
+    findings.chain(former_policies(image, is_visible)).collect()
+}
+
+fn former_policies(
+    image: &MetadataImage,
+    is_visible: &(dyn Fn(&str) -> bool + Sync),
+) -> Vec<Finding> {
+    let marked = image.catalog.with_former_policies();
+    let mut by_limits: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for it in &marked {
+        let queues = by_limits.entry(it.limits.join(", ")).or_default();
+        queues.push(&it.queue.resource);
+    }
+    let finding = |(limits, queues): (String, Vec<&str>)| Finding {
+        check: "queue-settings".to_owned(),
+        problem: format!(
+            "These queues keep the policies that they had below metadata.version 8: {}. {}",
+            visible_names(&queues, is_visible),
+            match limits.is_empty() {
+                true => "Their current policies would discard nothing more.".to_owned(),
+                false => format!("Their current policies can discard messages: {limits}."),
+            }
+        ),
+        remedy: format!(
+            "Check the policies, and then apply them with `tidelog queue alter QUEUE \
+             --delete-config {FORMER_POLICIES}`."
+        ),
+        ..Finding::default()
+    };
+    by_limits.into_iter().map(finding).collect()
 }
 
 /// Lists the first queues that the user may see, and counts the others.

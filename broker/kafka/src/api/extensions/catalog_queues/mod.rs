@@ -14,7 +14,7 @@ use std::time::Duration;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_broker_metadata::metadata::catalog::Catalog;
+use tidelog_broker_metadata::metadata::catalog::{Catalog, FORMER_POLICIES};
 use tidelog_broker_metadata::topic_name::check_topic_name;
 use tidelog_broker_queues::redriven::SNAPSHOT;
 use tidelog_messaging::catalog::{
@@ -121,6 +121,20 @@ pub async fn respond(
             }
             return create(core, client, &metadata.load_full(), name, &request).await;
         }
+        (ALTER, false) if is_removal_of_mark(&request) => {
+            let queue = core.queue(client, &name).await.map_err(rejection)?;
+            let mut definition = queue.definition.clone();
+            (definition.attributes).retain(|(name, _)| name != FORMER_POLICIES);
+            let (settings, attributes) = (definition.settings, definition.attributes);
+            let updated = core
+                .update_queue(client, &queue, settings, attributes)
+                .await;
+            if !updated.map_err(rejection)? {
+                return Err(invalid(
+                    "the queue has just been changed; repeat the request",
+                ));
+            }
+        }
         (ALTER, false) => {
             let queue = core.queue(client, &name).await.map_err(rejection)?;
             let settings = settings::changed(queue.definition.settings.clone(), &request.settings)?;
@@ -176,6 +190,11 @@ pub async fn respond(
         described.dead_letter_topics = topics.filter(is_visible).map(text).collect();
     }
     Ok(response)
+}
+
+/// The mark is no setting, so that a change of the settings cannot drop it by the way.
+fn is_removal_of_mark(request: &QueueRequest) -> bool {
+    matches!(&request.settings[..], [it] if &*it.name == FORMER_POLICIES && it.value.is_none())
 }
 
 /// The namespace and the name of the queue whose share group is `group`, or would be.

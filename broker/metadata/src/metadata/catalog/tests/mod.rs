@@ -1,6 +1,7 @@
 //! Tests the changes of the catalog, its snapshots and its backups.
 
 mod dead_letters;
+mod history;
 mod rabbitmq;
 mod roles;
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use tidelog_messaging::Value;
-use tidelog_messaging::catalog::{AMQP_APPLY_TO, AMQP_ARGUMENTS, Parent, Role};
+use tidelog_messaging::catalog::{AMQP_ARGUMENTS, Parent, Role};
 
 /// Returns a cluster at version 8 with two entities of Service Bus, of which `inv` has found an
 /// application's queue under the name of its dead-letter queue.
@@ -47,7 +47,7 @@ fn check_roles(image: &MetadataImage) {
     assert_eq!(Snapshot::of(image).image().catalog, image.catalog);
 }
 
-fn restored(source: &MetadataImage) -> MetadataImage {
+pub fn restored(source: &MetadataImage) -> MetadataImage {
     let mut image = image_at(9);
     for queue in source.catalog.queues() {
         run(&mut image, Command::CreateTopic(topic(&queue.resource, 1)));
@@ -94,26 +94,4 @@ fn the_numbers_of_roles_are_their_positions() {
             .enumerate()
             .all(|(at, role)| *role as usize == at)
     );
-}
-
-#[test]
-fn a_queue_that_version_8_puts_under_a_smaller_limit_is_named() {
-    let mut image = image_at(7);
-    declare(&mut image, definition("/", "jobs"), Storage::Own);
-    change(&mut image, policy("/", "a", "", 3));
-    assert!(image.catalog.shortened_at(9).is_empty());
-    let generous = Policy {
-        namespace: "/".to_owned(),
-        name: "b".to_owned(),
-        priority: 1000,
-        applies_to_queues: true,
-        attributes: vec![(AMQP_APPLY_TO.to_owned(), Value::text("quorum_queues"))],
-        ..Policy::default()
-    };
-    change(
-        &mut image,
-        CatalogChange::SetPolicy(Box::new(PolicyRecord::of(&generous))),
-    );
-    assert!(image.catalog.shortened_at(7).is_empty());
-    assert_eq!(image.catalog.shortened_at(8)[0].limits, ["max-length 3"]);
 }
