@@ -129,14 +129,22 @@ impl Cluster {
     /// # Errors
     /// Fails if a broker does not become ready. The error includes its log.
     pub async fn start_with(options: ClusterOptions) -> Result<Self> {
+        let mut cluster = Self::prepare(options).await?;
+        cluster.start_all().await?;
+        Ok(cluster)
+    }
+
+    /// Configures brokers with `options`, and starts none of them.
+    ///
+    /// # Errors
+    /// Fails if their files cannot be written.
+    pub async fn prepare(options: ClusterOptions) -> Result<Self> {
         let machine_guard = if options.exclusive {
             MachineGuard::Exclusive(MACHINE.write().await)
         } else {
             MachineGuard::shared().await
         };
-        let mut cluster = Self::configure(options, Some(machine_guard))?;
-        cluster.start_all().await?;
-        Ok(cluster)
+        Self::configure(options, Some(machine_guard))
     }
 
     /// Starts clusters that know each other as the link sources `c0`, `c1` and so on.

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use anyhow::{Result, ensure};
 use tidelog_tests::batch::Batch;
 use tidelog_tests::broker::http_get;
-use tidelog_tests::cluster::{binary, previous_binary};
+use tidelog_tests::cluster::binary;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, produce, topics, wait};
@@ -95,8 +95,8 @@ async fn the_states_of_many_producers_fit_a_small_volume_and_survive_a_crash() -
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older release; run by .ci/full upgrades"]
-async fn a_journal_volume_that_a_release_has_filled_recovers_at_its_level() -> Result<()> {
-    let Some((disk, mut cluster)) = start(Some(9)).await? else {
+async fn a_journal_volume_that_a_release_has_filled_is_migrated() -> Result<()> {
+    let Some((_disk, mut cluster)) = start(Some(9)).await? else {
         return Ok(());
     };
     send_all(&cluster, 0..1).await?;
@@ -110,12 +110,7 @@ async fn a_journal_volume_that_a_release_has_filled_recovers_at_its_level() -> R
     cluster.use_binary(binary()?);
     cluster.restart(1).await?;
     send_all(&cluster, stored - 1..PRODUCERS).await?;
-    ensure!(state_files(&cluster)?.is_empty());
-
-    // The release reads the files that were moved to the data volume.
     cluster.broker_mut(1).kill()?;
-    disk.resize(64)?;
-    cluster.use_binary(&previous_binary(9)?);
     cluster.restart(1).await?;
     send_all(&cluster, 0..10).await?;
     send_all(&cluster, PRODUCERS - 10..PRODUCERS + 1).await

@@ -20,6 +20,8 @@ use super::RECOVERY_TIMEOUT;
 
 pub(super) const GROUP: &str = "group.version";
 pub(super) const METADATA: &str = "metadata.version";
+/// The lowest `metadata.version` at which the build under test serves.
+pub(super) const FLOOR: u32 = 10;
 /// The highest `metadata.version` of the build under test.
 pub(super) const NEWEST: u32 = 11;
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use tidelog_jepsen::History;
 use tidelog_tests::broker::http_get;
-use tidelog_tests::cluster::{binary, previous_binary};
+use tidelog_tests::cluster::binary;
 use tidelog_tests::load::Load;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
@@ -386,26 +386,4 @@ async fn dev_gives_each_broker_a_journal_dir_of_its_own() -> Result<()> {
     )
     .await?;
     cluster.stop().await.map(drop)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
-async fn the_previous_release_refuses_a_journal_volume_until_it_is_moved_back() -> Result<()> {
-    let mut cluster = start_plain(3, Some(8)).await?;
-    let load = start_load(&cluster).await?;
-    cluster.broker_mut(1).kill()?;
-    configure(&cluster, 1, Some(&volume(&cluster, 1)))?;
-    expect_error(journal(&cluster, 1, &["move"]), "needs metadata.version 9")?;
-
-    // A new data directory does not know the cluster's version yet.
-    fs::remove_dir_all(&cluster.broker(1).data_dir)?;
-    cluster.use_binary(binary()?);
-    cluster.restart(1).await?;
-    cluster.broker_mut(1).kill()?;
-    configure(&cluster, 1, None)?;
-    cluster.use_binary(&previous_binary(8)?);
-    refused(&mut cluster, 1, "journal").await?;
-    journal(&cluster, 1, &["move"])?;
-    cluster.restart(1).await?;
-    verify(&cluster, load).await
 }

@@ -10,7 +10,6 @@ use tidelog_client::{
     Admin, ConfigChange, ConfigResource, Consumer, ConsumerConfig, StartPosition,
 };
 use tidelog_tests::client_suite::ground::client;
-use tidelog_tests::cluster::binary;
 use tidelog_tests::{Cluster, ClusterOptions, topics};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -128,24 +127,5 @@ async fn deletions_fetches_and_streams_groups_follow_their_settings() -> Result<
         let result = admin.alter_configs(&group, &[change], false).await;
         ensure!(result.is_ok() == is_valid, "{name}={value}: {result:?}");
     }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
-async fn task_settings_wait_for_the_end_of_an_upgrade() -> Result<()> {
-    let mut cluster = Cluster::start_with(ClusterOptions {
-        brokers: 1,
-        previous: Some(8),
-        ..ClusterOptions::default()
-    })
-    .await?;
-    cluster.command(&["topic", "create", "earlier"])?;
-    cluster.broker_mut(1).stop().await?;
-    cluster.use_binary(binary()?);
-    cluster.restart(1).await?;
-    let setting = "streams.num.warmup.replicas=3";
-    let refusal = cluster.failing_command(&["group", "alter", "app", "--config", setting])?;
-    ensure!(refusal.contains("needs metadata.version 9"), "{refusal}");
     Ok(())
 }

@@ -4,7 +4,6 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tidelog_tests::cluster::{binary, previous_binary};
 use tidelog_tests::{Cluster, ClusterOptions, dev};
 
 use crate::amqp::same;
@@ -14,10 +13,9 @@ const IDENTITY: &str = "broker.json";
 const COPY: &str = "broker.json.copy";
 
 /// A single broker that has a record, and is stopped.
-async fn stopped_broker(previous: Option<u32>) -> Result<Cluster> {
+async fn stopped_broker() -> Result<Cluster> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
-        previous,
         ..ClusterOptions::default()
     })
     .await?;
@@ -50,7 +48,7 @@ async fn expect_start(cluster: &mut Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_file_of_the_identity_is_restored_from_the_other() -> Result<()> {
-    let mut cluster = stopped_broker(None).await?;
+    let mut cluster = stopped_broker().await?;
     let data = cluster.broker(1).data_dir.clone();
     let intact = fs::read_to_string(data.join(IDENTITY))?;
     let flipped = intact.replace("\"broker_id\": 1", "\"broker_id\": 3");
@@ -73,7 +71,7 @@ async fn each_file_of_the_identity_is_restored_from_the_other() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_identity_is_written_again_from_the_log() -> Result<()> {
-    let mut cluster = stopped_broker(None).await?;
+    let mut cluster = stopped_broker().await?;
     let data = cluster.broker(1).data_dir.clone();
     let intact = fs::read_to_string(data.join(IDENTITY))?;
     let log = fs::read_to_string(&cluster.broker(1).log_path)?;
@@ -103,7 +101,7 @@ async fn a_lost_identity_is_written_again_from_the_log() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_empty_files_are_named_with_a_remedy() -> Result<()> {
-    let mut cluster = stopped_broker(None).await?;
+    let mut cluster = stopped_broker().await?;
     let data = cluster.broker(1).data_dir.clone();
     for (name, remedy) in [
         ("peers.json", "delete the file"),
@@ -119,20 +117,5 @@ async fn other_empty_files_are_named_with_a_remedy() -> Result<()> {
     }
     fs::write(data.join("timelines"), "no slot")?;
     same(corrupt_files(&cluster)?, ["timelines"])?;
-    expect_start(&mut cluster).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the release of version 9; run by .ci/full upgrades"]
-async fn the_copy_of_the_identity_lasts_through_a_rollback() -> Result<()> {
-    const LAST_WITHOUT_COPY: u32 = 9;
-    let mut cluster = stopped_broker(Some(LAST_WITHOUT_COPY)).await?;
-    same(corrupt_files(&cluster)?, [""; 0])?;
-    for build in [binary()?, &previous_binary(LAST_WITHOUT_COPY)?] {
-        cluster.use_binary(build);
-        expect_start(&mut cluster).await?;
-    }
-    fs::write(cluster.broker(1).data_dir.join(IDENTITY), "")?;
-    cluster.use_binary(binary()?);
     expect_start(&mut cluster).await
 }

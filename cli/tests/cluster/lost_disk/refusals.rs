@@ -78,35 +78,3 @@ async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<(
     );
     first.wait_ready(RECOVERY_TIMEOUT).await
 }
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
-async fn an_upgraded_cluster_admits_an_empty_directory_only_at_the_new_version() -> Result<()> {
-    let options = ClusterOptions {
-        previous: Some(7),
-        ..ClusterOptions::default()
-    };
-    let mut cluster = Cluster::start_with(options).await?;
-    topics::create(&cluster, TOPIC, 3, 3).await?;
-    let load = Load::start(&cluster.bootstrap(), TOPIC, 3).await?;
-    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-    cluster.use_binary(cluster::binary()?);
-    // This build joins brokers that do not handle admission.
-    cluster.join(4).await?;
-    for id in [1, 2, 3] {
-        cluster.broker_mut(id).stop().await?;
-        cluster.restart(id).await?;
-    }
-
-    take_disk(&mut cluster, 2)?;
-    let logged = start_failing(&mut cluster, 2).await?;
-    ensure!(logged.contains("but the cluster is at 7"), "{logged}");
-    wait::until("the raised version", RECOVERY_TIMEOUT, async || {
-        let raise = ["cluster", "feature", "set", "metadata.version", "8"];
-        cluster.command(&raise).map(Some)
-    })
-    .await?;
-    cluster.restart(2).await?;
-    load.wait_for_acks(STEP, RECOVERY_TIMEOUT).await?;
-    verify_replicas(&cluster, TOPIC, load.finish().await?.history).await
-}

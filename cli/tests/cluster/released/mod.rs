@@ -6,6 +6,7 @@ mod access;
 #[allow(warnings, reason = "this released code is only compiled")]
 #[path = "../../../../tests/released/programs/api/mod.rs"]
 mod api;
+mod clusters;
 mod commands;
 mod descriptions;
 mod peers;
@@ -29,14 +30,14 @@ use kafka_protocol::error::ResponseError;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidelog_client::{
-    Admin, ConfigResource, Consumer, ConsumerConfig, ConsumerRecord, ErrorCode, GroupConfig,
-    Isolation, StartPosition,
+    Admin, ConfigResource, Consumer, ConsumerConfig, ConsumerRecord, GroupConfig, Isolation,
+    StartPosition,
 };
 use tidelog_tests::batch::Batch;
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::produce::{Produced, produce};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Cluster, ClusterOptions, read, wait};
+use tidelog_tests::{Cluster, ClusterOptions, read};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -49,9 +50,6 @@ const EVENTS: &str = "events";
 const COMPACTED: &str = "accounts";
 /// The value of the records that the current build writes into old data directories.
 const NEW_VALUE: &[u8] = b"today";
-
-/// The error for a feature upgrade that is not possible yet: Kafka's INVALID_UPDATE_VERSION.
-const INVALID_UPDATE_VERSION: ErrorCode = ErrorCode(95);
 
 /// Topic, partition and offset.
 type RecordPosition = (String, i32, i64);
@@ -71,18 +69,25 @@ struct Fixture {
 
 impl Fixture {
     fn unpack(version: u32) -> Result<Self> {
+        let store = (version == tiering::LAST_WITHOUT).then(TempDir::new);
+        Ok(Self {
+            store: store.transpose()?,
+            ..Self::unpack_named(&version.to_string())?
+        })
+    }
+
+    fn unpack_named(name: &str) -> Result<Self> {
         let data = fixtures_dir().join("data");
         let dir = TempDir::with_prefix("tidelog-released-")?;
         let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(data.join(format!("{version}.tar.gz")));
+        tar.arg("-xzf").arg(data.join(format!("{name}.tar.gz")));
         let unpacked = tar.arg("-C").arg(dir.path()).status()?;
         ensure!(unpacked.success(), "tar exited with {unpacked}");
-        let written = fs::read_to_string(data.join(format!("{version}.json")))?;
-        let store = (version == tiering::LAST_WITHOUT).then(TempDir::new);
+        let written = fs::read_to_string(data.join(format!("{name}.json")))?;
         Ok(Self {
             manifest: serde_json::from_str(&written)?,
             dir,
-            store: store.transpose()?,
+            store: None,
         })
     }
 
@@ -451,11 +456,7 @@ async fn tier_topics(cluster: &Cluster, fixture: &Fixture) -> Result<()> {
 async fn check_upgrade(version: u32) -> Result<()> {
     let fixture = Fixture::unpack(version)?;
     let (mut cluster, services) = fixture.open().await?;
-    let found = level(&cluster, 1, METADATA).await?.0;
-    ensure!(
-        u32::try_from(found)? == version,
-        "metadata.version is {found}"
-    );
+    steps::expect_first_level(&cluster, version).await?;
     let admin = Admin::new(client(&cluster.bootstrap())).await?;
 
     // One open transaction is aborted by fencing its transactional ID. The other times out.
@@ -472,21 +473,8 @@ async fn check_upgrade(version: u32) -> Result<()> {
     }
     let mut new_records = resume_producers(&cluster).await?;
     resume_groups(&cluster, &fixture).await?;
-    if fixture.store.is_some() {
-        tiering::ensure_rejected(&cluster, EVENTS)?;
-    }
 
-    let newest = i16::try_from(NEWEST)?;
-    for to in found + 1..=newest {
-        // The broker reports its supported versions shortly after the first upgrade.
-        wait::until("the next level", RECOVERY_TIMEOUT, async || {
-            match admin.update_feature(METADATA, to, false, false).await {
-                Err(error) if error.code() == Some(INVALID_UPDATE_VERSION) => Ok(None),
-                upgraded => Ok(Some(upgraded?)),
-            }
-        })
-        .await?;
-    }
+    steps::raise(&cluster).await?;
     steps::release_moved(&cluster)?;
     new_records += resume_producers(&cluster).await?;
     check_contents(&cluster, &fixture, new_records).await?;
@@ -502,7 +490,7 @@ async fn check_upgrade(version: u32) -> Result<()> {
     cluster.restart(1).await?;
     let found = level(&cluster, 1, METADATA).await?.0;
     ensure!(
-        found == newest,
+        u32::try_from(found)? == NEWEST,
         "metadata.version is {found} after the restart"
     );
     if let Some(access) = access {

@@ -5,7 +5,7 @@ use tidelog_tests::{Cluster, wait};
 
 use crate::RECOVERY_TIMEOUT;
 use crate::amqp::same;
-use crate::features::{METADATA, NEWEST, level};
+use crate::features::{FLOOR, METADATA, NEWEST, level};
 
 /// Runs a command whose arguments have no spaces.
 pub(super) fn run(cluster: &Cluster, line: &str) -> Result<String> {
@@ -28,21 +28,28 @@ async fn version_of(cluster: &Cluster) -> Result<u32> {
     Ok(u32::try_from(level(cluster, 1, METADATA).await?.0)?)
 }
 
-/// Raises `metadata.version` from that of the release to the newest, and then kills and restarts
-/// broker 1.
+/// The data of a `version` below the floor is migrated before it is served. Any other keeps its level.
+pub(super) async fn expect_first_level(cluster: &Cluster, version: u32) -> Result<()> {
+    let expected = if version < FLOOR { NEWEST } else { version };
+    same(version_of(cluster).await?, expected)
+}
+
+pub(super) async fn raise(cluster: &Cluster) -> Result<()> {
+    // A broker reports its supported levels shortly after its start.
+    wait::until("the newest level", RECOVERY_TIMEOUT, async || {
+        if version_of(cluster).await? < NEWEST {
+            run(cluster, &format!("cluster feature set {METADATA} {NEWEST}"))?;
+            return Ok(None);
+        }
+        Ok(Some(()))
+    })
+    .await
+}
+
+/// Brings the data of `version` to the newest level, and then kills and restarts broker 1.
 pub(super) async fn raise_and_kill(cluster: &mut Cluster, version: u32) -> Result<()> {
-    same(version_of(cluster).await?, version)?;
-    for to in version + 1..=NEWEST {
-        // A broker reports its supported levels shortly after its start.
-        wait::until("the next level", RECOVERY_TIMEOUT, async || {
-            if version_of(cluster).await? < to {
-                run(cluster, &format!("cluster feature set {METADATA} {to}"))?;
-                return Ok(None);
-            }
-            Ok(Some(()))
-        })
-        .await?;
-    }
+    expect_first_level(cluster, version).await?;
+    raise(cluster).await?;
     if cluster.brokers.len() == 1 {
         release_moved(cluster)?;
     }

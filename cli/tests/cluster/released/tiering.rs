@@ -28,17 +28,6 @@ pub(crate) fn broker_settings(store: &Path) -> [(String, String); 3] {
     .map(|(name, value)| (name.to_owned(), value.to_owned()))
 }
 
-/// Neither the existing `topic` nor a new one can be tiered, and the error says what to do.
-pub(super) fn ensure_rejected(cluster: &Cluster, topic: &str) -> Result<()> {
-    let needed = LAST_WITHOUT + 1;
-    let reason = format!("needs metadata.version {needed}, and the cluster is at {LAST_WITHOUT}");
-    for (command, topic) in [("alter", topic), ("create", "tiered")] {
-        let error = cluster.failing_command(&["topic", command, topic, "--config", ENABLE])?;
-        ensure!(error.contains(&reason), "topic {command}: {error}");
-    }
-    Ok(())
-}
-
 /// Tiers a topic, so that it keeps no closed segment locally.
 pub(crate) fn enable(cluster: &Cluster, topic: &str) -> Result<()> {
     let configs = [ENABLE, "local.retention.ms=0", "segment.ms=500"];

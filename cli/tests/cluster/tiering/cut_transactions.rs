@@ -1,7 +1,5 @@
 //! A recovery ends the transactions whose markers were never uploaded.
 
-use std::process::Command;
-
 use serde_json::json;
 use tidelog_tests::txn::{TxnProducer, read_committed};
 
@@ -130,49 +128,6 @@ async fn cut_transactions_are_aborted_for_consumers_mirrors_and_later_recoveries
         "{report}"
     );
     wait_for_committed(third.cluster.broker(1), &[0, 100, 101, 102]).await
-}
-
-/// A cluster at version 7 adopts objects exactly as the release of that version does.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
-async fn a_topic_that_was_recovered_at_version_7_gets_its_markers_at_version_8() -> Result<()> {
-    let (store, _) = abandoned_store().await?;
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/data");
-    let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(released.join("7.tar.gz"));
-    ensure!(
-        tar.arg("-C")
-            .arg(store.dir.path())
-            .arg("./source")
-            .status()?
-            .success()
-    );
-    let options = ClusterOptions {
-        data_dirs: vec![(1, store.dir.path().join("source"))],
-        ..Tiered::options(&store, 1, &[SHORT_TAKEOVER_WAIT])
-    };
-    let [cluster, standby] = start_with_standby(options).await?;
-    command(&cluster, "cluster release")?;
-    let refused = cluster.failing_command(&["topic", "recover", TOPIC, "--read-only"])?;
-    has(&refused, &["needs metadata.version 8"])?;
-    let report = command(&cluster, "topic recover events --take-over")?;
-    has(
-        &report,
-        &["offset 6 continues after END; it was committed and stays so"],
-    )?;
-    command(&cluster, "produce events record-11")?;
-    let expected = [0, 6, 7, 8, 9, 10, 11];
-    wait_for_committed(cluster.broker(1), &expected).await?;
-    command(&standby, "link create standby --source c0 --topics events")?;
-    wait::until("the mirror stalls", RECOVERY_TIMEOUT, async || {
-        let read = read_committed(standby.broker(1), TOPIC, 0).await?;
-        Ok(((read.last_stable_offset, read.high_watermark) == (2, END + 1)).then_some(()))
-    })
-    .await?;
-
-    command(&cluster, "cluster feature set metadata.version 8")?;
-    wait_for_committed(standby.broker(1), &expected).await?;
-    wait_for_committed(cluster.broker(1), &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

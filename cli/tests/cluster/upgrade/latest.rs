@@ -43,11 +43,6 @@ async fn tier_present_records(cluster: &Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the latest release; run by .ci/run upgrade"]
 async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
-    upgrade_and_roll_back(LATEST).await
-}
-
-/// `version` is that of a release with the messaging protocols.
-pub(super) async fn upgrade_and_roll_back(version: u32) -> Result<()> {
     let store = TempDir::new()?;
     let messaging = Messaging::new().await?;
     let mut settings = messaging.settings();
@@ -59,7 +54,7 @@ pub(super) async fn upgrade_and_roll_back(version: u32) -> Result<()> {
         listeners: messaging::LISTENERS,
         ..ClusterOptions::default()
     };
-    let mut loaded = LoadedCluster::start(version, options).await?;
+    let mut loaded = LoadedCluster::start(LATEST, options).await?;
     messaging.declare(loaded.cluster()).await?;
     tier_present_records(loaded.cluster()).await?;
 
@@ -84,9 +79,9 @@ pub(super) async fn upgrade_and_roll_back(version: u32) -> Result<()> {
     rolling_restart(cluster, 1).await?;
     loaded.ensure_version_unchanged().await?;
     let cluster = loaded.cluster_mut();
-    if NEWEST > version {
+    if NEWEST > LATEST {
         raise_metadata_version(cluster).await?;
-        ensure_release_rejected(cluster, 1, version).await?;
+        ensure_release_rejected(cluster, 1, LATEST).await?;
     }
     work.finish(cluster).await.context("after the upgrade")?;
     tier_present_records(cluster).await?;

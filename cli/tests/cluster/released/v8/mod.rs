@@ -70,7 +70,7 @@ async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<
     ]);
     let mut cluster = Cluster::start_with(options).await?;
     let described = fixture.list("active_descriptions")?;
-    // The webhooks are held until the release, which needs a later level to take the store.
+    // The webhooks are held until the release.
     let mut unheld = described.clone();
     unheld.retain(|it| {
         !it["path"]
