@@ -69,6 +69,11 @@ def parse_options() -> argparse.Namespace:
         default=TARGET / "growth",
         help="a directory on a disk; default target/growth",
     )
+    add(
+        "--report-only",
+        action="store_true",
+        help="fail only if a kind cannot be measured, and not for a limit",
+    )
     options = parser.parse_args()
     if min(options.scale, options.samples, options.jobs) <= 0:
         parser.error("--scale, --samples and --jobs must be positive")
@@ -116,9 +121,14 @@ def main() -> int:
         pool.shutdown(cancel_futures=True)
     if not failures:
         shutil.rmtree(work)
-    failures += report.print_costs(results)
+    excesses = report.print_costs(results)
     report.print_memory(results)
-    failures += report.print_cases(results)
+    excesses += report.print_cases(results)
+    if options.report_only:
+        for excess in excesses:
+            print(f"above its limit: {excess}")
+    else:
+        failures += excesses
     for failure in failures:
         print(f"FAILED: {failure}")
     return 1 if failures else 0
