@@ -1,4 +1,4 @@
-# The command line of .ci/run and .ci/full, whose parts can be run singly.
+# The command line of .ci/run, whose parts can be run singly, and the functions that the other scripts share with it.
 # shellcheck shell=bash
 
 # select_parts ARGUMENT...: sets PARTS to the named parts, in the order of DEFAULT_PARTS and OTHER_PARTS.

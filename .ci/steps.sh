@@ -8,6 +8,8 @@ rm -rf "$LOGS"
 mkdir -p "$LOGS"
 . .ci/tests.sh
 TABLE=() FAILURES=() LOG=
+# The metadata.version of the latest release, as in cli/tests/cluster/upgrade/latest.rs.
+LATEST_RELEASE=10
 export CARGO_TERM_COLOR=never
 # Without debug information, the backtrace of a test's error only pushes its message out of the summary.
 export RUST_LIB_BACKTRACE=0
@@ -153,28 +155,4 @@ partition_failures() {
     echo "without libfaketime clocks are not moved, and without libfuse3-dev a power loss keeps the devices' unflushed writes"
   target/debug/tidelog-jepsen run --minutes "$1" --seed "${JEPSEN_SEED:-1}" --recovery-limit-ms 20000 --binary "$TIDELOG" \
     --out "target/jepsen/step-${#TABLE[@]}" "${@:2}"
-}
-
-# fuzz SECONDS: runs each target for SECONDS, one per processor at a time.
-fuzz() (
-  install_tool cargo-fuzz || return 1
-  export PATH=$TOOLS/bin:$PATH LOGS
-  export -f fuzz_target
-  cargo +nightly fuzz build --fuzz-dir tests/fuzz || return 1
-  cargo +nightly fuzz list --fuzz-dir tests/fuzz | xargs -r -n 1 -P "$(nproc)" bash -c 'fuzz_target "$@"' fuzz "$1"
-)
-
-# fuzz_target SECONDS TARGET: the fuzzer's output goes to a file.
-fuzz_target() {
-  local log=$LOGS/fuzz-$2.txt
-  if ! cargo +nightly fuzz run --fuzz-dir tests/fuzz "$2" -- -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
-    printf 'FAIL %s: see %s\n%s\n' "$2" "$log" \
-      "$(grep -E -A 1 'panicked at|^SUMMARY|Test unit written' "$log"; tail -n 40 "$log")"
-    return 1
-  fi
-  echo "$2: $(grep -oE 'Done [0-9]+ runs in [0-9]+ second' "$log")s"
-}
-
-has_nightly() {
-  rustup toolchain list 2> /dev/null | grep -q '^nightly'
 }

@@ -1,4 +1,4 @@
-# Runs every part of .ci/full on one commit, as parallel jobs.
+# Runs every part and shard of .ci/full on one commit, as parallel jobs.
 name: Full
 
 on:
@@ -62,5 +62,6 @@ jobs:
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs-${{ matrix.part }}
+          # The name of a shard has a colon, which the name of an artifact cannot have.
+          name: logs-${{ strategy.job-index }}
           path: target/ci-logs

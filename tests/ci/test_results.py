@@ -10,27 +10,31 @@ import unittest
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[2]
-# Each program evaluates the variable with its name. `features` runs Cargo, `traces` and `compare` need the release
-# build, and `fuzz` is skipped.
+# Each program evaluates the variable with its name. `features` runs Cargo, SEARCH runs `select`, `traces` and
+# `compare` need the release build, and `fuzz` is skipped.
 PROGRAMS = {
     "cargo": "bin/cargo",
     "rustup": "bin/rustup",
+    "unshare": "bin/unshare",
+    "select": ".ci/select-tests",
     "mutants": "tests/mutants/run.py",
     "traces": "tests/traces/run.py",
     "compare": "tests/compare/run.py",
+    "upstream": "tests/upstream/run",
+    "previous": "tests/previous",
 }
 COMMIT = "git -c user.name=test -c user.email=test@localhost commit -q --no-gpg-sign --allow-empty -m Change"
-OTHER_COMMIT = "a" * 40
+SEARCH = "simulation-seeds"
 
 
-class Results(unittest.TestCase):
+class Repository(unittest.TestCase):
     def setUp(self) -> None:
         directory = tempfile.TemporaryDirectory(prefix="with space ")
         self.root = Path(self.enterContext(directory))
         shutil.copytree(CHECKOUT / ".ci", self.root / ".ci")
         self.write(".gitignore", "/target\n")
         for name, path in PROGRAMS.items():
-            self.write(path, f'#!/bin/sh\necho ran {name}\neval "${name}"\n').chmod(
+            self.write(path, f'#!/bin/sh\necho ran {name} >&2\neval "${name}"\n').chmod(
                 0o755
             )
         self.environment = {"PATH": f"{self.root}/bin:{os.environ['PATH']}"}
@@ -68,28 +72,48 @@ class Results(unittest.TestCase):
         for part, result in results.items():
             self.assertRegex(output, rf"\n{part} +{result} ")
 
-    def record(self, part: str, commit: str, ended: int, seconds: int) -> None:
-        line = f"{commit} passed {seconds} {ended} {seconds}\n"
-        self.write(f"target/ci-results/{part}", line)
+    def change(self, name: str) -> None:
+        self.write(name, "changed")
+        self.shell(f"git add . && {COMMIT}")
 
-    def test_separate_runs_add_up_until_the_next_commit(self) -> None:
+
+class Results(Repository):
+    def test_separate_runs_add_up(self) -> None:
         self.full("mutants")
         self.expect(1, mutants=rf"passed +{self.commit[:8]} +\d+ s", features="never")
         self.assertEqual(self.full("--resume features mutants"), ["cargo"])
         self.expect(0, mutants="passed", features="passed")
         self.assertEqual(self.full("--resume features mutants"), [])
-        self.shell(COMMIT)
-        self.expect(1, mutants="passed")
-        self.assertEqual(self.full("--resume mutants"), ["mutants"])
+
+    def test_a_commit_outdates_only_the_parts_that_depend_on_it(self) -> None:
+        self.full("mutants traces")
+        self.change("docs/guides/tls.md")
+        self.expect(0, mutants="passed", traces="passed")
+        self.change("tests/mutants/faults.py")
+        self.expect(1, mutants="outdated", traces="passed")
+        self.assertEqual(self.full("--resume mutants traces"), ["mutants"])
+
+    def test_the_product_and_unknown_files_count_for_every_part(self) -> None:
+        for name in ("broker/src/lib.rs", "new/file", "tests/simulation/Cargo.toml"):
+            self.full("mutants traces")
+            self.change(name)
+            self.expect(1, mutants="outdated", traces="outdated")
 
     def test_the_status_needs_every_part_and_keeps_the_logs(self) -> None:
         log = self.write("target/ci-logs/full/0.log", "")
-        *others, optional = self.shell(".ci/full --list").split()
-        for part in others:
-            self.record(part, self.commit, 1, 1)
-        self.full("--status", 1)
-        self.record(optional, self.commit, 1, 1)
+        parts = self.shell(".ci/full --list").split()
+        names = " ".join(part.partition(":")[0] for part in parts)
+        keys = self.shell(f".ci/source-keys HEAD {names}").splitlines()
+        key_of = dict(line.split() for line in keys)
+        for part in parts:
+            line = f"{self.commit} passed 1 1 {key_of[part.partition(':')[0]]}\n"
+            self.write(f"target/ci-results/{part}", line)
         self.full("--status")
+        for part in ("growth", "life", "upstream:admin"):
+            record = self.root / "target/ci-results" / part
+            record.rename(self.root / "target/aside")
+            self.full("--status", 1)
+            (self.root / "target/aside").rename(record)
         self.assertTrue(log.exists())
 
     def test_a_failure_replaces_a_pass_of_its_own_part_only(self) -> None:
@@ -119,6 +143,10 @@ class Results(unittest.TestCase):
             self.shell(f"git reset --hard {self.commit}")
             self.expect(1, mutants="dirty")
 
+    def test_another_seed_records_no_pass(self) -> None:
+        self.full("mutants", PROPTEST_RNG_SEED="2")
+        self.expect(1, mutants="dirty")
+
     def test_another_binary_or_no_repository_records_no_pass(self) -> None:
         self.full("mutants", TIDELOG_BIN="other")
         shutil.rmtree(self.root / ".git")
@@ -140,37 +168,112 @@ class Results(unittest.TestCase):
         for text in ("", "\0\xff\n", f"{passed} 1 1 1", f"{passed} 1 x 08\n"):
             self.write("target/ci-results/mutants", text)
             self.expect(1, mutants="corrupt")
-        self.full("--stalest 60 mutants")
+        self.full("--resume mutants")
         self.expect(0, mutants="passed")
-
-    def test_the_stalest_parts_that_fit_run_first(self) -> None:
-        self.record("features", OTHER_COMMIT, ended=2, seconds=4000)
-        self.record("mutants", self.commit, ended=1, seconds=1)
-        self.record("traces", OTHER_COMMIT, ended=10, seconds=1)
-        self.record("compare", OTHER_COMMIT, ended=9, seconds=1)
-        # The parts that have never run are assumed to take longer.
-        ran = self.full("--stalest 5")
-        self.assertEqual(ran, ["cargo", "compare", "traces", "mutants"])
-        self.expect(1, features=f"passed +{OTHER_COMMIT[:8]}", slow="never")
-
-    def test_the_time_that_has_passed_counts(self) -> None:
-        # Bash continues its clock from this variable.
-        self.assertEqual(self.full("--stalest 60 mutants", SECONDS="3500"), [])
-
-    def test_an_early_failure_does_not_shorten_the_expected_time(self) -> None:
-        self.record("mutants", OTHER_COMMIT, ended=1, seconds=4000)
-        self.full("mutants", 1, mutants="exit 1")
-        self.assertEqual(self.full("--stalest 60 mutants"), [])
 
     def test_wrong_arguments_are_refused_before_anything_is_written(self) -> None:
         for arguments, error in {
             "--resum": "unexpected option '--resum'",
-            "--resume --status": "unexpected option '--status'",
-            "mutants --resume": "unexpected option '--resume'",
+            "--resume --status": "cannot be combined",
             "--status mutant": "unknown part 'mutant'",
-            "--stalest": "number of minutes",
-            "--stalest 0": "number of minutes",
-            "--stalest 1h": "number of minutes",
+            "cluster:admin": "unknown part 'cluster:admin'",
+            "life --minutes": "needs a whole number",
+            "--minutes 1h life": "needs a whole number",
+            "--seed ../1 life": "needs a whole number",
+            "--seed 1 life mutants": "apply only to searches",
         }.items():
             self.assertIn(error, self.shell(f".ci/full {arguments}", 2))
         self.assertFalse((self.root / "target").exists())
+
+
+class Shards(Repository):
+    def listed(self, names: str) -> list[str]:
+        return self.shell(f".ci/full --list {names}").split()
+
+    def test_the_kinds_divide_the_parts(self) -> None:
+        kinds = [self.listed(it) for it in ("release", "searches", "measurements")]
+        self.assertEqual([part for kind in kinds for part in kind], self.listed(""))
+
+    def test_a_name_selects_a_part_or_one_shard(self) -> None:
+        self.assertEqual(self.listed("years cluster:years"), ["cluster:years"])
+        self.assertEqual(self.listed("clients"), ["clients"])
+        self.assertIn("upstream:clients", self.listed("upstream"))
+
+    def test_each_shard_runs_its_own_tests_and_has_its_own_result(self) -> None:
+        script = 'case $1 in *"run by .ci/full years$") exit 1; esac'
+        self.full("years queues", 1, select=script)
+        self.expect(1, **{"cluster:years": "failed", "cluster:queues": "passed"})
+        output = self.shell(".ci/full upstream:connect", upstream='echo "$@"')
+        self.assertIn("/tidelog connect --forks 3\n", output)
+
+
+class Searches(Repository):
+    def seeds(self, options: str, status: int = 0, script: str = "") -> list[str]:
+        """Returns the seeds that the search's program has received."""
+        script = f'echo "$SIMULATION_SEED" >> target/seeds; {script}'
+        record = self.write("target/seeds", "")
+        output = self.shell(f"exec .ci/full {options} {SEARCH}", status, select=script)
+        seeds = record.read_text().split()
+        self.assertEqual(re.findall(rf"(?m)^== {SEARCH}: seed (\d+)$", output), seeds)
+        return seeds
+
+    def test_each_run_has_a_new_seed(self) -> None:
+        self.assertNotEqual(self.seeds(""), self.seeds(""))
+
+    def test_no_commit_outdates_a_search(self) -> None:
+        self.seeds("")
+        self.change("broker/src/lib.rs")
+        self.expect(0, **{SEARCH: "passed"})
+
+    def test_a_failed_seed_blocks_a_release_until_it_passes(self) -> None:
+        (seed,) = self.seeds("", 1, "exit 1")
+        self.change("broker/src/lib.rs")
+        self.assertEqual(self.seeds("--seed 7"), ["7"])
+        status = self.shell(f".ci/full --status {SEARCH}", 1)
+        self.assertIn(f".ci/full --seed {seed} {SEARCH}", status)
+        self.assertEqual(self.seeds("--resume"), [seed])
+        self.expect(0, **{SEARCH: "passed"})
+
+    def test_uncommitted_changes_do_not_clear_a_failed_seed(self) -> None:
+        self.seeds("--seed 7", 1, "exit 1")
+        fix = self.write("fix", "")
+        self.assertEqual(self.seeds(""), ["7"])
+        fix.unlink()
+        self.assertEqual(self.seeds(""), ["7"])
+
+    def test_a_skipped_round_neither_clears_nor_records_a_seed(self) -> None:
+        record = self.write("target/ci-results/fuzz.seeds/7", "")
+        self.full("fuzz")
+        self.full("--seed 8 --minutes 60 fuzz")
+        self.assertEqual(list(record.parent.iterdir()), [record])
+
+    def test_an_interrupted_seed_is_repeated(self) -> None:
+        seeds = self.seeds("", -signal.SIGKILL, "kill -9 0")
+        self.assertEqual(self.seeds(""), seeds)
+
+    def test_a_search_draws_seeds_until_one_fails(self) -> None:
+        seeds = self.seeds("--minutes 60", 1, '[ "$(wc -l < target/seeds)" != 3 ]')
+        self.assertEqual(len(set(seeds)), 3)
+        self.assertEqual(self.seeds(""), seeds[-1:])
+
+    def test_a_search_ends_when_its_time_is_up(self) -> None:
+        with (self.root / ".ci/long/searches.sh").open("a") as file:
+            # Bash continues its clock from this variable.
+            file.write("part_life() { SECONDS=$((SECONDS + 1000)); }\n")
+        output = self.shell(".ci/full --minutes 60 life")
+        self.assertEqual(output.count("== life: seed"), 4)
+
+
+class Measurements(Repository):
+    def test_growth_only_reports_and_compares_with_the_latest_release(self) -> None:
+        for name in ("growth", "large_start"):
+            self.write(f"tests/bench/{name}.py", "import sys; print(*sys.argv)")
+        output = self.shell(".ci/full growth", previous='echo "old$1"')
+        self.assertRegex(output, r"growth.py .* --report-only\n")
+        self.assertRegex(output, r"large_start.py old--optimized .*/tidelog\n")
+
+    def test_a_measurement_that_crashes_fails(self) -> None:
+        self.write("tests/bench/growth.py", "raise OSError")
+        self.write("tests/bench/large_start.py", "")
+        self.full("growth", 1)
+        self.expect(1, growth="failed")

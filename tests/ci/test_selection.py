@@ -21,7 +21,7 @@ OTHER_RUNNERS = {
     ),
     "tests/schemas/avro-judge": (
         "proto/schemas/tests/avro/judge.rs",
-        ".ci/full",
+        ".ci/long/release-rust.sh",
         "tests/schemas/avro-judge",
     ),
     "the other simulation tests": (
@@ -39,6 +39,9 @@ RUN_BY_HAND = [
 
 
 def read(path: str) -> str:
+    """The text of a file. That of .ci/full is the text of the files that define its parts."""
+    if path == ".ci/full":
+        return "".join(it.read_text() for it in CHECKOUT.glob(".ci/long/*.sh"))
     return (CHECKOUT / path).read_text()
 
 
@@ -76,13 +79,17 @@ def ignored_tests() -> list[tuple[str, str, str]]:
 
 
 def selecting_parts() -> dict[str, str]:
-    """The code of the default parts that select ignored tests by their own names."""
+    """The code of the parts and shards that select ignored tests by their own names."""
     parts = {}
-    for script, names in ((".ci/run", "LONG_PARTS"), (".ci/full", "DEFAULT_PARTS")):
-        for part in array(script, names):
+    for script, names in (
+        (".ci/run", array(".ci/run", "LONG_PARTS")),
+        (".ci/full", output(".ci/full", "--list", "release").split()),
+    ):
+        for listed in names:
+            part, _, shard = listed.partition(":")
             code = functions(script)[f"part_{part}"]
-            if f'"run by {script} {part}$"' in code:
-                parts[f"{script} {part}"] = code
+            if f'"run by {script} {"$1" if shard else part}$"' in code:
+                parts[f"{script} {shard or part}"] = code
     return parts
 
 
@@ -112,9 +119,8 @@ class RustTests(unittest.TestCase):
                     self.assertIn(target_option(path), parts[runner])
 
     def test_each_selection_has_a_test(self) -> None:
-        scripts = read(".ci/run") + read(".ci/full")
         runners = {runner for _, _, runner in ignored_tests()}
-        for runner in re.findall(r'"run by ([^"]*)\$"', scripts):
+        for runner in selecting_parts():
             self.assertIn(runner, runners)
 
     def test_no_library_with_tests_has_disabled_them(self) -> None:
@@ -151,13 +157,20 @@ class ClientSuites(unittest.TestCase):
     def test_each_part_is_listed(self) -> None:
         for script in (".ci/run", ".ci/full"):
             parts = set(re.findall(r"(?m)^part_([\w-]+)\(", read(script)))
-            self.assertLessEqual(parts, set(output(script, "--list").split()))
+            listed = re.findall(r"(?m)^[\w-]+", output(script, "--list"))
+            self.assertLessEqual(parts, set(listed))
+
+    def test_full_runs_every_suite_of_kafkas_tests(self) -> None:
+        suites = [path.name for path in CHECKOUT.glob("tests/upstream/suites/*")]
+        self.assertCountEqual(array(".ci/full", "UPSTREAM_SHARDS"), suites)
 
     def test_full_has_the_long_version_of_each_optional_part_of_run(self) -> None:
         # The part `readme` makes the release build and packages it.
         covering = {"packages": "readme", "release": "readme"}
         for part in array(".ci/run", "OTHER_PARTS"):
-            self.assertIn(covering.get(part, part), array(".ci/full", "DEFAULT_PARTS"))
+            self.assertIn(
+                covering.get(part, part), output(".ci/full", "--list").split()
+            )
 
 
 if __name__ == "__main__":
