@@ -44,7 +44,7 @@ def write_queue(context: Context) -> None:
         definition = {"definition": {"max-length": length}}
         context.http(MANAGEMENT, f"PUT /api/policies/%2F/{name}", policy | definition)
     context.http(MANAGEMENT, "PUT /api/queues/%2F/jobs", {"durable": True})
-    context.tidelog("queue send jobs", stdin="".join(f"job {n}\n" for n in range(JOBS)))
+    context.tidelog("queue send jobs", *(f"job {n}" for n in range(JOBS)))
 
 
 def diverge(brokers: list[Broker]) -> None:
@@ -55,7 +55,7 @@ def diverge(brokers: list[Broker]) -> None:
                 until("the brokers", lambda: all(it.is_ready() for it in brokers))
                 first.tidelog.produce("orders", "journal")
             first.tidelog.produce("orders", "without 3")
-            first.tidelog("topic create later --partitions 1 --replication-factor 2")
+            first.tidelog("topic create later --partitions 1 --replication-factor 3")
             first.tidelog.produce("later", "without 3")
         command = [str(first.binary), "topic", "create", "doubtful", "--replication-factor=1"]
         with suppress(subprocess.TimeoutExpired):
@@ -70,6 +70,7 @@ def write(version: int, binary: Path, archive: Path, settings: Settings) -> dict
         tidelog = brokers[0].tidelog
         if version >= FIRST_WITH_MESSAGING:
             store = store_settings(archive / "store")
+            del store["remote.storage.takeover.wait.ms"]
             former = Broker(binary, room / "former", settings | store)
             with former.running(signal.SIGKILL):
                 upload_cut_transaction(former, "recovered")

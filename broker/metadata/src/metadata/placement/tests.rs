@@ -196,7 +196,7 @@ fn racks_alternate() {
 
 #[test]
 fn a_partition_that_is_created_without_a_rack_has_its_home_there() {
-    let mut image = image(&["a", "a", "b", "b", "c", "c"].map(Some));
+    let image = image(&["a", "a", "b", "b", "c", "c"].map(Some));
     let home = |image: &MetadataImage, down: &[i32], replicas: [i32; 3], turn: usize| {
         let mut conditions = all(image);
         conditions.alive.retain(|broker| !down.contains(&broker.0));

@@ -96,9 +96,11 @@ struct State {
     claims: Claims,
     /// The rebuilds that a majority needs, which do not wait for the other copies.
     urgent_claims: Claims,
-    /// Whether a copy has asked since the next two fields were refreshed.
+    /// Whether a copy has asked since the next three fields were refreshed.
     is_in_use: bool,
     replica_bytes: u64,
+    /// The old segments of replicas that are copied again, which the copies free as they pass them.
+    former_bytes: u64,
     /// The partitions that the balancer is moving.
     automatic: HashSet<GroupId>,
 }
@@ -145,6 +147,8 @@ impl SpaceGate {
         let limit = DiskLimit(cluster.settings().broker.balance_disk_max_percent);
         let mut state = self.0.lock();
         state.is_in_use = true;
+        let is_writable = cluster.node.disk_has_free_space();
+        let free_bytes = free_bytes + if is_writable { state.former_bytes } else { 0 };
         let reserve_bytes = cluster.config.fixed.disk_reserve_bytes;
         // A copy of unknown size must still stop at the capacity.
         let (bytes, now) = (need.remaining_bytes.max(1), Instant::now());
@@ -176,12 +180,13 @@ impl SpaceGate {
                 .iter()
                 .map(|replica| replica.log().size_bytes())
                 .sum();
+            let former_bytes = replicas.iter().map(|it| it.log().former_bytes()).sum();
             let image = cluster.metadata.load();
             let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
             let automatic = partitions.filter(|meta| meta.is_moving_automatically());
             let automatic = automatic.map(|meta| meta.group).collect();
             let mut state = self.0.lock();
-            state.replica_bytes = replica_bytes;
+            (state.replica_bytes, state.former_bytes) = (replica_bytes, former_bytes);
             state.automatic = automatic;
         });
     }

@@ -125,7 +125,7 @@ fn the_owner_of_dead_letters_is_stored_from_level_9() {
         let queue = image.catalog.queue("/", "jobs").unwrap().clone();
         let owner = User {
             name: "ann".to_owned(),
-            address: [127, 0, 0, 1].into(),
+            address: ([127, 0, 0, 1], 1).into(),
         };
         let update =
             CatalogChange::update_with_owner(&queue, &limited(1), &Table::new(), Some(&owner));
