@@ -10,7 +10,6 @@ use bytes::Bytes;
 use serde_json::Value;
 use tidelog_jepsen::History;
 use tidelog_tests::broker::http_get;
-use tidelog_tests::cluster::binary;
 use tidelog_tests::load::Load;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;

@@ -137,11 +137,6 @@ impl Backlogs {
         self.by_group.is_empty()
     }
 
-    pub fn waits_for_space(&self, group: GroupId) -> bool {
-        let backlog = self.by_group.get(&group);
-        backlog.is_some_and(|backlog| backlog.waits_for_space)
-    }
-
     pub fn progress(&self, now: Instant) -> CopyProgress {
         let all = || self.by_group.values();
         let mut progress = CopyProgress {

@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_storage::error::StorageError;
+use tidelog_storage::error::{Shortage, StorageError};
 use tidelog_storage::ids::Offset;
 use tidelog_storage::log::PartitionLog;
 
@@ -233,6 +233,13 @@ impl RaftGroup {
             Ok(replies) => replies,
             Err(error) => {
                 self.delete_ahead(first..end);
+                if let StorageError::DiskFull {
+                    cause: Shortage::DiskSpace,
+                    ..
+                } = error
+                {
+                    self.log.journal().yield_space();
+                }
                 self.wait_for_disk(&error);
                 return Ok(false);
             }

@@ -33,15 +33,13 @@ pub async fn run(shared: Arc<NodeShared>) {
         stream::iter(behind)
             .for_each_concurrent(REQUESTS_MAX, async |partition| {
                 let (id, log) = (partition.group.id, partition.log().clone());
-                let lacks_space =
-                    faults.is_full || shared.copy_scheduler.backlogs.lock().waits_for_space(id);
-                if !lacks_space && log.local_start_offset() >= log.log_end_offset() {
+                if !faults.is_full && log.local_start_offset() >= log.log_end_offset() {
                     return;
                 }
                 // Without a leader, the former segments may be the last copy of their records.
                 let has_leader = follow_leader(&shared, partition, faults.is_full).await;
-                if has_leader.is_some() && lacks_space {
-                    free(&shared, id, move || log.drop_former().map(drop)).await;
+                if has_leader.is_some() && faults.is_full {
+                    free(&shared, id, move || log.drop_oldest_former()).await;
                 }
             })
             .await;

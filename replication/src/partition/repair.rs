@@ -132,7 +132,8 @@ impl<'a> Attempt<'a> {
             suspects.offsets().end,
         );
         if from < until {
-            match self.fetch(from..until).await {
+            // With the next batch, a source that has the same wrong block notices that, and refuses.
+            match self.fetch(from..log.log_end_offset().min(until + 1)).await {
                 Ok(batches) => {
                     self.used.clear();
                     let compare =

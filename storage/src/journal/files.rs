@@ -320,6 +320,32 @@ impl FileSet {
         }
     }
 
+    /// Deletes a spare or the prepared file, unless the journal has a volume of its own. Two files stay,
+    /// between which it can alternate.
+    pub fn give_up_unused(&self) -> io::Result<()> {
+        let _guard = self.create_lock.lock();
+        if self.overflow.lock().has_other_volume() {
+            return Ok(());
+        }
+        let mut state = self.state.lock();
+        let count = state.used.len() + state.spares.len() + usize::from(state.prepared.is_some());
+        if count + state.kept.count_apart_from(&state.used) <= 2 {
+            return Ok(());
+        }
+        let spare = state.spares.pop();
+        let Some(path) = spare.or_else(|| {
+            let prepared = state.prepared.take()?;
+            // The sequence has no gaps.
+            state.next_sequence = prepared.sequence;
+            Some(prepared.path)
+        }) else {
+            return Ok(());
+        };
+        drop(state);
+        std::fs::remove_file(path)?;
+        sync_dir(&self.dir)
+    }
+
     /// Whether the next file is prepared.
     pub fn has_next(&self) -> bool {
         self.state.lock().prepared.is_some()

@@ -485,6 +485,14 @@ impl Journal {
         }
     }
 
+    /// Gives the space of an unused file to committed records that wait for it. After a crash, new files
+    /// may have taken the space of the segments that were cut back to their checkpoints. Blocks on the disk.
+    pub fn yield_space(&self) {
+        if let Err(error) = self.shared.files.give_up_unused() {
+            tracing::warn!("cannot delete an unused journal file: {error}");
+        }
+    }
+
     pub fn record_failed_write(&self) {
         (self.shared.counters.failed_writes).fetch_add(1, Ordering::Relaxed);
     }

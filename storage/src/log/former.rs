@@ -68,15 +68,28 @@ impl PartitionLog {
         free_below(&self.dir, self.log_end_offset())
     }
 
-    /// Frees all former segments, for a copy that has a source but no space. Returns whether there
-    /// were any.
+    /// The space that a copy frees as it passes the former segments. Blocks on the disk.
+    pub fn former_bytes(&self) -> u64 {
+        let parts = kept(&self.dir).unwrap_or_default().into_iter();
+        let files = parts.filter_map(|part| part.path.metadata().ok());
+        files.map(|file| file.len()).sum()
+    }
+
+    /// Frees the oldest former segment, for a copy that has a source but a full disk. The later ones stay,
+    /// because the source may turn out to be corrupt there.
     ///
     /// # Errors
     /// Returns [`StorageError::Closed`] if the log is deleted, or an I/O error.
-    pub fn drop_former(&self) -> Result<bool, StorageError> {
+    pub fn drop_oldest_former(&self) -> Result<(), StorageError> {
         let _guard = self.dir_guard.hold()?;
-        let had_any = !kept(&self.dir)?.is_empty();
-        free_below(&self.dir, Offset::MAX).map(|()| had_any)
+        let Some(oldest) = kept(&self.dir)?.into_iter().next() else {
+            return Ok(());
+        };
+        let path = oldest.path.display();
+        tracing::warn!(
+            "the disk is full: deleting {path} before its records have been copied again"
+        );
+        free_below(&self.dir, oldest.offsets.end)
     }
 }
 
@@ -139,11 +152,12 @@ pub fn set_aside(
 }
 
 /// Call before the log in `dir` is cut back to its checkpoint at `end`. A full disk does not prevent
-/// that, because the log must be open to free any space.
+/// that, because the log must be open to free any space. It costs only the records that share a segment
+/// with the checkpoint's.
 pub(super) fn keep_before_opening(dir: &Path, end: Offset) -> Result<(), StorageError> {
     match keep(dir, Some(end)) {
         Err(error @ StorageError::DiskFull { .. }) => {
-            tracing::warn!("cannot keep the records of an unfinished copy: {error}");
+            tracing::warn!("cannot keep the first records of an unfinished copy: {error}");
             files::remove_marks(dir, Mark::Copy, |_| true)
         }
         kept => kept,
@@ -156,8 +170,16 @@ fn keep(dir: &Path, end: Option<Offset>) -> Result<(), StorageError> {
     if let Some(last) = parts.last() {
         let to = dir.join(FORMER).join(last.offsets.end.to_string());
         fs::create_dir_all(&to).map_err(|e| StorageError::io(&to, e))?;
-        parts.iter().try_for_each(|part| move_part(part, &to))?;
+        // Only the first part may need space, and the others are moved even if it finds none.
+        let copied = move_part(&parts[0], &to);
+        if !matches!(copied, Ok(()) | Err(StorageError::DiskFull { .. })) {
+            return copied;
+        }
+        parts[1..]
+            .iter()
+            .try_for_each(|part| move_part(part, &to))?;
         to.ancestors().take(3).try_for_each(files::sync_dir)?;
+        copied?;
     }
     files::remove_marks(dir, Mark::Copy, |_| true)
 }
@@ -175,8 +197,9 @@ fn move_part(part: &Part, to: &Path) -> Result<(), StorageError> {
         }
         let (mut source, mut copy) = (File::open(&part.path)?, File::create(&target)?);
         source.seek(SeekFrom::Start(part.position))?;
-        io::copy(&mut source, &mut copy)?;
-        files::sync_data(&copy)
+        let copied = io::copy(&mut source, &mut copy).and_then(|_| files::sync_data(&copy));
+        // A part of the file would stand for all its offsets.
+        copied.inspect_err(|_| drop(fs::remove_file(&target)))
     };
     moved().map_err(|e| StorageError::io(&target, e))?;
     match part.position {

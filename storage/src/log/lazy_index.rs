@@ -116,7 +116,10 @@ impl Segment {
         let mut index = self.index.write();
         let corrupt = corrupt.or(self.index_from(next, &mut rebuilt, volume)?.1);
         *self.unindexed_from.lock() = corrupt;
-        self.raise_max_timestamp(rebuilt.last_timestamp());
+        match corrupt.is_none() && index.is_sealed() {
+            true => self.set_max_timestamp(rebuilt.last_timestamp()),
+            false => self.raise_max_timestamp(rebuilt.last_timestamp()),
+        }
         // The scan misses the corrupt batches, and one that is just being published.
         if corrupt.is_some() || !index.is_sealed() {
             rebuilt.keep_latest_of(&index);

@@ -27,7 +27,12 @@ pub fn check(segment: &Segment) -> Result<Tail, StorageError> {
     let mut ends_at = segment.base_offset;
     while let Some(found) = scan.step(None)? {
         match found {
-            Found::Batch(_, header) => ends_at = header.last_offset() + 1,
+            Found::Batch(_, header) => {
+                ends_at = header.last_offset() + 1;
+                if segment.is_newer_than_index(&header) {
+                    segment.rebuild_time_index()?;
+                }
+            }
             Found::Corrupt(range) if range.start.offset < end => {
                 return Ok(Tail::Corrupt(range.start.offset));
             }

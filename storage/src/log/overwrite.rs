@@ -38,7 +38,7 @@ impl PartitionLog {
     ) -> Result<(), StorageError> {
         let _guard = self.dir_guard.hold()?;
         let _swap = self.swap_lock.lock();
-        if !self.segments.read().iter().any(|s| Arc::ptr_eq(s, segment)) {
+        if !self.is_listed(segment) {
             return Ok(());
         }
         let path = segment.path();

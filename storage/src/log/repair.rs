@@ -13,6 +13,7 @@ use crate::bad_block;
 use crate::batch::{BatchHeader, batch_crc};
 use crate::error::StorageError;
 use crate::ids::Offset;
+use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -185,6 +186,7 @@ impl PartitionLog {
             self.close_segment_of(offset);
             let _guard = self.dir_guard.hold()?;
             self.rebuild_aborted_index(&segment)?;
+            self.write_aborted_index(&segment)?;
         }
         Ok(is_incomplete || is_lost)
     }
@@ -205,8 +207,39 @@ impl PartitionLog {
                 aborted.replace(entries.to_vec());
                 segment.mark_written();
             }
+            drop(aborted);
+            self.write_aborted_index(&segment)?;
         }
         self.restore_indexes(offset).map(drop)
+    }
+
+    /// An idle log may take no checkpoint for days, so a repair writes the file itself.
+    fn write_aborted_index(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
+        let _swap = self.swap_lock.lock();
+        match self.is_listed(segment) {
+            true => segment.sync_aborted(),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether the log still has `segment`. Call it with the lock of swaps.
+    pub(super) fn is_listed(&self, segment: &Arc<Segment>) -> bool {
+        self.segments.read().iter().any(|s| Arc::ptr_eq(s, segment))
+    }
+
+    /// Gives a closed segment whose file has been deleted one of zeros, which are corrupt batches.
+    fn replace_lost_file(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
+        let _guard = self.dir_guard.hold()?;
+        let _swap = self.swap_lock.lock();
+        if self.is_listed(segment) && segment.has_lost_file() {
+            let path = segment.path();
+            tracing::error!("{} is missing", path.display());
+            let created = File::create_new(path).and_then(|file| file.set_len(segment.bytes()));
+            created.map_err(|e| StorageError::write(path, e))?;
+            self.dir_sync.mark_dirty();
+            segment.release();
+        }
+        Ok(())
     }
 
     /// The segment that holds `offset`, with its index loaded, and its exact end.
@@ -220,6 +253,9 @@ impl PartitionLog {
         let Some(segment) = found.filter(holds) else {
             return Ok(None);
         };
+        if segment.has_lost_file() {
+            self.replace_lost_file(&segment)?;
+        }
         drop(segment.loaded_index(Lookup::Offset(segment.relative(offset)), None)?);
         let _writer = self.writer.lock();
         let end = segment.end();

@@ -74,6 +74,8 @@ pub struct Segment {
     /// whose base offsets do not exceed this one.
     pub aborts_reach: AtomicI64,
     max_timestamp: AtomicI64,
+    /// The entry of the time index from which a start has taken `max_timestamp`, until it is confirmed.
+    pub unconfirmed_time: Mutex<Option<TimeEntry>>,
     /// Whether the files are removed or about to be. An earlier checkpoint may still hold the
     /// segment.
     removed: AtomicBool,
@@ -107,6 +109,7 @@ impl Segment {
             index_use: IndexUse::default(),
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             max_timestamp: AtomicI64::new(-1),
+            unconfirmed_time: Mutex::default(),
             aborts_reach: AtomicI64::new(base_offset),
             removed: AtomicBool::new(false),
             synced: Mutex::default(),
@@ -175,6 +178,7 @@ impl Segment {
             unindexed_from: Mutex::default(),
             residue_bytes: AtomicU64::new(0),
             max_timestamp: AtomicI64::new(index.last_timestamp()),
+            unconfirmed_time: Mutex::new(intact.then(|| index.latest())),
             index: RwLock::new(index),
             index_use: IndexUse::default(),
             // Loaded once the segment's last offset is known.
@@ -259,7 +263,20 @@ impl Segment {
 
     pub fn file(&self) -> Result<Arc<SharedFile>, StorageError> {
         let file = self.file.get(false, || self.open_file());
-        file.map_err(|e| StorageError::io(&self.path, e))
+        file.map_err(|error| match self.has_lost_file() {
+            true => StorageError::corrupt(&self.path, "the file is missing"),
+            false => StorageError::io(&self.path, error),
+        })
+    }
+
+    /// Whether the file of a closed segment is missing from its directory. A volume that is gone has
+    /// no directory.
+    pub fn has_lost_file(&self) -> bool {
+        self.is_closed()
+            && self.is_on_disk()
+            && !self.removed.load(Ordering::SeqCst)
+            && self.path.try_exists().is_ok_and(|exists| !exists)
+            && self.path.parent().is_some_and(Path::is_dir)
     }
 
     fn open_file(&self) -> io::Result<File> {
@@ -486,6 +503,11 @@ impl Segment {
         self.max_timestamp.fetch_max(timestamp, Ordering::AcqRel);
     }
 
+    /// For a closed segment whose batches have all been read.
+    pub fn set_max_timestamp(&self, timestamp: i64) {
+        self.max_timestamp.store(timestamp, Ordering::Release);
+    }
+
     /// A view that covers `[from, to)`. Readers may access it up to `bytes()`.
     pub fn view(&self, from: u64, to: u64) -> Result<View, StorageError> {
         if let Some(view) = self.file.windows.cached(from, to) {
@@ -595,6 +617,15 @@ impl Segment {
             // Retention may remove the files meanwhile, after it has recorded the log start durably.
             .or_else(|error| if is_removed() { Ok(()) } else { Err(error) })
             .inspect_err(|_| self.mark_written())
+    }
+
+    /// Makes the aborted transactions durable, without the batches.
+    pub fn sync_aborted(&self) -> Result<(), StorageError> {
+        let _syncing = self.file.syncing.lock();
+        match self.removed.load(Ordering::SeqCst) {
+            true => Ok(()),
+            false => TxnIndex::sync(&self.txn_index),
+        }
     }
 
     fn sync_batches(&self, caching: Caching) -> Result<(), StorageError> {

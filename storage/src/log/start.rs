@@ -138,10 +138,13 @@ impl PartitionLog {
         let mut excess = u64::try_from(retention_bytes).map_or(0, |max| total.saturating_sub(max));
         let mut start = None;
         for unit in units {
-            let timestamp = self.ages.lock().bound(unit.timestamp, unit.end, now_ms);
-            let too_old = retention_ms >= 0 && now_ms.saturating_sub(timestamp) > retention_ms;
+            let is_too_old = |timestamp| {
+                let timestamp = self.ages.lock().bound(timestamp, unit.end, now_ms);
+                retention_ms >= 0 && now_ms.saturating_sub(timestamp) > retention_ms
+            };
+            let too_old = || is_too_old(unit.timestamp) && unit.confirmed().is_some_and(is_too_old);
             let over_size = excess >= unit.bytes && excess > 0;
-            if unit.bytes == 0 || !(too_old || over_size) {
+            if unit.bytes == 0 || !(over_size || too_old()) {
                 break;
             }
             excess = excess.saturating_sub(unit.bytes);
@@ -167,6 +170,7 @@ impl PartitionLog {
             end: range.end,
             bytes: range.bytes,
             timestamp: range.retention_timestamp,
+            segment: None,
         });
         let ends = segments.iter().skip(1).map(|s| s.base_offset);
         let local = segments.iter().zip(ends.chain([log_end]));
@@ -179,6 +183,7 @@ impl PartitionLog {
                 end,
                 bytes: segment.bytes() - position.unwrap_or(0),
                 timestamp: segment.retention_timestamp(),
+                segment: Some(segment.clone()),
             }
         });
         remote.chain(local).collect()
@@ -190,4 +195,23 @@ struct RetentionUnit {
     end: Offset,
     bytes: u64,
     timestamp: i64,
+    segment: Option<Arc<Segment>>,
+}
+
+impl RetentionUnit {
+    /// The timestamp as the batches have it. `None` if they cannot be read now.
+    fn confirmed(&self) -> Option<i64> {
+        let Some(segment) = &self.segment else {
+            return Some(self.timestamp);
+        };
+        match segment.confirm_max_timestamp() {
+            Ok(()) => Some(segment.retention_timestamp()),
+            // The file is missing, and must not stop retention for ever.
+            Err(StorageError::Corrupt { .. }) => Some(self.timestamp.max(segment.written_ms())),
+            Err(error) => {
+                tracing::warn!("retention cannot confirm the age of a segment: {error}");
+                None
+            }
+        }
+    }
 }

@@ -118,7 +118,8 @@ impl PartitionLog {
     ) -> Result<(), StorageError> {
         let theirs = self.verify_remote(&mut batches.bytes)?;
         let identity = |header: &BatchHeader| (header.base_offset, header.crc);
-        let is_compared = |(offset, _): &Identity| (from..batches.until).contains(offset);
+        let compared = from..batches.until.min(suspects.offsets().end);
+        let is_compared = |(offset, _): &Identity| compared.contains(offset);
         let ours = suspects.batches.iter().copied().filter(is_compared);
         if ours.eq(theirs.iter().map(identity).filter(is_compared)) {
             self.trust(suspects);

@@ -17,8 +17,8 @@ pub struct RecoveryProgress {
 }
 
 /// Whether the data directories were restored from copies, and `image` has not frozen the partitions
-/// yet. Their replicas must not run until then, or they would reuse terms.
-pub(crate) fn awaits_restore(node: &Node, image: &MetadataImage) -> bool {
+/// yet.
+fn awaits_restore(node: &Node, image: &MetadataImage) -> bool {
     node.last_restore() > image.recoveries.ordered_count()
 }
 
@@ -37,8 +37,13 @@ pub(crate) fn has_address_of_original(
 impl Cluster {
     /// Whether a forced recovery is running, or the survivors have agreed on one that `image` lacks.
     pub fn is_recovering(&self, image: &MetadataImage) -> bool {
-        let agreed = self.node.metadata_recoveries().len() as u64;
-        image.recoveries.running().is_some() || agreed > image.recoveries.ordered_count()
+        image.recoveries.running().is_some() || self.awaits_recovery(image)
+    }
+
+    /// Whether the survivors have agreed on a recovery that `image` lacks. No replica is opened until
+    /// then: a restored one would reuse terms, and another could drop records that are to be set aside.
+    pub(crate) fn awaits_recovery(&self, image: &MetadataImage) -> bool {
+        self.node.metadata_recoveries().len() as u64 > image.recoveries.ordered_count()
     }
 
     /// The number of replicas that every acknowledged write is on. After a forced recovery, a

@@ -2,7 +2,6 @@
 
 use super::{lost_journal, members, removal};
 use crate::cluster::Cluster;
-use crate::cluster::recovery::awaits_restore;
 use futures_util::stream::{self, StreamExt as _};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -83,7 +82,7 @@ pub async fn run(cluster: Arc<Cluster>) {
             || !close_frozen(&cluster, &image, &mut opened).await
             || !newly_lost.is_empty();
         let settings = cluster.settings();
-        let (mut missing, may_open) = (Vec::new(), !awaits_restore(&cluster.node, &image));
+        let (mut missing, may_open) = (Vec::new(), !cluster.awaits_recovery(&image));
         let recovery = (image.recoveries.position(), image.replacements.absent());
         let is_usable = |last: &Reconciled| {
             Arc::ptr_eq(&last.broker_settings, &settings.broker) && last.recovery == recovery

@@ -89,8 +89,12 @@ impl Replies {
         };
         let leader = cluster.node.leader_of(group).map(|info| info.leader);
         self.require_brokers(leader.into_iter())?;
+        let full = leader.filter(|id| cluster.node.disk_faults(*id).is_full);
+        let cause =
+            full.map(|id| format!(", because the disk of broker {id} is full: free space there"));
         Err(format!(
-            "the partition {topic}-{index} has no leader that is ready"
+            "the partition {topic}-{index} has no leader that is ready{}",
+            cause.unwrap_or_default()
         ))
     }
 

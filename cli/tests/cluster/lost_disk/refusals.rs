@@ -2,10 +2,10 @@
 
 use anyhow::{Result, ensure};
 use tidelog_tests::load::Load;
-use tidelog_tests::{Cluster, ClusterOptions, cluster, topics, wait};
+use tidelog_tests::topics;
 
 use super::verify_replicas;
-use super::{STEP, await_reason, generation, return_disk, start, start_failing, take_disk};
+use super::{STEP, await_reason, generation, return_disk, start, take_disk};
 use crate::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "orders";

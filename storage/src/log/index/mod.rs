@@ -189,6 +189,14 @@ impl SegmentIndex {
         self.latest.map_or(-1, |l| l.timestamp)
     }
 
+    /// The entry of the largest timestamp. Without one, that is −1 at the segment's first record.
+    pub fn latest(&self) -> TimeEntry {
+        self.latest.unwrap_or(TimeEntry {
+            timestamp: -1,
+            relative: 0,
+        })
+    }
+
     /// Position of the last indexed batch.
     pub fn last_position(&self) -> u64 {
         self.offsets.last().map_or(0, |l| u64::from(l.position))

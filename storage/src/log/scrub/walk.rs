@@ -37,6 +37,8 @@ pub struct Walk {
     segment: Weak<Segment>,
     file: UncachedFile,
     indexes: Indexes,
+    /// A batch has a larger timestamp than the time index knows.
+    has_newer_batch: bool,
     /// The next byte to read.
     position: u64,
     /// The offset after the last intact batch.
@@ -67,6 +69,7 @@ impl Walk {
             segment: Arc::downgrade(segment),
             file,
             indexes: Indexes::read(segment, position, segment.relative(offset))?,
+            has_newer_batch: false,
             position,
             next: offset,
             is_first: offset > segment.base_offset,
@@ -116,7 +119,7 @@ impl Walk {
         if self.next < end && !segment.is_sparse() {
             return Err(segment.corrupt_batch(length, "the segment ends too early"));
         }
-        if self.indexes.are_corrupt(segment)? {
+        if self.has_newer_batch || self.indexes.are_corrupt(segment)? {
             step.damage = Some(Damage::Index(segment.base_offset));
         }
         self.note_room(end, step);
@@ -171,6 +174,7 @@ impl Walk {
             }
             let last = batch.header.last_offset();
             (self.indexes).pass(&batch.header, batch.position, segment.relative(last));
+            self.has_newer_batch |= segment.is_newer_than_index(&batch.header);
             self.note_room(batch.header.base_offset, step);
             let room_start = self.next.min(batch.header.base_offset);
             self.previous =

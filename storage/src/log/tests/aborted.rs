@@ -71,6 +71,21 @@ fn a_rewritten_segment_still_finds_the_markers_in_later_segments() {
 }
 
 #[test]
+fn a_repair_writes_the_file_without_waiting_for_a_checkpoint() {
+    let dir = scratch();
+    let log = opened(dir.path(), None);
+    send(&log, 1, (1, 0, 0));
+    mark(&log, (1, 0), false, 1, false);
+    log.roll_if_written_before(i64::MAX);
+    flush(&log);
+    let path = log.segments()[0].path.with_extension("txnindex");
+    let intact = std::fs::read(&path).expect("the index");
+    std::fs::write(&path, vec![1; intact.len()]).expect("written");
+    log.rebuild_indexes(0).expect("rebuilt");
+    assert_eq!(std::fs::read(&path).expect("the index"), intact);
+}
+
+#[test]
 fn an_index_that_is_plausible_but_wrong_is_rebuilt() {
     let dir = scratch();
     let log = opened(dir.path(), None);

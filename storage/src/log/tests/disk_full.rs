@@ -16,7 +16,7 @@ fn batch(i: i32, bytes: usize) -> AppendBatch {
 }
 
 /// Fills the disk until less than one page is free.
-fn fill(path: &Path) {
+pub(super) fn fill(path: &Path) {
     let mut ballast = Vec::new();
     while std::fs::write(path, &ballast).is_ok() {
         ballast.resize(ballast.len() + 4096, 1);

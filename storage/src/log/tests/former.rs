@@ -34,6 +34,25 @@ fn saved_offsets(dir: &Path) -> Vec<Offset> {
     offsets.into_iter().collect()
 }
 
+#[test]
+fn a_full_disk_costs_only_the_records_in_the_shared_segment() {
+    let Some(disk) = crate::test_disk::SmallDisk::new(512 << 10) else {
+        return;
+    };
+    let (source, dir) = (scratch(), disk.path().join("t-0"));
+    let (from, to) = (open(source.path(), None), open(&dir, None));
+    fill(&from, 20);
+    fill(&to, 1);
+    let checkpoint = flush(&to);
+    copy_partly(&from, &to, 60);
+    let first_whole = to.segments()[1].base_offset;
+    drop(to);
+    super::disk_full::fill(&disk.path().join("ballast"));
+    drop(open(&dir, Some(&checkpoint)));
+    let kept = former::extent(&dir, Some(3)).expect("read");
+    assert_eq!(kept, Some(first_whole..60));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 

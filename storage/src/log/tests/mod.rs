@@ -16,6 +16,7 @@ mod former;
 mod idle_producers;
 mod index;
 mod inspect;
+mod largest_time;
 mod lazy_index;
 mod lookup;
 mod mirror;

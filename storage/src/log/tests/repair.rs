@@ -242,6 +242,19 @@ fn the_first_block_of_another_log_is_never_served() {
 }
 
 #[test]
+fn a_closed_segment_that_is_deleted_while_its_log_is_open_is_repaired() {
+    let (dir, other) = (scratch(), scratch());
+    let (log, peer) = (filled(dir.path()), filled(other.path()));
+    flush(&log);
+    (0..2).for_each(|_| log.release_idle());
+    std::fs::remove_file(&log.segments()[0].path).expect("deleted");
+    let read = log.read(0, Offset::MAX, 1 << 20, true);
+    assert!(matches!(read, Err(StorageError::Corrupt { .. })));
+    repair_all(&log, &[&peer]);
+    assert!(bytes_from(&log, 0) == bytes_from(&peer, 0));
+}
+
+#[test]
 fn a_file_that_is_cut_short_while_it_is_open_is_repaired() {
     let (dir, other) = (scratch(), scratch());
     let (log, peer) = (uniform(dir.path(), 300, 1), uniform(other.path(), 300, 1));

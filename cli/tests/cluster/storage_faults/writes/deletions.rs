@@ -117,13 +117,19 @@ async fn a_deletion_is_committed_when_most_or_all_disks_are_full() -> Result<()>
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "run by .ci/full slow"]
 async fn a_broker_starts_after_a_crash_on_a_disk_that_it_has_filled() -> Result<()> {
-    let Some(disk) = SmallDisk::mount(100)? else {
+    crash_on_filled_disk(100, "1", "0").await?;
+    // New journal files take the space of the records that the journal must write again.
+    crash_on_filled_disk(185, "1073741824", "33554432").await
+}
+
+async fn crash_on_filled_disk(mebibytes: u32, reference_bytes: &str, reserve: &str) -> Result<()> {
+    let Some(disk) = SmallDisk::mount(mebibytes)? else {
         return Ok(());
     };
     let settings = [
         ("journal.file.bytes", "33554432"),
-        ("journal.reference.bytes", "1"),
-        ("disk.reserve.bytes", "0"),
+        ("journal.reference.bytes", reference_bytes),
+        ("disk.reserve.bytes", reserve),
         ("request.timeout.ms", "2000"),
     ];
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -137,7 +143,11 @@ async fn a_broker_starts_after_a_crash_on_a_disk_that_it_has_filled() -> Result<
     .await?;
     topics::create(&cluster, TOPIC, 1, 1).await?;
     let mut history = History::default();
-    ensure!(write(&cluster, 100, &mut history).await.is_err());
+    ensure!(
+        write(&cluster, mebibytes.into(), &mut history)
+            .await
+            .is_err()
+    );
     for _ in 0..2 {
         cluster.broker_mut(1).kill()?;
         cluster.restart(1).await?;
@@ -147,4 +157,36 @@ async fn a_broker_starts_after_a_crash_on_a_disk_that_it_has_filled() -> Result<
     })
     .await?;
     write(&cluster, 1, &mut history).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by .ci/full slow"]
+async fn a_rebuild_on_a_tight_disk_keeps_the_only_intact_batch() -> Result<()> {
+    let Some(disk) = SmallDisk::mount(110)? else {
+        return Ok(());
+    };
+    let mut cluster = start(vec![(FAULTY, disk.data_dir())], &[]).await?;
+    let mut history = History::default();
+    // The old and the new replica would not fit side by side.
+    write(&cluster, 50, &mut history).await?;
+    wait_for_sync(&cluster, true).await?;
+    let leader = cluster.broker(topics::leader_of(&cluster, TOPIC, 0).await?);
+    let end = tidelog_tests::read::end_offset(leader.kafka, TOPIC, 0).await?;
+    tidelog_tests::read::read_replica(cluster.broker(FAULTY).kafka, TOPIC, 0, end).await?;
+    for id in 1..=3 {
+        cluster.broker_mut(id).stop().await?;
+    }
+    for id in [1, 2] {
+        let dir = tidelog_tests::segments::partition_dir(cluster.broker(id), TOPIC, 0);
+        let first = std::fs::File::options()
+            .write(true)
+            .open(dir.join(format!("{:020}.log", 0)))?;
+        std::os::unix::fs::FileExt::write_all_at(&first, b"same", 500)?;
+    }
+    std::fs::remove_dir_all(disk.data_dir().join("journal"))?;
+    cluster.start_all().await?;
+    for broker in &cluster.brokers {
+        tidelog_tests::read::read_replica(broker.kafka, TOPIC, 0, end).await?;
+    }
+    Ok(())
 }
