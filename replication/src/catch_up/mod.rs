@@ -16,7 +16,7 @@ mod window;
 pub(crate) use disk::{blocking, retry_while_disk_full};
 pub use progress::{CopyOutlook, CopyProgress};
 pub use reader::Recipient;
-pub(crate) use request::{read_batches, read_corrupt_bytes};
+pub(crate) use request::{Absent, CorruptSource, read_batches, read_corrupt_bytes};
 pub use scheduler::{CopyNeed, PAUSE_MAX, Scheduler, SpaceCheck, Urgency};
 pub use transfer::Transfer;
 pub use window::WINDOW_BYTES_MAX;

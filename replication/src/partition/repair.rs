@@ -1,6 +1,6 @@
 //! Repairs corrupt records with the batches of the other replicas and of remote storage.
 
-use crate::catch_up::{blocking, read_batches, read_corrupt_bytes};
+use crate::catch_up::{Absent, CorruptSource, blocking, read_batches, read_corrupt_bytes};
 use crate::group::checkpoint::checkpoint_durably;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use std::{fmt, io};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{PartitionLog, RemoteBatches, Repair, merge_copies};
+use tidelog_storage::log::{PartitionLog, RemoteBatches, Repair, Suspects, merge_copies};
 use tokio::time::timeout;
 
 /// A consumer may be waiting, so the next source is asked after this long. The sources then get a second
@@ -19,6 +19,9 @@ use tokio::time::timeout;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The largest batch that is merged from corrupt copies: the most that a source sends at a time.
 const MERGED_BYTES_MAX: u32 = 4 << 20;
+/// How many attempts wait for a live source that neither supplies suspects nor has lost them. It may be
+/// starting, but it may also be waiting for this replica's copy.
+const UNCLEAR_FAILURES_MAX: u32 = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
@@ -71,6 +74,9 @@ pub(super) struct Attempt<'a> {
     used: BTreeSet<Source>,
     /// Counts the replies that were written.
     steps: usize,
+    failures: u32,
+    /// A replica has failed the last fetch, although it has not said that it lacks the batches.
+    may_be_supplied: bool,
 }
 
 impl<'a> Attempt<'a> {
@@ -91,12 +97,16 @@ impl<'a> Attempt<'a> {
             sources,
             used: BTreeSet::new(),
             steps: 0,
+            failures,
+            may_be_supplied: false,
         }
     }
 
     /// Returns whether anything had to be repaired.
     pub async fn run(mut self, offset: i64, known: Known) -> io::Result<bool> {
-        self.check_suspects(offset).await?;
+        for suspects in self.on_disk(move |log| log.suspects(offset)).await? {
+            self.check(suspects).await?;
+        }
         let has_replaced = self.replace_batches(offset).await?;
         let spec = &self.partition.spec;
         let name = format!("{}-{}", spec.topic, spec.partition);
@@ -117,12 +127,9 @@ impl<'a> Attempt<'a> {
         Ok(self.on_disk(restore).await? || self.steps > 0)
     }
 
-    /// Has the batches before a corrupt one repaired too if a source has others. Readers wait for this
+    /// Has the batches beside a corrupt one repaired too if a source has others. Readers wait for this
     /// comparison, unless every source has responded and none has those batches.
-    async fn check_suspects(&mut self, offset: i64) -> io::Result<()> {
-        let Some(suspects) = self.on_disk(move |log| log.suspects(offset)).await? else {
-            return Ok(());
-        };
+    async fn check(&mut self, suspects: Suspects) -> io::Result<()> {
         let (log, transport) = (&self.partition.log, &self.partition.transport);
         let is_down =
             |source: &Source| matches!(source, Source::Replica(id) if !transport.is_alive(*id));
@@ -141,6 +148,9 @@ impl<'a> Attempt<'a> {
                     return self.on_disk(compare).await;
                 }
                 Err(error) if has_silent_source => return Err(error),
+                Err(error) if self.may_be_supplied && self.failures < UNCLEAR_FAILURES_MAX => {
+                    return Err(error);
+                }
                 Err(_) => {}
             }
         }
@@ -192,6 +202,7 @@ impl<'a> Attempt<'a> {
     /// The first batches of `offsets`, from any source.
     async fn fetch(&mut self, offsets: Range<i64>) -> io::Result<RemoteBatches> {
         let mut errors = Vec::new();
+        self.may_be_supplied = false;
         let mut turns = Vec::from_iter(self.sources.iter().map(|source| (*source, PATIENCE)));
         while !turns.is_empty() {
             let (source, limit) = turns.remove(0);
@@ -201,7 +212,11 @@ impl<'a> Attempt<'a> {
                     self.used.insert(source);
                     return Ok(batches);
                 }
-                Ok(Err(error)) => errors.push(format!("; {source}: {error}")),
+                Ok(Err(error)) => {
+                    let lacks = CorruptSource::is_cause_of(&error) || Absent::of(&error).is_some();
+                    self.may_be_supplied |= source != Source::RemoteStorage && !lacks;
+                    errors.push(format!("; {source}: {error}"));
+                }
                 Err(_) => turns.push((source, Duration::MAX)),
             }
         }

@@ -31,6 +31,8 @@ pub struct RemoteBatches {
 /// A repair in progress. Dropping it keeps the batches that were overwritten.
 pub struct Repair(Method);
 
+type CorruptRange = (Arc<Segment>, Range<Boundary>);
+
 enum Method {
     InPlace(Arc<Segment>, Range<Boundary>),
     Rewrite(Box<SegmentRewrite>),
@@ -53,6 +55,14 @@ impl PartitionLog {
     /// # Errors
     /// Returns an I/O error.
     pub fn begin_repair(&self, offset: Offset) -> Result<Option<Repair>, StorageError> {
+        let found = self.corrupt_range(offset)?;
+        Ok(found.map(|(segment, range)| Repair(Method::InPlace(segment, range))))
+    }
+
+    pub(super) fn corrupt_range(
+        &self,
+        offset: Offset,
+    ) -> Result<Option<CorruptRange>, StorageError> {
         let Some((segment, end)) = self.segment_of(offset)? else {
             return Ok(None);
         };
@@ -66,7 +76,7 @@ impl PartitionLog {
                 corrupt = Some(range);
             }
         }
-        Ok(corrupt.map(|range| Repair(Method::InPlace(segment.clone(), range))))
+        Ok(corrupt.map(|range| (segment.clone(), range)))
     }
 
     /// Up to `max_bytes` of the corrupt range that begins at `offset`, for [`merge_copies`](super::merge_copies).
@@ -76,8 +86,7 @@ impl PartitionLog {
     /// Returns an I/O error.
     pub fn corrupt_bytes(&self, offset: Offset, max_bytes: usize) -> Result<Vec<u8>, StorageError> {
         let mut bytes = Vec::new();
-        if let Some(Repair(Method::InPlace(segment, Range { start, end }))) =
-            self.begin_repair(offset)?
+        if let Some((segment, Range { start, end })) = self.corrupt_range(offset)?
             && start.offset == offset
             && !segment.is_sparse()
         {

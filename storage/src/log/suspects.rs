@@ -1,8 +1,9 @@
 //! Finds the batches that may belong to another log, although their checksums are right.
 //!
 //! No checksum names a batch's partition, and the first block of every partition begins with the same
-//! offset. A batch that crosses an edge of a block shows that the block is this file's. If a block begins
-//! with a batch and ends in corruption, only another replica can tell whose batches it has.
+//! offset. A batch that crosses an edge of a block shows that the block is this file's. If one edge of a
+//! block lies in corruption and the other between two batches, only another replica can tell whose batches
+//! it has.
 
 use super::PartitionLog;
 use super::repair::RemoteBatches;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 /// The base offset and the checksum of a batch.
 pub(super) type Identity = (Offset, u32);
 
-/// The intact batches at the beginning of a block whose end is corrupt.
+/// The intact batches between corruption and an edge of their block.
 pub struct Suspects {
     segment: Arc<Segment>,
     range: Range<Boundary>,
@@ -69,6 +70,29 @@ fn first_corruption(
     }
 }
 
+/// The batches that follow `corrupt`, if it covers the start of their block, and none crosses the end.
+fn after_corruption(
+    segment: &Arc<Segment>,
+    corrupt: &Range<Boundary>,
+) -> Result<Option<Suspects>, StorageError> {
+    let edge = corrupt.end.position.next_multiple_of(BLOCK_BYTES);
+    if corrupt.start.position + BLOCK_BYTES > edge {
+        return Ok(None);
+    }
+    let (mut scan, mut batches) = (Scan::new(segment, corrupt.end)?, Vec::new());
+    while scan.next.position < edge.min(scan.end.position) {
+        let Some(Found::Batch(_, header)) = scan.step(None)? else {
+            return Ok(None);
+        };
+        batches.push((header.base_offset, header.crc));
+    }
+    Ok((scan.next.position <= edge).then(|| Suspects {
+        segment: segment.clone(),
+        range: corrupt.end..scan.next,
+        batches,
+    }))
+}
+
 impl PartitionLog {
     /// The offset up to which a reader may use the `offsets` that it has read before corruption.
     pub(super) fn trusted_until(
@@ -87,15 +111,21 @@ impl PartitionLog {
         Ok(until.offset.clamp(offsets.start, offsets.end))
     }
 
-    /// The suspects in the block of `offset`. Blocks on the disk.
+    /// The suspects on both sides of the corruption in the block of `offset`. Blocks on the disk.
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub fn suspects(&self, offset: Offset) -> Result<Option<Suspects>, StorageError> {
+    pub fn suspects(&self, offset: Offset) -> Result<Vec<Suspects>, StorageError> {
         let Some((segment, _)) = self.segment_of(offset)? else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
-        Ok(first_corruption(&segment, offset..offset)?.filter(|found| !found.batches.is_empty()))
+        let mut found = Vec::from_iter(first_corruption(&segment, offset..offset)?);
+        let corrupt = (found.first()).map_or(offset, |before| before.range.end.offset.max(offset));
+        if let Some((segment, range)) = self.corrupt_range(corrupt)? {
+            found.extend(after_corruption(&segment, &range)?);
+        }
+        found.retain(|suspects| !suspects.batches.is_empty());
+        Ok(found)
     }
 
     /// Lets readers have `suspects`, because no source has other batches.

@@ -56,7 +56,7 @@ pub(super) fn repair(log: &PartitionLog, offset: Offset, sources: &[&PartitionLo
             .iter()
             .find_map(|source| supply(from, until, source))
     };
-    if let Some(suspects) = log.suspects(offset).expect("a scan") {
+    for suspects in log.suspects(offset).expect("a scan") {
         let (from, until) = (
             suspects.offsets().start.max(log.log_start_offset()),
             suspects.offsets().end,
@@ -207,6 +207,20 @@ fn the_batches_in_a_block_of_another_log_are_not_kept() {
     let block = 3 * BLOCK_BYTES as usize..4 * BLOCK_BYTES as usize;
     let foreign = std::fs::read(file(&other)).expect("the segment");
     bytes[block.clone()].copy_from_slice(&foreign[block]);
+    std::fs::write(file(&log), bytes).expect("written");
+    repair_all(&log, &[&peer]);
+    assert!(bytes_from(&log, 0) == bytes_from(&peer, 0));
+}
+
+#[test]
+fn the_last_block_of_another_log_is_not_kept() {
+    let dirs = [scratch(), scratch(), scratch()];
+    let [log, peer, other] =
+        [0, 1, 2].map(|n| uniform_of(dirs[n].path(), 300, 1 + n as u8 / 2, 16));
+    let file = |log: &PartitionLog| log.segments().remove(0).path;
+    let mut bytes = std::fs::read(file(&log)).expect("the segment");
+    let block = BLOCK_BYTES as usize..;
+    bytes[block.clone()].copy_from_slice(&std::fs::read(file(&other)).expect("the segment")[block]);
     std::fs::write(file(&log), bytes).expect("written");
     repair_all(&log, &[&peer]);
     assert!(bytes_from(&log, 0) == bytes_from(&peer, 0));

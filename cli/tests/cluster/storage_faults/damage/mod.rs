@@ -99,7 +99,12 @@ async fn write_to(cluster: &Cluster, topic: &str, numbers: std::ops::Range<i64>)
         let leader = cluster.broker(topics::leader_of(cluster, topic, 0).await?);
         let mut wire = Wire::connect(leader.kafka).await?;
         while next < numbers.end {
-            let batch = produce::batch([Bytes::from(format!("{next:<1000}"))])?;
+            // A batch that consists of parts of two topics must be corrupt.
+            let value = match topic {
+                TOPIC => format!("{next:<1000}"),
+                _ => format!("{next:0>1000}"),
+            };
+            let batch = produce::batch([Bytes::from(value)])?;
             let produced = produce::produce(&mut wire, topic, 0, batch).await?;
             ensure!(produced.error_code == 0, "error {}", produced.error_code);
             next += 1;
