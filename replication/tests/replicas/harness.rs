@@ -462,6 +462,11 @@ impl Member {
         self.node.halt_cause() == Some(tidelog_replication::Halt::OlderCopy)
     }
 
+    /// Whether the peers record this node's position from now on.
+    pub fn is_checked(&self) -> bool {
+        self.node.facts().is_checked
+    }
+
     /// Whether the replica has stopped because its leader has another history.
     pub fn has_diverged(&self) -> bool {
         self.node.diverged_groups() == [GROUP]

@@ -9,6 +9,8 @@ fn a_copy_is_detected_although_opening_its_journal_writes_to_it() {
     let (dir, seeds) = (tempfile::tempdir().expect("a temp dir"), seeds(2));
     let start = |id| Member::start(dir.path(), id, &seeds);
     let mut members = vec![start(1), start(2)];
+    // A new broker gets its partitions only after this check, and these nodes have theirs at once.
+    until("the check", || members[1].is_checked());
     for _ in 0..3 {
         write(&members);
     }
