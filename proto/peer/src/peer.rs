@@ -133,13 +133,13 @@ pub struct Hello {
     /// The sender does not help to form a cluster, because it has met one or is configured so.
     #[prost(bool, tag = "10")]
     pub forbids_formation: bool,
-    /// The sender's build handles `Admit`.
+    /// The sender's build handles `Admit`. Always set, because the builds of metadata.version 10 read it.
     #[prost(bool, tag = "11")]
     pub handles_admission: bool,
     /// The forced recoveries of the metadata group that the sender's data has been through, oldest first.
     #[prost(bytes = "bytes", repeated, tag = "12")]
     pub recoveries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// What the sender knows of its own data directory and of those of its peers. Empty from older builds.
+    /// What the sender knows of its own data directory and of those of its peers.
     #[prost(message, repeated, tag = "13")]
     pub timelines: ::prost::alloc::vec::Vec<Timeline>,
     /// The addresses at which the sender's peers have last said that they are.
@@ -379,7 +379,7 @@ pub struct Heartbeat {
     #[prost(bool, tag = "9")]
     pub is_disk_failing: bool,
 }
-/// Asks for a `Receipt` on the same connection. The builds of metadata.version 10 and later respond.
+/// Asks for a `Receipt` on the same connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Probe {
     /// Shows whether full-sized packets arrive. The receipt repeats it.
@@ -501,7 +501,7 @@ pub struct AppendRequest {
     pub entries: ::prost::alloc::vec::Vec<Entry>,
 }
 /// Asks the receiver to download a section of an object (replication/src/transport/relay/), and to
-/// keep it for a `Relayed` message of this connection. It needs metadata.version 9.
+/// keep it for a `Relayed` message of this connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Preload {
     /// Rises with each object of the sender.
@@ -686,7 +686,7 @@ pub struct Leader {
     pub leader: i32,
     #[prost(int32, tag = "3")]
     pub epoch: i32,
-    /// The replicas that are caught up, including the leader. Empty if not known; older builds never set it.
+    /// The replicas that are caught up, including the leader. Empty if not known.
     #[prost(int32, repeated, tag = "4")]
     pub in_sync: ::prost::alloc::vec::Vec<i32>,
 }
@@ -710,7 +710,7 @@ pub struct ProposeReply {
     pub leader: i32,
     #[prost(bool, tag = "5")]
     pub leader_known: bool,
-    /// With a rejection: the peer address of `leader`, for a joining broker. Older builds never set it.
+    /// With a rejection: the peer address of `leader`, for a joining broker.
     #[prost(string, tag = "6")]
     pub leader_address: ::prost::alloc::string::String,
 }
@@ -723,10 +723,10 @@ pub struct ReadLog {
     pub end_offset: i64,
     #[prost(uint32, tag = "3")]
     pub max_bytes: u32,
-    /// A committed entry that covers the range: the last of the sender's snapshot. Older builds ignore it.
+    /// A committed entry that covers the range: the last of the sender's snapshot.
     #[prost(message, optional, tag = "4")]
     pub committed: ::core::option::Option<LogId>,
-    /// A term in or before which that entry was committed; 0 from older builds.
+    /// A term in or before which that entry was committed.
     #[prost(uint64, tag = "5")]
     pub term: u64,
     /// The read begins where the sender's previous read of this group has ended, instead of at `from_offset`.
@@ -779,7 +779,7 @@ pub struct ReadLogReply {
     /// For `omits_batches`: the records below this offset are in remote storage.
     #[prost(int64, tag = "8")]
     pub local_start_offset: i64,
-    /// Older builds send none, and ignore the fields of ReadLog from `continues` on.
+    /// Absent with an error, and for `wants_corrupt_bytes`.
     #[prost(message, optional, tag = "9")]
     pub extent: ::core::option::Option<ReadExtent>,
     /// With an error: the sender's batch at `from_offset` is corrupt. Older builds never set it.
@@ -883,7 +883,8 @@ pub mod refused {
 /// The sender has lost its replica of the group and requests the state of the receiver's replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebuildState {
-    /// A receiver that is being rebuilt too, or has no replica, may respond with `lost`. Otherwise it rejects the request.
+    /// A receiver that is being rebuilt too, or has no replica, may respond with `lost`.
+    /// Always set, because the builds of metadata.version 10 read it.
     #[prost(bool, tag = "1")]
     pub accepts_lost: bool,
 }
@@ -895,13 +896,13 @@ pub struct RebuildStateReply {
     /// The receiver's replica has never been part of a formed group.
     #[prost(bool, tag = "2")]
     pub empty: bool,
-    /// The end of the receiver's log; absent from older builds.
+    /// The end of the receiver's log.
     #[prost(message, optional, tag = "3")]
     pub log_end: ::core::option::Option<LogEnd>,
     /// The receiver's replica is not a voter.
     #[prost(bool, tag = "4")]
     pub joining: bool,
-    /// The latest membership that the receiver knows to be committed; absent from older builds.
+    /// The latest membership that the receiver knows to be committed.
     #[prost(message, optional, tag = "5")]
     pub committed: ::core::option::Option<StoredMembership>,
     /// The membership after that one in the receiver's log, if there is one.
@@ -928,7 +929,7 @@ pub struct BarrierReply {
     pub index: u64,
 }
 /// Asks for a lease on all partitions that the sender leads and the receiver follows
-/// (replication/src/broker_lease.rs). Older builds ignore it.
+/// (replication/src/transport/broker_lease.rs).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewLease {}
 /// `generation` changes whenever one of the receiver's replicas leaves the lease.
@@ -938,7 +939,7 @@ pub struct RenewLeaseReply {
     pub generation: u64,
 }
 /// Follows a Vote in the same journal record, on a replica that was added to its group
-/// (replication/src/rebuild/join.rs). Older builds skip the field.
+/// (replication/src/rebuild/join.rs).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteFloor {
     #[prost(message, optional, tag = "15")]

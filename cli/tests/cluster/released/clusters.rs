@@ -106,7 +106,7 @@ async fn a_lone_survivor_waits_and_migrates_with_its_forced_recovery() -> Result
         same(stored_level(cluster, 1)?, version)?;
         cluster.restart(1).await?;
         run(cluster, "produce orders new")?;
-        cluster.join(2).await?;
+        cluster.join_through(2, 1).await?;
         expect_whole(cluster, version).await?;
     }
     Ok(())
@@ -120,7 +120,7 @@ async fn a_migration_survives_a_kill_at_each_step() -> Result<()> {
         logs.any(|log| log.is_ok_and(|log| log.contains(text)))
     }
     let steps: [fn(&Cluster) -> bool; 4] = [
-        |cluster| has_logged(cluster, "listening"),
+        |cluster| has_logged(cluster, "listens for clients"),
         |cluster| has_logged(cluster, "registered as broker"),
         |cluster| (1..=3).any(|id| stored_level(cluster, id).is_ok_and(|it| it == NEWEST)),
         |cluster| has_logged(cluster, "has opened its"),
@@ -155,7 +155,7 @@ async fn the_migration_keeps_the_messages_of_a_queue_and_the_outcome_of_a_transa
     let cluster = &mut cluster.cluster;
     cluster.start_all().await?;
     wait::until("the marker", RECOVERY_TIMEOUT, async || {
-        let read = read_committed(cluster.broker(1), "recovered", 0).await?;
+        let read = read_committed(cluster.broker(3), "recovered", 0).await?;
         same(read.values, ["plain", "cut"])?;
         same((read.last_stable_offset, read.high_watermark), (3, 3)).map(Some)
     })

@@ -99,7 +99,7 @@ async fn no_migration_stops_a_broker_of_the_latest_release() -> Result<()> {
     for id in 1..=3 {
         cluster.broker_mut(id).wait_ready(RECOVERY_TIMEOUT).await?;
     }
+    finish(&cluster, load, FLOOR).await?;
     // An empty broker replays the metadata from below the floor.
-    cluster.join(4).await?;
-    finish(&cluster, load, FLOOR).await
+    cluster.join(4).await
 }
