@@ -34,6 +34,8 @@ const DISK_RETRY: Duration = Duration::from_millis(200);
 pub struct ApplyState {
     /// Exclusive end index of the entries to apply.
     until: u64,
+    /// The entry for which the journal was last asked to give up space.
+    yielded_at: Option<u64>,
     /// A snapshot to install first, and the leader that sent it.
     snapshot: Option<(BrokerId, Manifest)>,
     /// A task is applying entries, or is scheduled to.
@@ -237,8 +239,12 @@ impl RaftGroup {
                     cause: Shortage::DiskSpace,
                     ..
                 } = error
+                    && self.is_leader()
+                    && !self.is_ready_leader()
                 {
-                    self.log.journal().yield_space();
+                    // Until this leader is ready, it accepts no deletion.
+                    let before = self.applying.lock().yielded_at.replace(first);
+                    self.log.journal().yield_space(before != Some(first));
                 }
                 self.wait_for_disk(&error);
                 return Ok(false);

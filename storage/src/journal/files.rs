@@ -76,7 +76,7 @@ struct State {
     kept: KeptFiles,
     next_sequence: u64,
     next_spare: u64,
-    /// The disk had no space for a full-size file at startup, and has had none since.
+    /// The disk had no space for a full-size file at startup or during the replay, and has had none since.
     is_short_of_space: bool,
 }
 
@@ -320,18 +320,14 @@ impl FileSet {
         }
     }
 
-    /// Deletes a spare or the prepared file, unless the journal has a volume of its own. Two files stay,
-    /// between which it can alternate.
+    /// Deletes a spare or the prepared file, unless the journal has a volume of its own.
     pub fn give_up_unused(&self) -> io::Result<()> {
         let _guard = self.create_lock.lock();
         if self.overflow.lock().has_other_volume() {
             return Ok(());
         }
         let mut state = self.state.lock();
-        let count = state.used.len() + state.spares.len() + usize::from(state.prepared.is_some());
-        if count + state.kept.count_apart_from(&state.used) <= 2 {
-            return Ok(());
-        }
+        state.is_short_of_space = true;
         let spare = state.spares.pop();
         let Some(path) = spare.or_else(|| {
             let prepared = state.prepared.take()?;

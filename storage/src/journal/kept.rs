@@ -132,15 +132,6 @@ impl KeptDirs {
 pub struct KeptFiles(Vec<(PathBuf, Weak<str>)>);
 
 impl KeptFiles {
-    /// The number of files that have no other name among the journal's `used` files.
-    pub fn count_apart_from(&self, used: &[(u64, PathBuf)]) -> usize {
-        let is_used = |kept: &Path| {
-            used.iter()
-                .any(|(_, it)| it.file_stem() == kept.file_stem())
-        };
-        self.0.iter().filter(|(path, _)| !is_used(path)).count()
-    }
-
     pub fn open<'a>(
         dirs: &KeptDirs,
         references: impl Iterator<Item = &'a EntryReference>,

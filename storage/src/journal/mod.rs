@@ -486,10 +486,14 @@ impl Journal {
     }
 
     /// Gives the space of an unused file to committed records that wait for it. After a crash, new files
-    /// may have taken the space of the segments that were cut back to their checkpoints. Blocks on the disk.
-    pub fn yield_space(&self) {
+    /// may have taken the space of the segments that were cut back to their checkpoints. If the replay
+    /// `has_advanced`, a checkpoint may also release files. Blocks on the disk.
+    pub fn yield_space(&self, has_advanced: bool) {
         if let Err(error) = self.shared.files.give_up_unused() {
             tracing::warn!("cannot delete an unused journal file: {error}");
+        }
+        if has_advanced {
+            self.shared.request_checkpoint(Need::OutOfSpace);
         }
     }
 

@@ -128,6 +128,7 @@ async fn crash_on_filled_disk(mebibytes: u32, reference_bytes: &str, reserve: &s
     };
     let settings = [
         ("journal.file.bytes", "33554432"),
+        ("log.segment.bytes", "33554432"),
         ("journal.reference.bytes", reference_bytes),
         ("disk.reserve.bytes", reserve),
         ("request.timeout.ms", "2000"),
@@ -156,7 +157,11 @@ async fn crash_on_filled_disk(mebibytes: u32, reference_bytes: &str, reserve: &s
         Ok(delete_records(&cluster).ok())
     })
     .await?;
-    write(&cluster, 1, &mut history).await
+    // The broker notices the free space with its next check of the disk.
+    wait::until("a write", RECOVERY_TIMEOUT, async || {
+        write(&cluster, 1, &mut history).await.map(Some)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
