@@ -43,8 +43,9 @@ impl Cluster {
     pub(crate) fn migration_state(&self) -> String {
         let awaited = match self.peer_of_previous_release() {
             Some(broker) => format!(
-                "broker {broker} runs the previous release. Stop it, or raise the level to {FLOOR} \
-                 through it"
+                "broker {broker} runs the previous release. Raise the level to {FLOOR} through it, or \
+                 start this broker with its old binary. To migrate with an outage, stop all brokers and \
+                 start them with this binary"
             ),
             None => "that happens as soon as a majority of the brokers runs this binary".to_owned(),
         };

@@ -57,6 +57,11 @@ async fn a_mistaken_rolling_restart_stops_at_its_first_broker_and_can_be_undone(
         cluster.broker(id).wait_for_log(reason).await?;
     }
     load.wait_for_acks(100, RECOVERY_TIMEOUT).await?;
+    wait::until("broker 2 to count as down", RECOVERY_TIMEOUT, async || {
+        let brokers = topics::metadata(&cluster, 1, TOPIC).await?.brokers;
+        Ok(brokers.iter().all(|it| it.node_id.0 != 2).then_some(()))
+    })
+    .await?;
     cluster.broker_mut(2).stop().await?;
     cluster.use_binary(&previous_binary(FLOOR - 1)?);
     cluster.restart(2).await?;

@@ -12,6 +12,9 @@ use tokio::time::{Instant, sleep};
 
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_millis(250);
+/// The pause after a peer below the floor has responded. It takes each hello for a sign of life, and would
+/// go on counting on this broker. Once it runs another binary, its own hello ends the pause.
+const BELOW_FLOOR_PAUSE: Duration = Duration::from_secs(120);
 /// The first connect timeout. It is short because a new attempt notices a recovered network sooner, and
 /// doubles each time that it expires.
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
@@ -33,6 +36,7 @@ pub(super) async fn keep_connected(
         connect_timeout: CONNECT_TIMEOUT_MIN,
         return_pause: RETURN_PAUSE_MIN,
         tunnel_attempts: 0,
+        is_below_floor: false,
     };
     while !peer.closed.load(Ordering::Acquire) {
         let Some(transport) = transport.upgrade() else {
@@ -62,8 +66,12 @@ pub(super) async fn keep_connected(
             tracing::info!(peer = peer.id.0, "peer stream: {error}");
             *peer.last_error.lock() = error;
         }
+        let pause = match std::mem::take(&mut router.is_below_floor) {
+            true => BELOW_FLOOR_PAUSE,
+            false => backoff.next_delay(),
+        };
         tokio::select! {
-            () = sleep(backoff.next_delay()) => {}
+            () = sleep(pause) => {}
             () = peer.interrupt.notified() => sleep(RECONNECT_MIN).await,
         }
     }
@@ -85,6 +93,8 @@ struct Router {
     return_pause: Duration,
     /// Successive attempts ask different brokers for the tunnel.
     tunnel_attempts: usize,
+    /// What the last attempt has found.
+    is_below_floor: bool,
 }
 
 impl Router {
@@ -141,6 +151,7 @@ impl Router {
                 Err(reason) => failure.reasons.push(reason),
             }
             failure.is_rejected |= attempt.is_rejected;
+            self.is_below_floor |= attempt.is_below_floor;
             match attempt.connect_error {
                 Some(ErrorKind::TimedOut) => {
                     self.connect_timeout = dialer.transport.connect_timeout_max().min(limit * 2);

@@ -65,6 +65,8 @@ pub struct Attempt<'a> {
     pub has_found_peer: bool,
     /// One of the brokers has rejected the other's hello.
     pub is_rejected: bool,
+    /// The peer runs a release that does not reach the floor of `metadata.version`.
+    pub is_below_floor: bool,
     pub connect_error: Option<io::ErrorKind>,
 }
 
@@ -77,6 +79,7 @@ impl<'a> Attempt<'a> {
             via: None,
             has_found_peer: false,
             is_rejected: false,
+            is_below_floor: false,
             connect_error: None,
         }
     }
@@ -249,6 +252,7 @@ impl<'a> Attempt<'a> {
                 let accepted = transport.accept_hello(&hello, Direction::Outgoing).await;
                 let (_, pass) = accepted.map_err(|refused| {
                     self.is_rejected = true;
+                    self.is_below_floor = transport.check_floor(&hello).is_err();
                     if !is_outdated {
                         let rejections = &transport.rejections;
                         rejections.record_rejecting(expected, refused.kind, &refused.reason);
@@ -269,7 +273,9 @@ impl<'a> Attempt<'a> {
                 self.is_rejected = true;
                 // A peer below the floor counts as down, so its rejection has no consequence.
                 if let Some(hello) = &refused.hello {
-                    transport.check_floor(hello)?;
+                    let checked = transport.check_floor(hello);
+                    self.is_below_floor = checked.is_err();
+                    checked?;
                 }
                 if refused.kind() == Kind::IdInUse {
                     self.has_found_peer = true;
