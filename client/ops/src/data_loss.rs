@@ -25,6 +25,8 @@ pub fn of_queue_setting(name: &str, old: Option<&str>, new: Option<&str>) -> Opt
     let is_stricter = match name {
         "dead.letter.discard" => new == Some("true") && old != new,
         "dead.letter.exchange" => old.is_some() && new.is_none(),
+        // The policies that apply without this mark may have smaller limits.
+        "former.policies" => new.is_none(),
         "errors.deadletterqueue.topic.name" => old.is_some() && new.is_none_or(str::is_empty),
         // The default that replaces a removed setting may be stricter.
         "share.delivery.count.limit" => old.is_some() && (new.is_none() || limit(new) < limit(old)),
@@ -45,6 +47,7 @@ pub fn of_present_messages(queue: &DeclaredQueue, name: &str, new: Option<&str>)
     let (count, kept, noun) = match name {
         "max.length" if drops_oldest => (unfinished, limit(new), "records"),
         "max.length.bytes" if drops_oldest => (unfinished, 0, "records"),
+        "former.policies" => (unfinished, 0, "records"),
         "dead.letter.exchange" => (
             counts.map(|counts| counts.waiting_dead_letters),
             0,
@@ -81,6 +84,7 @@ mod tests {
                 "{name}"
             );
         }
+        assert!(of_present_messages(&queue, "former.policies", None).is_some());
         queue.settings.insert("overflow".into(), "refuse".into());
         assert_eq!(of_present_messages(&queue, "max.length", Some("5")), None);
     }

@@ -181,6 +181,8 @@ async fn the_migration_keeps_the_messages_of_a_queue_and_the_outcome_of_a_transa
     for part in ["version 8: jobs.", "max-length 3", remedy] {
         ensure!(findings.contains(part), "{findings}");
     }
-    run(cluster, &remedy.replace("QUEUE", "jobs"))?;
+    let remedy = remedy.replace("QUEUE", "jobs");
+    ensure!(run(cluster, &remedy).is_err(), "the queue has messages");
+    run(cluster, &format!("{remedy} --allow-data-loss"))?;
     depth(cluster, 3).await
 }

@@ -147,7 +147,7 @@ impl CatalogChange {
             id: current.id.0,
             dead_letter_owner: owner.map(UserRecord::of),
             settings: Some(SettingsRecord::of(settings)),
-            attributes: encode_table(attributes),
+            attributes: encode_table(&super::shortening::keep_mark(current, attributes)),
             expected_settings: Some(SettingsRecord::of(&current.definition.settings)),
             expected_attributes: encode_table(&current.definition.attributes),
         }))

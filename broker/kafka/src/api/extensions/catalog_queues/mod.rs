@@ -121,10 +121,25 @@ pub async fn respond(
             }
             return create(core, client, &metadata.load_full(), name, &request).await;
         }
-        (ALTER, false) if is_removal_of_mark(&request) => {
+        (ALTER, false)
+            if request
+                .settings
+                .iter()
+                .any(|it| &*it.name == FORMER_POLICIES) =>
+        {
+            // The mark is no setting, so that a change of the settings cannot drop it by the way.
+            if !matches!(&request.settings[..], [it] if it.value.is_none()) {
+                return Err(invalid(
+                    "former.policies can only be deleted, and without another change",
+                ));
+            }
             let queue = core.queue(client, &name).await.map_err(rejection)?;
             let mut definition = queue.definition.clone();
-            (definition.attributes).retain(|(name, _)| name != FORMER_POLICIES);
+            let removal = (
+                FORMER_POLICIES.to_owned(),
+                tidelog_messaging::Value::Bool(false),
+            );
+            definition.attributes.push(removal);
             let (settings, attributes) = (definition.settings, definition.attributes);
             let updated = core
                 .update_queue(client, &queue, settings, attributes)
@@ -190,11 +205,6 @@ pub async fn respond(
         described.dead_letter_topics = topics.filter(is_visible).map(text).collect();
     }
     Ok(response)
-}
-
-/// The mark is no setting, so that a change of the settings cannot drop it by the way.
-fn is_removal_of_mark(request: &QueueRequest) -> bool {
-    matches!(&request.settings[..], [it] if &*it.name == FORMER_POLICIES && it.value.is_none())
 }
 
 /// The namespace and the name of the queue whose share group is `group`, or would be.

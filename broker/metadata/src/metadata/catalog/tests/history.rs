@@ -53,10 +53,13 @@ fn a_queue_that_the_migration_would_shorten_keeps_its_policy_until_its_mark_is_r
         let marked = Vec::from_iter(marked.iter().map(|it| (&*it.queue.resource, &it.limits)));
         assert_eq!(marked, [("jobs", &vec!["max-length 3".to_owned()])]);
     }
-    let queue = image.catalog.queue("/", "jobs").unwrap().clone();
-    let unmarked = CatalogChange::update(&queue, &queue.definition.settings, &Table::new());
-    change(&mut image, unmarked);
-    assert_eq!(max_length(&image, "jobs"), Some(3));
+    let removal = vec![("former.policies".to_owned(), Value::Bool(false))];
+    for (attributes, length) in [(Table::new(), None), (removal, Some(3))] {
+        let queue = image.catalog.queue("/", "jobs").unwrap().clone();
+        let update = CatalogChange::update(&queue, &queue.definition.settings, &attributes);
+        change(&mut image, update);
+        assert_eq!(max_length(&image, "jobs"), length);
+    }
     assert!(image.catalog.with_former_policies().is_empty());
 }
 
