@@ -1,9 +1,8 @@
 //! Finds the batches that may belong to another log, although their checksums are right.
 //!
 //! No checksum names a batch's partition, and the first block of every partition begins with the same
-//! offset. A batch that crosses an edge of a block shows that the block is this file's. If one edge of a
-//! block lies in corruption and the other between two batches, only another replica can tell whose batches
-//! it has.
+//! offset. A batch that crosses an edge of a block shows that the block is this file's. If the batches
+//! beside corruption cross no edge, only another replica can tell whose they are.
 
 use super::PartitionLog;
 use super::repair::RemoteBatches;
@@ -53,12 +52,13 @@ fn first_corruption(
         match scan.step(None)? {
             None => return Ok(None),
             Some(Found::Batch(_, header)) => batches.push((header.base_offset, header.crc)),
-            Some(Found::Corrupt(range)) if range.end.offset <= offsets.start => start = None,
+            Some(Found::Corrupt(range))
+                if range.start.offset < offsets.start && range.end.offset <= offsets.start =>
+            {
+                start = None;
+            }
             Some(Found::Corrupt(range)) => {
-                let reaches_edge = |start: &Boundary| {
-                    range.end.position >= scan.end.position.min(start.position + BLOCK_BYTES)
-                };
-                let start = start.filter(reaches_edge);
+                // Intact batches may follow in the same block, if they were appended after the fault.
                 batches.retain(|_| start.is_some());
                 return Ok(Some(Suspects {
                     segment: segment.clone(),

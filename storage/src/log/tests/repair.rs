@@ -213,6 +213,24 @@ fn the_batches_in_a_block_of_another_log_are_not_kept() {
 }
 
 #[test]
+fn a_block_of_another_log_is_noticed_after_further_appends() {
+    let dirs = [scratch(), scratch(), scratch()];
+    let [log, peer] = [0, 1].map(|n| uniform_of(dirs[n].path(), 300, 1, 9));
+    let other = uniform_of(dirs[2].path(), 299, 2, 7);
+    let file = |log: &PartitionLog| log.segments().remove(0).path;
+    let mut bytes = std::fs::read(file(&log)).expect("the segment");
+    let mut foreign = std::fs::read(file(&other)).expect("the segment");
+    foreign.resize(bytes.len() / 9 * 7, 0);
+    bytes[..foreign.len()].copy_from_slice(&foreign);
+    std::fs::write(file(&log), bytes).expect("written");
+    let read = log.read(0, Offset::MAX, 1 << 20, true);
+    assert!(matches!(read, Err(StorageError::Corrupt { .. })));
+    assert!(repair(&log, 7, &[&peer]));
+    repair_all(&log, &[&peer]);
+    assert!(bytes_from(&log, 0) == bytes_from(&peer, 0));
+}
+
+#[test]
 fn the_last_block_of_another_log_is_not_kept() {
     let dirs = [scratch(), scratch(), scratch()];
     let [log, peer, other] =
