@@ -218,8 +218,8 @@ FAULTS = [
     Fault(
         "rebuild-keeps-its-first-bounds",
         "group/survey.rs",
-        "chain(other.longest).min()",
-        "chain(other.longest).next()",
+        "self.longest.min(other.longest)",
+        "self.longest",
     ),
     Fault(
         "rebuild-keeps-its-first-barrier",

@@ -24,7 +24,9 @@ FIRST_WITH_MESSAGING = 7
 JOBS = 10
 
 
-def configure(binary: Path, room: Path, settings: Settings, ports: list[int]) -> list[Broker]:
+def configure(
+    binary: Path, room: Path, settings: Settings, ports: list[int]
+) -> list[Broker]:
     peers = {id_: f"{HOST}:{port}" for id_, port in enumerate(ports, 1)}
     seeds = ",".join(f"{id_}@{peer}" for id_, peer in peers.items())
     return [
@@ -57,12 +59,22 @@ def diverge(brokers: list[Broker]) -> None:
             first.tidelog.produce("orders", "without 3")
             first.tidelog("topic create later --partitions 1 --replication-factor 3")
             first.tidelog.produce("later", "without 3")
-        command = [str(first.binary), "topic", "create", "doubtful", "--replication-factor=1"]
+        command = [
+            str(first.binary),
+            "topic",
+            "create",
+            "doubtful",
+            "--replication-factor=1",
+        ]
         with suppress(subprocess.TimeoutExpired):
-            subprocess.run([*command, "--bootstrap", first.bootstrap], timeout=1, check=False)
+            subprocess.run(
+                [*command, "--bootstrap", first.bootstrap], timeout=1, check=False
+            )
 
 
-def write(version: int, binary: Path, archive: Path, settings: Settings) -> dict[str, Any]:
+def write(
+    version: int, binary: Path, archive: Path, settings: Settings
+) -> dict[str, Any]:
     """Fills `archive`, and returns the manifest."""
     with tempfile.TemporaryDirectory(prefix="tidelog-released-") as name:
         room, management = Path(name), free_port()
