@@ -131,7 +131,8 @@ fn check_volume(data_dir: &Path, dir: &Path) -> Result<Accepted, JournalDirError
     // that order. Each is compared with a reading that was taken before its own.
     let before = Contents::read(dir)?;
     let path = data_dir.join(JOURNAL);
-    let recorded = stamp::read(&path)?.ok_or_else(|| at(&path)(ErrorKind::InvalidData.into()))?;
+    let mut recorded =
+        stamp::read(&path)?.ok_or_else(|| at(&path)(ErrorKind::InvalidData.into()))?;
     let (dir, id) = (dir.to_owned(), recorded.journal_id);
     let found = match Contents::read(&dir)? {
         Contents::Stamped(found) if found.journal_id == id => found,
@@ -145,9 +146,15 @@ fn check_volume(data_dir: &Path, dir: &Path) -> Result<Accepted, JournalDirError
         }
         other => return Err(foreign(&dir, &other, &recorded.incarnation)),
     };
-    if matches!(before, Contents::Stamped(before) if before.sequence > recorded.sequence) {
-        let data_dir = data_dir.to_owned();
-        return Err(JournalDirError::OlderDataDir { data_dir, dir });
+    if let Contents::Stamped(before) = before
+        && before.sequence > recorded.sequence
+    {
+        if before.sequence > recorded.sequence + 1 || !stamp::has_lost_slot(&path)? {
+            let data_dir = data_dir.to_owned();
+            return Err(JournalDirError::OlderDataDir { data_dir, dir });
+        }
+        // The volume has the stamp that the lost slot had.
+        recorded = Stamp::clone(&before);
     }
     let (progress, reached) = (progress_of(&dir.join(JOURNAL))?, recorded.progress());
     // The numbers of files and batches begin again after a corruption, but the sequence does not.

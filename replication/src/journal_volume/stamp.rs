@@ -69,13 +69,30 @@ impl Stamp {
     }
 }
 
-/// The latest intact stamp and its slot.
-fn latest(file: &File, path: &Path) -> io::Result<Option<(usize, Stamp)>> {
+/// The intact stamps, with their slots.
+fn intact(file: &File, path: &Path) -> io::Result<Vec<(usize, Stamp)>> {
     let mut bytes = vec![0; 2 * SLOT_BYTES];
     bad_block::read_around(file, path, &mut bytes, 0).map_err(io::Error::other)?;
     let slots = bytes.chunks(SLOT_BYTES).enumerate();
-    let intact = slots.filter_map(|(slot, bytes)| Some((slot, Stamp::decode(bytes)?)));
-    Ok(intact.max_by_key(|(_, stamp)| stamp.sequence))
+    Ok(Vec::from_iter(slots.filter_map(|(slot, bytes)| {
+        Some((slot, Stamp::decode(bytes)?))
+    })))
+}
+
+/// The latest intact stamp and its slot.
+fn latest(file: &File, path: &Path) -> io::Result<Option<(usize, Stamp)>> {
+    Ok(intact(file, path)?
+        .into_iter()
+        .max_by_key(|(_, stamp)| stamp.sequence))
+}
+
+/// Whether a slot is corrupt, or repeats the other one after an update. It may have had the latest stamp.
+pub fn has_lost_slot(path: &Path) -> Result<bool, JournalDirError> {
+    let found = File::open(path).and_then(|file| intact(&file, path));
+    Ok(match &found.map_err(at(path))?[..] {
+        [(_, first), (_, second)] => first == second && first.sequence > 0,
+        _ => true,
+    })
 }
 
 /// Reads a file's stamp; `None` if both slots are corrupt.

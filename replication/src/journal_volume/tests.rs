@@ -214,6 +214,27 @@ fn no_crash_of_the_first_or_a_later_run_is_refused() {
 }
 
 #[test]
+fn a_corrupt_or_misdirected_slot_of_either_stamp_is_not_refused() {
+    for (name, slot, is_copied) in ["data/journal", "a/owner"]
+        .into_iter()
+        .flat_map(|name| [0, 1].map(|slot| [(name, slot, false), (name, slot, true)]))
+        .flatten()
+    {
+        let disks = Disks::new();
+        disks.run(Some("a"), 3);
+        let mut bytes = fs::read(disks.path(name)).expect("a stamp");
+        let (size, other) = (stamp::SLOT_BYTES, 1 - slot);
+        match is_copied {
+            true => bytes.copy_within(other * size..(other + 1) * size, slot * size),
+            false => bytes[slot * size + 20] ^= 1,
+        }
+        fs::write(disks.path(name), bytes).expect("written");
+        assert_eq!(disks.run(Some("a"), 1), 3, "slot {slot} of {name}");
+        assert_eq!(disks.run(Some("a"), 0), 4);
+    }
+}
+
+#[test]
 fn a_missing_or_empty_volume_is_refused_until_it_is_mounted() {
     let disks = Disks::new();
     let layout = disks.layout(Some("a"));
