@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::command::Command;
-use tidelog_broker_metadata::metadata::history::migration::Migrate;
+use tidelog_broker_metadata::metadata::command::Migrate;
 use tidelog_broker_metadata::metadata::recoveries::commands::BeginRecovery;
 use tidelog_broker_metadata::metadata::version::NEWEST;
 use tidelog_values::clock::now_ms;

@@ -10,7 +10,6 @@ use super::catalog::CatalogRecord;
 use super::catalog::commands::{CatalogChange, CatalogReply};
 use super::downtimes::{self, RecordDowntimes};
 use super::features::supported_levels;
-use super::history::migration::Migrate;
 use super::home::{AutomaticMove, Home};
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
 use super::recoveries::commands::AdvanceRecovery;
@@ -280,6 +279,24 @@ pub struct FeatureRange {
     pub min: i32,
     #[prost(int32, tag = "3")]
     pub max: i32,
+}
+
+/// Raises a cluster from below the floor.
+///
+/// Unlike an update of the feature, this command ignores the levels that brokers support, because a
+/// dead broker would block it for ever.
+#[derive(Clone, PartialEq, Message)]
+pub struct Migrate {
+    /// The newest level of the controller's binary.
+    #[prost(uint32, tag = "1")]
+    pub level: u32,
+    /// Messages that have arrived until this time keep their time to live.
+    #[prost(int64, tag = "2")]
+    pub now_ms: i64,
+    /// The forced recoveries on which the survivors have agreed, and which the old level has rejected.
+    /// They begin with the same entry, so that no broker uses an id of the lost history in between.
+    #[prost(message, repeated, tag = "3")]
+    pub recoveries: Vec<BeginRecovery>,
 }
 
 /// Sets feature levels atomically.

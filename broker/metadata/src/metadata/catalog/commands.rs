@@ -1,6 +1,7 @@
 //! The changes of the catalog, and their replies. Each change may be proposed again when its
 //! outcome is unknown.
 
+use super::mark::keep_mark;
 use super::records::{
     BindingRecord, ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord,
     UserRecord,
@@ -147,7 +148,7 @@ impl CatalogChange {
             id: current.id.0,
             dead_letter_owner: owner.map(UserRecord::of),
             settings: Some(SettingsRecord::of(settings)),
-            attributes: encode_table(&super::shortening::keep_mark(current, attributes)),
+            attributes: encode_table(&keep_mark(current, attributes)),
             expected_settings: Some(SettingsRecord::of(&current.definition.settings)),
             expected_attributes: encode_table(&current.definition.attributes),
         }))

@@ -14,6 +14,7 @@ pub mod copies;
 mod dead_letters;
 mod documents;
 pub(super) mod growth;
+mod mark;
 mod namespace;
 mod policy;
 mod queue_types;
@@ -31,8 +32,8 @@ mod usage;
 pub use apply::{add_planned_topic, alter};
 pub use dead_letters::{SOURCE_TOPIC, SourceTopics};
 pub use growth::check_growth;
+pub use mark::FORMER_POLICIES;
 pub use policy::check_pattern;
-pub use shortening::FORMER_POLICIES;
 pub use snapshot::CatalogRecord;
 pub use usage::Usage;
 

@@ -1,29 +1,10 @@
 //! Predicts which queues a change of the policies would let discard messages.
 
+use super::mark::{FORMER_POLICIES, keeps_former_policies};
 use super::{Catalog, stream_retention};
 use std::sync::Arc;
 use tidelog_messaging::catalog::{Overflow, Policy, Queue};
-use tidelog_messaging::{Shortened, Table, Value};
-
-/// Marks a queue whose policies are selected as below `metadata.version` 8, regardless of its type.
-/// The migration sets it if the other selection would shorten the queue, and an operator removes it.
-pub const FORMER_POLICIES: &str = "former.policies";
-
-fn keeps_former_policies(queue: &Queue) -> bool {
-    queue.definition.attribute(FORMER_POLICIES).is_some()
-}
-
-/// The new `attributes` of `queue`, with its mark unless they set it to false. An adapter that replaces
-/// all attributes does not know the mark.
-pub(super) fn keep_mark(queue: &Queue, attributes: &Table) -> Table {
-    let mark = |value| (FORMER_POLICIES.to_owned(), Value::Bool(value));
-    let mut kept = attributes.clone();
-    kept.retain(|(name, _)| name != FORMER_POLICIES);
-    if keeps_former_policies(queue) && !attributes.contains(&mark(false)) {
-        kept.push(mark(true));
-    }
-    kept
-}
+use tidelog_messaging::{Shortened, Value};
 
 impl Catalog {
     /// Returns the queues that these policies would shorten.

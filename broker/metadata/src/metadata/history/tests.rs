@@ -1,5 +1,5 @@
-use super::migration::Migrate;
 use super::*;
+use crate::metadata::command::Migrate;
 use crate::metadata::command::{
     Command, Envelope, RegisterBroker, Rejection, Replicas, Snapshot, TopicRecord,
 };

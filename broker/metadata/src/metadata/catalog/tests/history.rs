@@ -1,8 +1,8 @@
 //! The rules of the old levels, and the migration from them.
 
 use super::*;
+use crate::metadata::command::Migrate;
 use crate::metadata::command::{AlterGroupConfigs, ConfigChange};
-use crate::metadata::history::migration::Migrate;
 use crate::metadata::version::NEWEST;
 use tidelog_messaging::catalog::AMQP_APPLY_TO;
 use tidelog_messaging::{User, Value};
