@@ -12,6 +12,8 @@ pub struct Indexes {
     /// The bytes of each file that the walk has passed.
     passed: [usize; 2],
     is_suspect: bool,
+    /// The position and the relative offset after the last batch that was passed.
+    reached: (u64, u32),
 }
 
 /// The first `bytes` of a segment's file. `None` if they cannot be read.
@@ -52,11 +54,13 @@ impl Indexes {
             passed: [offsets.flatten().count(), times.flatten().count()],
             files,
             is_suspect,
+            reached: (0, 0),
         })
     }
 
     /// Passes the entries of the next batch. A wrong entry matches no batch, and is left at the end.
     pub fn pass(&mut self, header: &BatchHeader, position: u64, relative: u32) {
+        self.reached = (position + header.size_in_bytes() as u64, relative + 1);
         let relative = relative.to_be_bytes();
         let mut take = |which: usize, parts: [&[u8]; 2]| {
             let rest = &self.files[which][self.passed[which]..];
@@ -69,6 +73,17 @@ impl Indexes {
         // The first entry stands for records without a timestamp.
         take(1, [&(-1_i64).to_be_bytes(), &relative]);
         take(1, [&header.max_timestamp.to_be_bytes(), &relative]);
+    }
+
+    /// Whether an entry is left that a passed batch should have matched.
+    pub fn has_left_entry(&self) -> bool {
+        let rest = |which: usize| &self.files[which][self.passed[which]..];
+        let (offsets, times) = (
+            rest(0).get(..OFFSET_ENTRY_BYTES),
+            rest(1).get(..TIME_ENTRY_BYTES),
+        );
+        offsets.is_some_and(|entry| u64::from(be_u32(&entry[4..])) < self.reached.0)
+            || times.is_some_and(|entry| be_u32(&entry[8..]) < self.reached.1)
     }
 
     /// Call at the end of the segment. Blocks on the disk.

@@ -43,6 +43,9 @@ pub struct Scrub {
     offset: Offset,
     until: Offset,
     walk: Option<Walk>,
+    /// The segment in which a walk has met a wrong index entry before a corrupt batch. The next walk begins
+    /// after that entry.
+    wrong_index: Option<Offset>,
 }
 
 impl Scrub {
@@ -53,6 +56,7 @@ impl Scrub {
             log,
             offset: from,
             walk: None,
+            wrong_index: None,
         }
     }
 
@@ -96,8 +100,16 @@ impl Scrub {
         };
         self.offset = walk.as_ref().map_or(self.offset, Walk::offset);
         let suspect = walk.as_ref().ok().and_then(Walk::suspect);
+        if walked.is_err() && walk.as_ref().is_ok_and(Walk::has_wrong_index) {
+            self.wrong_index = Some(segment.base_offset);
+        }
         match walk.and_then(|walk| walked.map(|()| walk)) {
-            Ok(walk) => self.walk = Some(walk),
+            Ok(walk) => {
+                if self.offset >= end && self.wrong_index.take() == Some(segment.base_offset) {
+                    step.damage = Some(Damage::Index(segment.base_offset));
+                }
+                self.walk = Some(walk);
+            }
             // Compaction or retention may have replaced or removed the files meanwhile.
             Err(_) if !self.log.has_segment(&segment) => {}
             Err(StorageError::Corrupt { .. }) => {

@@ -93,6 +93,11 @@ impl Walk {
         self.block_offset.filter(|offset| *offset < self.next)
     }
 
+    /// Whether the verified batches have shown that an index is wrong.
+    pub fn has_wrong_index(&self) -> bool {
+        self.has_newer_batch || self.indexes.has_left_entry()
+    }
+
     /// Verifies about `bytes` of the segment, which holds the offsets below `end`.
     ///
     /// # Errors

@@ -46,6 +46,31 @@ fn an_intact_log_has_no_damage_wherever_a_scrub_begins() {
 }
 
 #[test]
+fn a_wrong_index_entry_before_a_corrupt_batch_is_found_in_the_same_pass() {
+    let dir = scratch();
+    let log = filled(dir.path());
+    let path = log.segments()[0].path.clone();
+    let write = |suffix, bytes: &[u8], position| {
+        let file = std::fs::File::options()
+            .write(true)
+            .open(path.with_extension(suffix));
+        file.and_then(|file| file.write_all_at(bytes, position))
+            .expect("written");
+    };
+    write("index", &[0; 8], 8);
+    let intact = std::fs::read(&path).expect("read");
+    write("log", b"wrong", intact.len() as u64 - 5);
+    let (mut scrub, mut found) = (Scrub::new(log.clone(), 0), Vec::new());
+    while !scrub.is_finished() {
+        if let Some(damage) = scrub.step(1).expect("a step").damage {
+            found.push(damage);
+            write("log", &intact, 0);
+        }
+    }
+    assert_eq!(found, [Damage::Batch(60), Damage::Index(0)]);
+}
+
+#[test]
 fn a_scrub_follows_deletions_and_appends() {
     let dir = scratch();
     let log = filled(dir.path());
