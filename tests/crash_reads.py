@@ -20,11 +20,11 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterable
 from pathlib import Path
 
-from bench.measure import processes
-from bench.measure.clusters import HTTP_PORT, tidelog_command
+import launcher.cluster
+from launcher import processes
+from launcher.broker import consecutive
 
 CHECKOUT = Path(__file__).resolve().parent.parent
 BROKERS = (1, 2, 3)
@@ -35,44 +35,27 @@ class Failure(Exception):
     """A run could not be completed."""
 
 
-class Cluster:
+class Cluster(launcher.cluster.Cluster):
     """Three brokers, with their data and logs in `directory`."""
 
     def __init__(self, options: argparse.Namespace, directory: Path) -> None:
         self.options, self.directory = options, directory
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.bootstrap = ",".join(self.address(broker) for broker in BROKERS)
+        ports = consecutive(BROKERS, options.base_port, (100, 200))
+        super().__init__(options.binary, ports, {}, directory / "data", directory)
 
-    def port(self, broker: int) -> int:
-        return int(self.options.base_port) + broker - 1
-
-    def address(self, broker: int, offset: int = 0) -> str:
-        return f"127.0.0.1:{self.port(broker) + offset}"
-
-    def start(self, brokers: Iterable[int]) -> None:
+    def start(self, *brokers: int) -> None:
         """Returns as soon as the brokers listen, which is before they have recovered."""
-        binary, data = self.options.binary, self.directory / "data"
         for broker in brokers:
-            if processes.listens(self.port(broker)):
-                raise Failure(f"{self.address(broker)} is in use; see --base-port")
-            command = tidelog_command(binary, broker, data, self.port(1), {})
-            log = self.directory / f"broker-{broker}.log"
-            self.processes[broker] = processes.start(command, log, own_session=False)
-        deadline = time.monotonic() + self.options.timeout
-        for broker, process in self.processes.items():
-            while not processes.listens(self.port(broker)):
-                if process.poll() is not None or time.monotonic() > deadline:
-                    raise Failure(f"broker {broker} did not start")
-                time.sleep(0.02)
-
-    def kill(self, brokers: Iterable[int]) -> None:
-        processes.kill([self.processes.pop(broker) for broker in list(brokers)])
+            if processes.listens(port := self.ports[broker].kafka):
+                raise Failure(f"127.0.0.1:{port} is in use; see --base-port")
+        super().start(*brokers)
+        self.wait_listening(self.options.timeout, 0.02)
 
     def create_topic(self) -> None:
         binary, timeout = self.options.binary, str(self.options.timeout)
         commands = [
             [binary, "health", "--ready", "--wait", timeout]
-            + ["--set", f"http.listener={self.address(broker, HTTP_PORT)}"]
+            + ["--set", f"http.listener=127.0.0.1:{self.ports[broker].http}"]
             for broker in BROKERS
         ]
         commands.append(
@@ -107,7 +90,7 @@ def produce(cluster: Cluster, victim: int) -> None:
         # The key spreads the records over all partitions.
         kcat.stdin.writelines(f"{n}:{n}\n" for n in range(records // 2))
         kcat.stdin.flush()
-        cluster.kill([victim])
+        cluster.kill(victim)
         kcat.stdin.writelines(f"{n}:{n}\n" for n in range(records // 2, records))
     errors = (cluster.directory / "produce.log").read_text()
     if kcat.returncode != 0 or "Delivery failed" in errors:
@@ -142,17 +125,15 @@ def read(cluster: Cluster, name: str) -> bool:
 
 def run(options: argparse.Namespace, directory: Path, victim: int) -> bool:
     directory.mkdir(parents=True)
-    cluster = Cluster(options, directory)
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(cluster.kill, cluster.processes)
-        cluster.start(BROKERS)
+    with contextlib.closing(Cluster(options, directory)) as cluster:
+        cluster.start(*BROKERS)
         cluster.create_topic()
         produce(cluster, victim)
-        cluster.start([victim])
+        cluster.start(victim)
         results = [read(cluster, "after-crash-of-one")]
         for crash in (1, 2):
-            cluster.kill(BROKERS)
-            cluster.start(BROKERS)
+            cluster.kill(*BROKERS)
+            cluster.start(*BROKERS)
             results.append(read(cluster, f"after-crash-{crash}-of-all"))
     if all(results):
         shutil.rmtree(directory / "data")
@@ -205,7 +186,7 @@ def main() -> int:
         directory = logs / f"run-{number + 1}"
         try:
             passed += run(options, directory, BROKERS[number % len(BROKERS)])
-        except (Failure, BrokenPipeError, subprocess.CalledProcessError) as error:
+        except (Failure, OSError, subprocess.CalledProcessError) as error:
             print(f"FAIL {directory.name}: {error}", flush=True)
     print(f"{passed} passed, {options.runs - passed} failed")
     return 0 if passed == options.runs else 1

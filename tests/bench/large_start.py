@@ -15,20 +15,24 @@ before each start, but their inodes stay cached. Linux only.
 import argparse
 import functools
 import gzip
-import http.client
 import os
 import socket
 import statistics
 import struct
 import subprocess
+import sys
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
-from measure import clusters, processes
+from measure import processes
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher.broker import consecutive
+from launcher.cluster import Cluster
 
 PRODUCE, FETCH, CREATE_TOPICS = 0, 1, 19
 PEER_PORT_OFFSET, HTTP_PORT_OFFSET = 1, 2
@@ -126,42 +130,28 @@ class Layout:
                 path.with_suffix(suffix).write_bytes(entries)
 
 
-class Broker:
+class Broker(Cluster):
     """One binary and its data directory."""
 
+    own_session = True
+
     def __init__(self, binary: Path, directory: Path, port: int) -> None:
-        self.binary, self.directory, self.port = binary, directory, port
-        self.log = directory / "broker.log"
+        ports = consecutive([1], port, (PEER_PORT_OFFSET, HTTP_PORT_OFFSET))
+        super().__init__(binary, ports, {}, directory)
+        self.directory, self.port = directory, port
         self.results: dict[str, list[float]] = defaultdict(list)
         directory.mkdir()
 
     @contextmanager
     def running(self, settings: dict[str, int]) -> Iterator[subprocess.Popen[bytes]]:
         """Yields once the broker is ready, and stops it cleanly unless it was killed."""
-        offsets = (PEER_PORT_OFFSET, HTTP_PORT_OFFSET)
-        command = clusters.tidelog_command(
-            self.binary, 1, self.directory, self.port, settings, 1, offsets
-        )
-        process = processes.start(command, self.log)
+        self.settings = dict(settings)
+        self.start(1)
         try:
-            deadline = time.monotonic() + LIMIT_SECONDS
-            while not self.is_ready():
-                if process.poll() is not None or time.monotonic() > deadline:
-                    raise RuntimeError(f"the start failed:\n{self.log.read_text()}")
-                time.sleep(0.005)
-            yield process
+            self.wait_ready(LIMIT_SECONDS, 0.005)
+            yield self.processes[1]
         finally:
-            processes.stop([process])
-
-    def is_ready(self) -> bool:
-        port = self.port + HTTP_PORT_OFFSET
-        connection = http.client.HTTPConnection("127.0.0.1", port, LIMIT_SECONDS)
-        try:
-            with closing(connection):
-                connection.request("GET", "/readyz")
-                return connection.getresponse().status == http.HTTPStatus.OK
-        except ConnectionError:
-            return False
+            processes.stop(self.processes.values())
 
     def request(self, key: int, body: bytes, error_at: int) -> bytes:
         """Sends version 4 until the partition has a leader. Returns the response after the topic's name."""
@@ -254,7 +244,7 @@ def measure_start(broker: Broker, layout: Layout, label: str, crashes: bool) -> 
             for number in range(CRASH_BYTES // len(records)):
                 broker.produce(number % layout.partitions, records)
             processes.kill([process])
-    if "corrupt" in (log := broker.log.read_text()) or "rebuilding" in log:
+    if "corrupt" in (log := broker.log(1).read_text()) or "rebuilding" in log:
         raise RuntimeError(f"the broker did not accept the segments:\n{log}")
 
 

@@ -14,13 +14,18 @@ import shutil
 import socket
 import statistics
 import struct
-import subprocess
+import sys
 import tempfile
 import time
-from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from measure import clusters, load, processes
+from measure import load
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+import launcher.cluster
+from launcher import waiting
+from launcher.broker import Settings, consecutive
 
 BROKERS = (1, 2, 3)
 PEER_PORT_OFFSET, HTTP_PORT_OFFSET, AMQP_PORT_OFFSET = 10, 20, 30
@@ -36,6 +41,10 @@ MANY_TOPICS, CYCLES = 5000, 100
 # Longer than the delays with which brokers batch their reactions to changes.
 CYCLE_PAUSE_SECONDS = 0.1
 QUEUE_CLIENTS, QUEUE_WARM_UP_SECONDS, QUEUE_SECONDS = (1, 12), 2, 6
+
+wait_until = partial(
+    waiting.until, seconds=LIMIT_SECONDS, interval=0.001, tolerate=(ConnectionError,)
+)
 
 
 def string(text: str) -> bytes:
@@ -59,31 +68,24 @@ class Response:
         self.data = self.data[length:]
 
 
-class Cluster:
+class Cluster(launcher.cluster.Cluster):
     """Three brokers of one binary."""
 
     def __init__(self, binary: Path, directory: Path, base_port: int) -> None:
-        self.binary, self.directory, self.base_port = binary, directory, base_port
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.has_amqp = False
+        offsets = (PEER_PORT_OFFSET, HTTP_PORT_OFFSET)
+        ports = consecutive(BROKERS, base_port + 1, offsets)
+        super().__init__(binary, ports, {}, directory)
+        self.base_port, self.has_amqp = base_port, False
 
     def address(self, broker: int, offset: int) -> str:
         return f"127.0.0.1:{self.base_port + offset + broker}"
 
-    def start(self, broker: int) -> None:
-        settings: dict[str, object] = {}
-        if self.has_amqp:
-            settings["amqp.listeners"] = self.address(broker, AMQP_PORT_OFFSET)
-            settings["default.replication.factor"] = len(BROKERS)
-        first_port, offsets = self.base_port + 1, (PEER_PORT_OFFSET, HTTP_PORT_OFFSET)
-        command = clusters.tidelog_command(
-            self.binary, broker, self.directory, first_port, settings, offsets=offsets
-        )
-        log = self.directory / f"{broker}.log"
-        self.processes[broker] = processes.start(command, log, own_session=False)
-
-    def kill(self, broker: int) -> None:
-        processes.kill([self.processes.pop(broker)])
+    def own_settings(self, broker: int) -> Settings:
+        amqp = {
+            "amqp.listeners": self.address(broker, AMQP_PORT_OFFSET),
+            "default.replication.factor": len(BROKERS),
+        }
+        return amqp if self.has_amqp else {}
 
     def request(self, broker: int, key: int, version: int, body: bytes) -> Response:
         """Returns the response after its correlation id and throttle time."""
@@ -175,18 +177,6 @@ class Cluster:
         return max(kib) / 1024
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + LIMIT_SECONDS
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                return
-        except ConnectionError:
-            pass
-        time.sleep(0.001)
-    raise TimeoutError(f"not within {LIMIT_SECONDS} s: {what}")
-
-
 def creation_ms(cluster: Cluster, name: str, number: int) -> float:
     began = time.perf_counter()
     if not cluster.create_topics(BROKERS[number % len(BROKERS)], f"{name}-{number}"):
@@ -231,8 +221,7 @@ def cycle_cpu_ms(cluster: Cluster, prefix: str) -> float:
 
 
 def measure_changes(cluster: Cluster) -> dict[str, float]:
-    for broker in BROKERS:
-        cluster.start(broker)
+    cluster.start(*BROKERS)
     cluster.agreed_controller()
     alone = cycle_cpu_ms(cluster, "first")
     for first in range(0, MANY_TOPICS, 500):
@@ -249,8 +238,7 @@ def measure_changes(cluster: Cluster) -> dict[str, float]:
 def measure_temporary_queues(cluster: Cluster) -> dict[str, float]:
     """Each client declares an exclusive queue, passes one message through it, and deletes it."""
     cluster.has_amqp = True
-    for broker in BROKERS:
-        cluster.start(broker)
+    cluster.start(*BROKERS)
     cluster.agreed_controller()
     addresses = (cluster.address(broker, AMQP_PORT_OFFSET) for broker in BROKERS)
     uris = ",".join(f"amqp://guest:guest@{address}" for address in addresses)
@@ -263,8 +251,7 @@ def measure_temporary_queues(cluster: Cluster) -> dict[str, float]:
 
 
 def measure(cluster: Cluster, idle_seconds: float) -> dict[str, float]:
-    for broker in BROKERS:
-        cluster.start(broker)
+    cluster.start(*BROKERS)
     cluster.agreed_controller()
     time.sleep(SETTLE_SECONDS)
     before = cluster.cpu_seconds()
@@ -302,7 +289,7 @@ def run(binary: Path, options: argparse.Namespace) -> dict[str, float]:
                 return measure_temporary_queues(cluster)
             return measure(cluster, options.idle_seconds)
         finally:
-            processes.kill(cluster.processes.values())
+            cluster.close()
 
 
 def cell(values: list[float]) -> str:

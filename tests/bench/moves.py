@@ -9,10 +9,14 @@ import json
 import os
 import pathlib
 import subprocess
+import sys
 import tempfile
 import time
 
 from measure import clusters, processes
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from launcher.waiting import until
 
 REPO = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("TIDELOG_BIN", str(REPO / "target/release/tidelog"))
@@ -36,15 +40,6 @@ def start(folder, broker):
 def tidelog(*words):
     out = subprocess.run([BINARY, *words, "--bootstrap", BOOTSTRAP], stdout=subprocess.PIPE, text=True, check=True)
     return out.stdout
-
-
-def wait(what, done, limit=300):
-    began = time.monotonic()
-    while not done():
-        if time.monotonic() - began > limit:
-            raise SystemExit(f"{what}: not within {limit} s")
-        time.sleep(0.2)
-    return time.monotonic() - began
 
 
 def holders():
@@ -86,9 +81,10 @@ def main():
             time.sleep(2)
             brokers[4], brokers[5] = start(folder, 4), start(folder, 5)
             share = int(PARTITIONS) * 3 // 5
-            took = wait("an even spread", lambda: len(h := holders()) == 5 and min(h.values()) >= share
-                        and sum(h.values()) == int(PARTITIONS) * 3)
-            row("two brokers join", running, took)
+            began = time.monotonic()
+            until("an even spread", lambda: len(h := holders()) == 5 and min(h.values()) >= share
+                  and sum(h.values()) == int(PARTITIONS) * 3, 300, 0.2, error=SystemExit)
+            row("two brokers join", running, time.monotonic() - began)
             running = load()
             time.sleep(2)
             began = time.monotonic()

@@ -29,7 +29,7 @@ class Variants(unittest.TestCase):
             work=Path("work"), base_port=1, tidelog_set=["a=b"], broker_settings={}
         )
         command = builds.system(variant)(options).command(1)
-        self.assertEqual(command[:3], ["env", "FAST=1", Path(sys.executable)])
+        self.assertEqual(command[:3], ["env", "FAST=1", sys.executable])
         self.assertEqual(command[-3:], ["a=b", "--set", "journal.direct.io=false"])
         self.assertEqual(options.tidelog_set, ["a=b"])
 

@@ -1,19 +1,16 @@
 """The broker processes, all of which are seed brokers."""
 
-import http.client
 import resource
 import shutil
 import socket
 import subprocess
-import time
 from collections import defaultdict
 from collections.abc import Callable
-from contextlib import closing
-from dataclasses import dataclass, field
 from pathlib import Path
 
-from bench.measure import processes
-from bench.measure.clusters import tidelog_command
+import launcher.cluster
+from launcher.broker import consecutive, unready_reason
+from launcher.waiting import Pending, until
 
 # Journal files are preallocated, so those of the default size would take many GiB in all.
 JOURNAL_FILE_BYTES = 4 << 20
@@ -26,29 +23,29 @@ class Failure(Exception):
     """The reason why the test cannot continue."""
 
 
-@dataclass
-class Cluster:
+class Cluster(launcher.cluster.Cluster):
     """Takes three consecutive ranges of `size` ports: for clients, peers and HTTP."""
 
-    binary: Path
-    size: int
-    base_port: int
-    directory: Path
-    settings: dict[str, str]
-    timeout_seconds: int
-    running: dict[int, subprocess.Popen[bytes]] = field(default_factory=dict)
+    own_session = True
 
-    @property
-    def ids(self) -> range:
-        return range(1, self.size + 1)
+    def __init__(
+        self,
+        binary: Path,
+        size: int,
+        base_port: int,
+        directory: Path,
+        settings: dict[str, str],
+        timeout_seconds: int,
+    ) -> None:
+        ports = consecutive(range(1, size + 1), base_port, (size, 2 * size))
+        super().__init__(binary, ports, settings, directory / "data", directory)
+        self.size, self.base_port, self.directory = size, base_port, directory
+        self.timeout_seconds = timeout_seconds
 
     @property
     def bootstrap(self) -> str:
-        ports = [self.base_port + broker - 1 for broker in self.running]
+        ports = [self.base_port + broker - 1 for broker in self.processes]
         return ",".join(f"127.0.0.1:{port}" for port in ports[:3])
-
-    def log(self, broker: int) -> Path:
-        return self.directory / f"broker-{broker}.log"
 
     def prepare(self) -> None:
         """Checks the machine's resources, and removes the files of an earlier run."""
@@ -70,38 +67,18 @@ class Cluster:
         file_bytes = self.settings.setdefault(
             "journal.file.bytes", str(JOURNAL_FILE_BYTES)
         )
-        space = self.size * JOURNAL_FILES * int(file_bytes) + RESERVE_BYTES
+        space = self.size * JOURNAL_FILES * int(str(file_bytes)) + RESERVE_BYTES
         if shutil.disk_usage(self.directory).free < space:
             raise Failure(f"{self.directory} needs {space >> 20} MiB of free space")
 
-    def start(self, broker: int) -> None:
-        command = tidelog_command(
-            self.binary,
-            broker,
-            self.directory / "data",
-            self.base_port,
-            self.settings,
-            seeds=self.size,
-            offsets=(self.size, 2 * self.size),
-        )
+    def command_line(self, broker: int) -> list[str]:
         # The brokers end even if this program is killed.
-        tied = ["setpriv", "--pdeathsig", "KILL", *command]
-        self.running[broker] = processes.start(tied, self.log(broker))
-
-    def kill(self, broker: int) -> None:
-        processes.kill([self.running.pop(broker)])
+        return ["setpriv", "--pdeathsig", "KILL", *super().command_line(broker)]
 
     def close(self) -> None:
         """Kills the brokers and deletes their data. The logs stay."""
-        processes.kill(list(self.running.values()))
-        shutil.rmtree(self.directory / "data", ignore_errors=True)
-
-    def check_running(self) -> None:
-        for broker, process in self.running.items():
-            if (status := process.poll()) is not None:
-                lines = self.log(broker).read_text(errors="replace").splitlines()
-                tail = "\n".join(lines[-10:])
-                raise Failure(f"broker {broker} exited with status {status}:\n{tail}")
+        super().close()
+        shutil.rmtree(self.data, ignore_errors=True)
 
     def check_no_panic(self) -> None:
         for broker in self.ids:
@@ -111,39 +88,19 @@ class Cluster:
 
     def wait(self, obstacle: Callable[[], str | None]) -> None:
         """Polls until `obstacle` no longer describes anything to wait for."""
-        deadline = time.monotonic() + self.timeout_seconds
-        while reason := obstacle():
-            self.check_running()
-            if time.monotonic() > deadline:
-                raise Failure(f"after {self.timeout_seconds} s, {reason}")
-            time.sleep(0.05)
 
-    def wait_ready(self) -> None:
-        pending = list(self.running)
+        def is_clear() -> bool:
+            if reason := obstacle():
+                self.check_running()
+                raise Pending(reason)
+            return True
 
-        def obstacle() -> str | None:
-            # Polling all brokers in every round would slow their start.
-            while pending and not self.unready_reason(pending[0]):
-                pending.pop(0)
-            return f"broker {pending[0]} is not ready" if pending else None
-
-        self.wait(obstacle)
-
-    def unready_reason(self, broker: int) -> str | None:
-        port = self.base_port + 2 * self.size + broker - 1
-        try:
-            with closing(http.client.HTTPConnection("127.0.0.1", port, 5)) as server:
-                server.request("GET", "/readyz")
-                response = server.getresponse()
-                body = "; ".join(response.read().decode().splitlines())
-        except (OSError, http.client.HTTPException) as error:
-            return f"no response: {error}"
-        return None if response.status == 200 else f"HTTP {response.status}: {body}"
+        until("the cluster", is_clear, self.timeout_seconds)
 
     def print_readiness(self) -> None:
         by_reason = defaultdict(list)
-        for broker in self.running:
-            by_reason[self.unready_reason(broker) or "ready"].append(broker)
+        for broker in self.processes:
+            by_reason[unready_reason(self.ports[broker].http) or "ready"].append(broker)
         for reason, brokers in by_reason.items():
             print(f"  brokers {brokers}: {reason}")
 

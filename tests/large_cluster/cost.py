@@ -31,7 +31,7 @@ def proportional_mib(pid: int) -> float:
 def print_cost(cluster: Cluster, seconds: int) -> None:
     """Measures the CPU time over `seconds`, and the other resources at their end."""
     cluster.check_running()
-    pids = [process.pid for process in cluster.running.values()]
+    pids = [process.pid for process in cluster.processes.values()]
     began = time.monotonic()
     before = {pid: processes.cpu_seconds([pid]) for pid in pids}
     time.sleep(seconds)

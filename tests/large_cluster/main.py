@@ -42,9 +42,8 @@ def stage(cluster: Cluster, name: str, since: float | None = None) -> Iterator[N
 def run(cluster: Cluster, idle_seconds: int) -> None:
     partitions = PARTITIONS_PER_BROKER * cluster.size
     with stage(cluster, f"{cluster.size} seed brokers form a cluster"):
-        for broker in cluster.ids:
-            cluster.start(broker)
-        cluster.wait_ready()
+        cluster.start(*cluster.ids)
+        cluster.wait_ready(cluster.timeout_seconds)
     with stage(cluster, f"{partitions} partitions are created"):
         layout = ("-p", str(partitions), "-r", str(REPLICAS))
         if error := cluster.command_error("topic", "create", TOPIC, *layout):
@@ -69,7 +68,7 @@ def run(cluster: Cluster, idle_seconds: int) -> None:
         cluster.wait(lambda: cluster.command_error(*change))
     with stage(cluster, f"broker {controller} returns"):
         cluster.start(controller)
-        cluster.wait_ready()
+        cluster.wait_ready(cluster.timeout_seconds)
     with stage(cluster, "it leads again, and every partition takes writes"):
         client.wait_settled()
         client.write()

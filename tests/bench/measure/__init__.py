@@ -3,3 +3,7 @@
 `clusters` starts and stops brokers, `processes` reads what they use, `load` runs the load program in tests/bench/load,
 `options` has the flags that all programs know, `report` makes tables.
 """
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))

@@ -5,6 +5,8 @@ import subprocess
 import sys
 import time
 
+from launcher.broker import consecutive, member_settings, start_command
+
 from . import load, processes
 from .maven import maven
 from .topics import Topics
@@ -217,20 +219,8 @@ def tidelog_command(binary, broker, folder, first_port, settings, seeds=3, offse
 
     Broker 1 has the client port `first_port`, and `offsets` lead from a client port to the peer and HTTP ports.
     """
-    def address(number, offset=0):
-        return f"127.0.0.1:{first_port + number - 1 + offset}"
-
-    peer, http = offsets
-    own = {
-        "broker.id": broker,
-        "listeners": address(broker),
-        "peer.listener": address(broker, peer),
-        "http.listener": address(broker, http),
-        "data.dir": f"{folder}/{broker}",
-        "seed.brokers": ",".join(f"{seed}@{address(seed, peer)}" for seed in range(1, seeds + 1)),
-    }
-    flags = (word for name, value in (own | settings).items() for word in ("--set", f"{name}={value}"))
-    return [binary, "start", *flags]
+    ports = consecutive(range(1, max(broker, seeds) + 1), first_port, offsets)
+    return start_command(binary, member_settings(broker, ports, f"{folder}/{broker}", range(1, seeds + 1)) | settings)
 
 
 def certify(path):

@@ -6,6 +6,8 @@ import signal
 import subprocess
 import time
 
+from launcher.waiting import retry, until
+
 from . import processes
 
 START_SECONDS = 90
@@ -73,23 +75,12 @@ class Servers:
 
 
 def await_true(done, what):
-    end = time.monotonic() + START_SECONDS
-    while not done():
-        if time.monotonic() > end:
-            raise ToolFailed(f"{what}: not within {START_SECONDS} s")
-        time.sleep(0.2)
+    until(what, done, START_SECONDS, 0.2, error=ToolFailed)
 
 
 def await_success(attempt):
     """Repeats a small load until it succeeds, because servers open their ports before they have a leader."""
-    def succeeds():
-        try:
-            attempt()
-        except ToolFailed:
-            return False
-        return True
-
-    await_true(succeeds, "the first load")
+    retry(attempt, START_SECONDS, 0.2, (ToolFailed,))
 
 
 def settle():

@@ -2,47 +2,13 @@
 import os
 import pathlib
 import signal
-import socket
-import subprocess
 import sys
 import threading
 import time
 
+from launcher.processes import kill, listens, start, stop  # The benchmarks import them from here.
+
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
-STOP_SECONDS = 30
-
-
-def start(words, log, own_session=True):
-    """The output goes to the file `log`."""
-    with open(log, "a") as out:
-        # In a session of its own, Ctrl-C reaches this program only, which then ends what it started.
-        return subprocess.Popen([str(word) for word in words], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                                start_new_session=own_session)
-
-
-def stop(processes):
-    for process in processes:
-        process.terminate()
-    end = time.monotonic() + STOP_SECONDS
-    for process in processes:
-        try:
-            process.wait(max(0.1, end - time.monotonic()))
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-
-
-def kill(processes):
-    """As a failure of the machine's power would, for all at once."""
-    for process in processes:
-        process.kill()
-    for process in processes:
-        process.wait()
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def session(processes):

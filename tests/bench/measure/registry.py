@@ -6,9 +6,10 @@ import http.client
 import json
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import Any, Self
+
+from launcher.waiting import until
 
 from . import clusters, load
 
@@ -49,15 +50,15 @@ class RegistryCluster(clusters.Tidelog):
     def await_ok(self, broker: int, path: str) -> None:
         """Polls until a GET has the status 200."""
         limit = clusters.START_SECONDS
-        deadline = time.monotonic() + limit
-        while time.monotonic() < deadline:
+
+        def is_ok() -> bool:
             connection = http.client.HTTPConnection(self.http(broker), timeout=limit)
-            with contextlib.closing(connection), contextlib.suppress(ConnectionError):
+            with contextlib.closing(connection):
                 connection.request("GET", path)
-                if connection.getresponse().status == http.HTTPStatus.OK:
-                    return
-            time.sleep(POLL_SECONDS)
-        sys.exit(f"waited {limit} s for broker {broker} to serve {path}")
+                return connection.getresponse().status == http.HTTPStatus.OK
+
+        what = f"broker {broker} to serve {path}"
+        until(what, is_ok, limit, POLL_SECONDS, (ConnectionError,), SystemExit)
 
     def run(self, mode: str, **flags: Any) -> dict[str, float]:
         """Runs the load program."""

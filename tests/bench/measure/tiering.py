@@ -8,11 +8,13 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
+
+from launcher.waiting import until
 
 from . import clusters, load, processes
 
@@ -26,13 +28,9 @@ MEMORY_POLL_SECONDS = 0.02
 
 Settings = dict[str, str | int]
 
-
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"waited {WAIT_SECONDS} s for {what}")
-        time.sleep(POLL_SECONDS)
+wait_until = partial(
+    until, seconds=WAIT_SECONDS, interval=POLL_SECONDS, error=SystemExit
+)
 
 
 class TieredCluster(clusters.Tidelog):

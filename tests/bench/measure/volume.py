@@ -7,9 +7,11 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
+
+from launcher.waiting import until
 
 from . import load, processes
 from .disk import SECTOR_BYTES
@@ -23,7 +25,8 @@ MKFS = {
 PACKAGES = "libfuse3-dev pkg-config gcc e2fsprogs xfsprogs"
 # The page cache hides at most this much, so that a short run shows the rate that lasts.
 DIRTY_BYTES = 64 << 20
-POLL_SECONDS = 0.02
+
+await_condition = partial(until, interval=0.02, error=SystemExit)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -113,14 +116,6 @@ def run(*words: object) -> str:
     if done.returncode != 0:
         sys.exit(f"{' '.join(command)}: {done.stderr.strip()}")
     return done.stdout.strip()
-
-
-def await_condition(what: str, holds: Callable[[], bool], seconds: float) -> None:
-    deadline = time.monotonic() + seconds
-    while not holds():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out after {seconds:.0f} s waiting for {what}")
-        time.sleep(POLL_SECONDS)
 
 
 @contextlib.contextmanager

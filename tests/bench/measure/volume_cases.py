@@ -201,7 +201,7 @@ def compaction(cluster: Tidelog, topic: str, _records: int) -> Callable[[], floa
         # The counters advance only at the end of a partition.
         wanted = min(wanted, (done // cluster.nodes + 1) * cluster.nodes)
         volume.await_condition(
-            "compaction", lambda: runs() >= wanted, JOB_TIMEOUT_SECONDS
+            "compaction", lambda: runs() >= wanted, seconds=JOB_TIMEOUT_SECONDS
         )
         counters = (f"tidelog_cleaner_bytes_{way}_total" for way in ("read", "written"))
         return sum(map(cluster.metric, counters)) / cluster.nodes
@@ -219,7 +219,7 @@ def rebuild(cluster: Tidelog, _topic: str, records: int) -> Callable[[], float]:
 
     def job() -> float:
         cluster.processes[broker - 1] = cluster.exec_one(broker)
-        volume.await_condition("the rebuild", is_done, JOB_TIMEOUT_SECONDS)
+        volume.await_condition("the rebuild", is_done, seconds=JOB_TIMEOUT_SECONDS)
         return records * KIB
 
     return job
@@ -244,7 +244,9 @@ def scrub(cluster: Tidelog, _topic: str, _records: int) -> Callable[[], float]:
 
     def job() -> float:
         cluster.administer("cluster", "scrub")
-        volume.await_condition("the pass", lambda: remaining() > 0, JOB_TIMEOUT_SECONDS)
+        volume.await_condition(
+            "the pass", lambda: remaining() > 0, seconds=JOB_TIMEOUT_SECONDS
+        )
         before = remaining()
         time.sleep(cluster.options.seconds / 2)
         if not (after := remaining()):

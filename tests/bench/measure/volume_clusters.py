@@ -95,7 +95,7 @@ class Tidelog(OnVolumes):
         volume.await_condition(
             "the brokers to be ready",
             lambda: all(self.is_ready(broker) for broker in self.brokers()),
-            clusters.START_SECONDS,
+            seconds=clusters.START_SECONDS,
         )
         super().wait()
 

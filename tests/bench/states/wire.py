@@ -4,13 +4,17 @@ import http.client
 import json
 import socket
 import struct
-import time
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeVar
+import sys
+from collections.abc import Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from launcher import waiting
 
 HOST = "127.0.0.1"
 TIMEOUT_SECONDS = 120
-T = TypeVar("T")
 
 
 class Refused(Exception):
@@ -22,15 +26,12 @@ def expect(condition: object, found: object) -> None:
         raise Refused(repr(found)[:300])
 
 
-def retry(action: Callable[[], T]) -> T:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while True:
-        try:
-            return action()
-        except (Refused, ConnectionError):
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.05)
+retry = partial(
+    waiting.retry,
+    seconds=TIMEOUT_SECONDS,
+    interval=0.05,
+    tolerate=(Refused, ConnectionError),
+)
 
 
 def chunks(numbers: range, size: int) -> Iterator[range]:
