@@ -19,15 +19,16 @@ import argparse
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import processes
+from launcher.broker import start_command
+from launcher.waiting import until
 from ports import free_ports
 
 HERE = Path(__file__).resolve().parent
@@ -73,35 +74,25 @@ class Server:
         raise NotImplementedError
 
     def start(self) -> None:
-        with open(self.folder / "log", "ab") as log:
-            # In a session of its own, Ctrl-C reaches this program only, which stops it then.
-            self.process = subprocess.Popen(
-                self.command(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
+        self.process = processes.start(self.command(), self.folder / "log")
 
     def wait(self) -> None:
         """Until it takes connections."""
-        end = time.monotonic() + START_LIMIT
-        while time.monotonic() < end and self.process and self.process.poll() is None:
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", self.ports[0])) == 0:
-                    return
-            time.sleep(POLL)
-        lines = (self.folder / "log").read_text(errors="replace").splitlines()
-        sys.exit("\n".join([f"{self.name} did not start:", *lines[-15:]]))
+
+        def failure(reason: str) -> SystemExit:
+            lines = (self.folder / "log").read_text(errors="replace").splitlines()
+            return SystemExit("\n".join([reason, *lines[-15:]]))
+
+        def listens() -> bool:
+            if not self.process or self.process.poll() is not None:
+                raise failure(f"{self.name} did not start:")
+            return processes.listens(self.ports[0])
+
+        until(f"{self.name} to listen", listens, START_LIMIT, POLL, error=failure)
 
     def stop(self) -> None:
         if self.process:
-            self.process.terminate()
-            try:
-                self.process.wait(STOP_LIMIT)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
+            processes.stop([self.process], STOP_LIMIT)
             self.process = None
 
 
@@ -171,10 +162,7 @@ class Tidelog(Server):
             "group.share.assignment.interval.ms": "0",
             **SETTINGS,
         }
-        words = [str(TIDELOG), "start"]
-        for setting, value in settings.items():
-            words += ["--set", f"{setting}={value}"]
-        return words
+        return start_command(TIDELOG, settings)
 
 
 def build() -> None:

@@ -33,7 +33,11 @@ def new_request(rng: random.Random, number: int) -> Message:
 
 def await_work(shop: Deployment, service: str, handled: int) -> None:
     """Polls quickly, so that the kill interrupts a busy service."""
-    until(f"{service} makes progress", lambda: shop.handled(service) >= handled, 0.002)
+    until(
+        f"{service} makes progress",
+        lambda: shop.handled(service) >= handled,
+        interval=0.002,
+    )
 
 
 def await_outcomes(shop: Deployment, placed: int) -> None:
@@ -44,7 +48,7 @@ def await_outcomes(shop: Deployment, placed: int) -> None:
         ended = shop.handled("read_model") and len(shop.rows("read_model", query))
         return ended >= 0.8 * (placed - ORDERS_PER_ROUND)
 
-    until("most earlier orders end", has_caught_up, 0.1)
+    until("most earlier orders end", has_caught_up, interval=0.1)
 
 
 def order_and_kill(shop: Deployment, rng: random.Random, kills: bool) -> list[Message]:
@@ -97,7 +101,7 @@ def main() -> int:
         shop.open()
         rng = random.Random(options.seed)
         requests = order_and_kill(shop, rng, not options.no_kills)
-        until("the shop handles all messages", lambda: audit.is_idle(shop), 2)
+        until("the shop handles all messages", lambda: audit.is_idle(shop), interval=2)
         checks = audit.invariants(shop, requests) | audit.coverage(requests)
     if options.bypass_outbox:
         print("violated:", [name for name, holds in checks.items() if not holds])

@@ -5,15 +5,20 @@ import socket
 import sqlite3
 import subprocess
 import sys
-import time
-from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from shop import SERVICES
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import processes, waiting
+from launcher.broker import consecutive, member_settings, start_command
+
 BROKERS = ["broker-0", "broker-1", "broker-2"]
+
+until = partial(waiting.until, seconds=180, interval=0.5)
 
 
 def free_base_port() -> int:
@@ -27,37 +32,16 @@ def free_base_port() -> int:
     raise OSError("no free ports")
 
 
-def until(what: str, condition: Callable[[], object], interval: float = 0.5) -> None:
-    deadline = time.monotonic() + 180
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(interval)
-
-
 class Deployment:
     def __init__(self, binary: Path, source: Path, directory: Path) -> None:
         self.binary, self.source, self.directory = binary, source, directory
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.commands = {it: [sys.executable, f"{source}/{it}.py"] for it in SERVICES}
-        base = free_base_port()
-        kafka, peer, http = (
-            [f"127.0.0.1:{base + step + id}" for id in range(3)]
-            for step in (0, 100, 200)
-        )
-        self.bootstrap = ",".join(kafka)
-        seeds = ",".join(f"{id}@{address}" for id, address in enumerate(peer))
+        ports = consecutive(range(3), free_base_port(), (100, 200))
+        self.bootstrap = ",".join(f"127.0.0.1:{it.kafka}" for it in ports.values())
         for id, name in enumerate(BROKERS):
-            self.commands[name] = [
-                str(binary),
-                "start",
-                f"--set=broker.id={id}",
-                f"--set=data.dir={directory / name}",
-                f"--set=listeners={kafka[id]}",
-                f"--set=peer.listener={peer[id]}",
-                f"--set=http.listener={http[id]}",
-                f"--set=seed.brokers={seeds}",
-            ]
+            settings = member_settings(id, ports, directory / name)
+            self.commands[name] = start_command(binary, settings)
 
     def open(self) -> None:
         os.environ["TIDELOG_BOOTSTRAP"] = self.bootstrap
@@ -75,16 +59,13 @@ class Deployment:
 
     def start(self, names: list[str]) -> None:
         for name in names:
-            with (self.directory / f"{name}.log").open("a") as log:
-                self.processes[name] = subprocess.Popen(
-                    self.commands[name], cwd=self.directory, stdout=log, stderr=log
-                )
+            log = self.directory / f"{name}.log"
+            self.processes[name] = processes.start(
+                self.commands[name], log, own_session=False, cwd=self.directory
+            )
 
     def kill(self, names: list[str]) -> None:
-        for name in names:
-            self.processes[name].kill()
-        for name in names:
-            self.processes.pop(name).wait()
+        processes.kill([self.processes.pop(name) for name in names])
 
     def supervise(self) -> None:
         """Restarts failed services, as shop.py does. A broker must never fail."""

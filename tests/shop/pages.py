@@ -41,7 +41,7 @@ def check_command(command: str, expected: str) -> None:
 
     # The read model lags, so only its queries may be repeated.
     if "customer.py status" in command:
-        until(f"{command} prints {expected}", matches, 2)
+        until(f"{command} prints {expected}", matches, interval=2)
     else:
         assert matches(), f"expected {expected}"
 

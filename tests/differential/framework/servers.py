@@ -4,16 +4,19 @@ import contextlib
 import json
 import os
 import signal
-import socket
 import subprocess
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+
+from launcher import processes, waiting
 
 HOST = "127.0.0.1"
 START_SECONDS = 180
 STOP_SECONDS = 10
+
+wait_until = partial(waiting.until, seconds=60, interval=0.02)
 
 
 @dataclass(frozen=True)
@@ -94,33 +97,17 @@ class Servers:
         def listens() -> bool:
             if process.poll() is not None:
                 raise RuntimeError(f"{name} has exited:\n{self._log_end(name)}")
-            return all(map(_accepts, ports))
+            return all(map(processes.listens, ports))
 
-        wait_until(f"{name} to listen", listens, START_SECONDS)
+        wait_until(f"{name} to listen", listens, seconds=START_SECONDS)
         return process
 
     def _log_end(self, name: str) -> str:
         return (self.directory / f"{name}.log").read_text(errors="replace")[-2000:]
 
 
-def wait_until(what: str, condition: Callable[[], bool], seconds: float = 60) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {seconds} s for {what}")
-        time.sleep(0.02)
-
-
-def _accepts(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((HOST, port)) == 0
-
-
 def _stop(process: subprocess.Popen[str]) -> None:
     """Ends the process and its children, which have a process group of their own."""
-    process.terminate()
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        process.wait(STOP_SECONDS)
+    processes.stop([process], STOP_SECONDS)
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
-    process.wait()

@@ -95,7 +95,7 @@ class User:
         self.name, self.key, self.ports = (
             name,
             cluster.keys[name],
-            cluster.ports[broker],
+            cluster.listeners[broker + 1],
         )
         self._http = urllib3.PoolManager(timeout=SECONDS)
         self._amqp: Any = None

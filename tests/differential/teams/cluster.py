@@ -6,45 +6,40 @@ import subprocess
 from collections.abc import Sequence
 from typing import Any
 
-import urllib3
+import launcher.cluster
 from confluent_kafka.admin import AdminClient
-from ports import free_ports
+from launcher import processes
+from launcher.broker import Settings, free
+from ports import free_port
 
-from ..framework.servers import HOST, Servers, wait_until
+from ..framework.servers import HOST, START_SECONDS, STOP_SECONDS, Servers
 
 LISTENERS = ("amqp", "amqp.management", "stomp", "mqtt", "redis", "sqs", "pubsub")
-PORTS = ("open", "kafka", "peer", "http", *LISTENERS)
 PASSWORD = "a password for tests"
 
 
-class Cluster:
+class Cluster(launcher.cluster.Cluster):
+    own_session = True
+
     def __init__(self, servers: Servers, prefixes: Sequence[str]) -> None:
         """Each prefix gets an MQTT route to the topic PREFIXm."""
-        self.servers, self.binary, self.prefixes = (
-            servers,
-            servers.binary,
-            list(prefixes),
-        )
-        free = iter(free_ports(3 * len(PORTS)))
-        self.ports = [{name: next(free) for name in PORTS} for _ in range(3)]
-        self.bootstrap = ",".join(f"{HOST}:{ports['open']}" for ports in self.ports)
+        super().__init__(servers.binary, free((1, 2, 3)), {}, servers.directory)
+        self.servers, self.prefixes = servers, list(prefixes)
+        self.listeners = {
+            broker: {name: free_port() for name in ("kafka", *LISTENERS)}
+            | {"open": ports.kafka, "http": ports.http}
+            for broker, ports in self.ports.items()
+        }
         self.keys: dict[str, tuple[str, str]] = {}
-        self.processes = [self._start(at) for at in range(3)]
-        self._await_brokers()
+        servers.stack.callback(processes.stop, self.processes.values(), STOP_SECONDS)
+        self.start(*self.ids)
         self.kafka = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
         self.add_users(["admin"])
 
-    def _start(self, at: int) -> subprocess.Popen[str]:
-        ports = self.ports[at]
-        settings = {
-            "broker.id": at + 1,
-            "data.dir": self.servers.directory / str(at + 1),
+    def own_settings(self, broker: int) -> Settings:
+        ports = self.listeners[broker]
+        return {
             "listeners": f"PLAINTEXT://{HOST}:{ports['open']},SASL_PLAINTEXT://{HOST}:{ports['kafka']}",
-            "peer.listener": f"{HOST}:{ports['peer']}",
-            "http.listener": f"{HOST}:{ports['http']}",
-            "seed.brokers": ",".join(
-                f"{n}@{HOST}:{it['peer']}" for n, it in enumerate(self.ports, 1)
-            ),
             "journal.file.bytes": 8 << 20,
             "auto.create.topics.enable": "false",
             "num.partitions": 1,
@@ -59,32 +54,16 @@ class Cluster:
                 for name in LISTENERS
             },
         }
-        options = [f"--set={name}={value}" for name, value in settings.items()]
-        return self.servers.start(
-            f"broker-{at + 1}", [self.binary, "start", *options], ports=[ports["peer"]]
-        )
 
-    def _await_brokers(self) -> None:
-        def is_ready(port: int) -> bool:
-            try:
-                return bool(
-                    urllib3.request("GET", f"http://{HOST}:{port}/readyz").status == 200
-                )
-            except urllib3.exceptions.HTTPError:
-                return False
+    def start(self, *brokers: int) -> None:
+        super().start(*brokers)
+        self.wait_listening(START_SECONDS, 0.02)
+        self.wait_ready(START_SECONDS, 0.02)
 
-        wait_until(
-            "the brokers", lambda: all(is_ready(it["http"]) for it in self.ports), 180
-        )
-
-    def crash(self, brokers: Sequence[int] = range(3)) -> None:
+    def crash(self, brokers: Sequence[int] = (1, 2, 3)) -> None:
         """Kills the brokers, and starts them again."""
-        for at in brokers:
-            self.processes[at].kill()
-            self.processes[at].wait()
-        for at in brokers:
-            self.processes[at] = self._start(at)
-        self._await_brokers()
+        self.kill(*brokers)
+        self.start(*brokers)
 
     def command(self, *words: str, check: bool = True) -> Any:
         """Runs `tidelog` as a super user, and returns the lines of its output."""

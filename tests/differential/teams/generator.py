@@ -535,7 +535,7 @@ class Generator:
             return not problems
 
         try:
-            wait_until("the messages", is_settled, 40)
+            wait_until("the messages", is_settled, seconds=40)
         except TimeoutError:
             raise Violation(problems[0]) from None
 

@@ -444,5 +444,5 @@ def roles_and_waiting_messages_survive_crashes(world: World) -> None:
     admin.publish("", taken, TWO)
     assert admin.get(taken) == [TWO]
     world.set_rules(world.full_acls(ann))
-    cluster.crash([1])
+    cluster.crash([2])
     wait_until("the dead letter", lambda: ONE in world.stored(target))
