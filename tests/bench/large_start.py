@@ -111,6 +111,8 @@ class Layout:
     def replace_segments(self, directory: Path) -> None:
         if not (directory / f"{self.end_offset:020}.log").exists():
             raise RuntimeError(f"no segment of {directory} begins at {self.end_offset}")
+        # The broker rejects a batch whose leader epoch differs from the one in its checkpoint.
+        epoch = (directory / f"{0:020}.log").read_bytes()[12:16]
         for path in list(directory.iterdir()):
             if (
                 path.suffix in (".log", *self.indexes)
@@ -124,8 +126,9 @@ class Layout:
             with path.open("wb") as file:
                 for number in (0, *(fetched if base == 0 else ()), self.batches - 1):
                     file.seek(number * self.batch_bytes)
+                    data = batch(1, self.value_bytes, OLD_MS + number)
                     file.write(struct.pack(">q", base + number))
-                    file.write(batch(1, self.value_bytes, OLD_MS + number)[8:])
+                    file.write(data[8:12] + epoch + data[16:])
             for suffix, entries in self.indexes.items():
                 path.with_suffix(suffix).write_bytes(entries)
 
