@@ -220,6 +220,10 @@ impl RaftGroup {
                 .all(|(entry, index)| entry.log_id.index == index),
             "each entry is applied once, and in order"
         );
+        assert!(
+            run.last().is_none_or(|last| last.log_id.index < end),
+            "only committed entries are applied"
+        );
         // The effect of a new log start offset is known only once all earlier entries are applied.
         let before_start = run.iter().skip(1).take_while(|e| log_start_of(e).is_none());
         run.truncate(1 + before_start.count());

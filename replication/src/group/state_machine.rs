@@ -184,6 +184,11 @@ impl GroupMachine {
             // A stop is the last chance to replace a corrupt file, which only `store` detects.
             let file = log.state_file().filter(|_| !self.is_stopping());
             let (key, state) = self.flush(log, file.and(last.as_ref()))?;
+            assert!(
+                last.as_ref()
+                    .is_none_or(|last| end_of(last.applied) <= end_of(key.applied)),
+                "a checkpoint never precedes the previous one"
+            );
             let state = match file.filter(|_| state.is_empty()) {
                 Some(unchanged) => StoredState::File(unchanged),
                 None => log.store(state, last.as_ref() != Some(&key))?,
@@ -304,6 +309,13 @@ impl GroupMachine {
     /// Applies a run of entries, or as many of the first as the disk takes, and returns their replies.
     pub(crate) fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Retriable<Vec<Reply>>> {
         let _changing = self.changing.lock();
+        match self.log() {
+            Some(log) => log.advancing(|| self.apply_entries(run)),
+            None => self.apply_entries(run),
+        }
+    }
+
+    fn apply_entries(&self, run: &[RaftEntry]) -> io::Result<Retriable<Vec<Reply>>> {
         let mut replies = Vec::with_capacity(run.len());
         let mut next = 0;
         while next < run.len() {
@@ -386,7 +398,15 @@ impl GroupMachine {
     }
 
     fn advance(&self, entry: &RaftEntry) {
-        self.applied.lock().last = Some(entry.log_id);
+        let previous = self.applied.lock().last.replace(entry.log_id);
+        assert!(
+            previous.is_none_or(|it| it.index < entry.log_id.index),
+            "no entry is applied twice"
+        );
+        debug_assert!(
+            previous.is_none_or(|it| it.term <= entry.log_id.term),
+            "the terms of applied entries never decrease"
+        );
         self.applied_index
             .store(entry.log_id.index, Ordering::Release);
         self.applied_term

@@ -4,6 +4,7 @@ use super::checkpoint::{AbortedChecksum, LogState, SegmentLength};
 use super::dir_guard::DirGuard;
 use super::epochs::LeaderEpochs;
 use super::files::{self, DirSync};
+use super::invariants::assert_checkpoint;
 use super::producers::Producers;
 use super::remote::Unwritten;
 use super::segment::Segment;
@@ -80,10 +81,11 @@ impl PartitionLog {
                 );
                 let outline = LogOutline(outline.encode_to_vec());
                 let is_new = stored != Some(&outline);
-                (
-                    is_new.then(|| self.state(&writer, active.as_deref())),
-                    Some(outline),
-                )
+                let state = is_new.then(|| self.state(&writer, active.as_deref()));
+                if let Some(state) = &state {
+                    assert_checkpoint(state, &writer);
+                }
+                (state, Some(outline))
             }
         };
         let segments = self.segments.read();

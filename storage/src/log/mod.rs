@@ -40,6 +40,7 @@ pub mod former;
 mod idle_producers;
 mod index;
 pub mod inspect;
+mod invariants;
 mod largest_time;
 mod last_copy;
 mod lazy_index;

@@ -371,6 +371,20 @@ impl Shares {
         }
     }
 
+    /// Whether the counts of every group are those of its state batches, none of which precedes its start.
+    pub(super) fn accounts_for_all_records(&self) -> bool {
+        self.groups.values().all(|progress| {
+            let mut counts = StateCounts::default();
+            for (first, last, state) in progress.state_batches.iter() {
+                match counts.of(state) {
+                    Some(count) if first >= progress.start => *count += (last - first + 1) as u64,
+                    _ => return false,
+                }
+            }
+            counts == progress.counts
+        })
+    }
+
     pub fn deleted(&self) -> &DeletedRecords {
         &self.deleted
     }

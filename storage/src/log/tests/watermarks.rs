@@ -46,3 +46,21 @@ fn the_high_watermark_and_last_stable_offset_are_consistent() {
     });
     assert_eq!(seen, ends(8, 8));
 }
+
+#[test]
+#[should_panic = "never decrease"]
+fn an_apply_that_lowers_the_end_is_caught() {
+    let dir = scratch();
+    let log = open(dir.path(), None);
+    log.advancing(|| send(&log, 1, (1, 0, 0)));
+    log.advancing(|| log.end.store(0, std::sync::atomic::Ordering::Release));
+}
+
+#[test]
+#[should_panic = "begin before their end"]
+fn a_checkpoint_that_starts_beyond_its_end_is_caught() {
+    let dir = scratch();
+    let log = open(dir.path(), None);
+    log.start.store(1, std::sync::atomic::Ordering::Release);
+    drop(log.begin_flush());
+}
