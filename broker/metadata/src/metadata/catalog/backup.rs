@@ -13,6 +13,7 @@ use crate::metadata::command::{Rejection, TopicRecord};
 use crate::metadata::history::Rule;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::state_machine::create_topic;
+use crate::metadata::version::FIRST_WITH_SAFE_DEFAULTS;
 use crate::topic_name::is_internal;
 use prost::Message as _;
 use tidelog_broker_api::link::CatalogContent;
@@ -106,6 +107,7 @@ pub fn contents(part: &[u8]) -> Result<Vec<CatalogContent>, String> {
         documents,
         last_id: _,
         broker_sessions: _,
+        may_lack_queue_types: _,
     } = CatalogRecord::decode(part).map_err(|error| error.to_string())?;
     let named = |namespace: &str, name: &str| format!("{name:?} in {namespace:?}");
     let mut all = Vec::new();
@@ -222,7 +224,10 @@ pub(super) fn restore(
     {
         let queues = &image.catalog.namespace(&record.namespace)?.queues;
         if !queues.contains_key(&*record.name) {
-            let queue = linked(image, record)?;
+            let mut queue = linked(image, record)?;
+            if part.may_lack_queue_types && image.metadata_version() >= FIRST_WITH_SAFE_DEFAULTS {
+                queue = queue.map(|queue| image.catalog.with_larger_limits(queue));
+            }
             add_queue(image, queue);
         }
     }

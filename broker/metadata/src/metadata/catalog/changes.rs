@@ -125,7 +125,7 @@ impl Catalog {
     }
 
     /// Sets the queue's policy and its effective settings.
-    fn derive_settings(&self, queue: &mut Queue) {
+    pub(super) fn derive_settings(&self, queue: &mut Queue) {
         if let Some(namespace) = self.namespaces.get(&*queue.definition.namespace) {
             let has_queue_types = self.has_queue_types(queue);
             namespace.policies.apply_to(queue, has_queue_types);

@@ -11,6 +11,13 @@ pub(super) fn keeps_former_policies(queue: &Queue) -> bool {
     queue.definition.attribute(FORMER_POLICIES).is_some()
 }
 
+pub(super) fn marked(queue: &Queue) -> Queue {
+    let mut queue = queue.clone();
+    let mark = (FORMER_POLICIES.to_owned(), Value::Bool(true));
+    queue.definition.attributes.push(mark);
+    queue
+}
+
 /// The new `attributes` of `queue`, with its mark unless they set it to false. An adapter that replaces
 /// all attributes does not know the mark.
 pub(super) fn keep_mark(queue: &Queue, attributes: &Table) -> Table {

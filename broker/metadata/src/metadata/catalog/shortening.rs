@@ -1,10 +1,10 @@
 //! Predicts which queues a change of the policies would let discard messages.
 
-use super::mark::{FORMER_POLICIES, keeps_former_policies};
+use super::mark::{FORMER_POLICIES, keeps_former_policies, marked};
 use super::{Catalog, stream_retention};
 use std::sync::Arc;
+use tidelog_messaging::Shortened;
 use tidelog_messaging::catalog::{Overflow, Policy, Queue};
-use tidelog_messaging::{Shortened, Value};
 
 impl Catalog {
     /// Returns the queues that these policies would shorten.
@@ -22,24 +22,33 @@ impl Catalog {
         let mut changed = self.clone();
         changed.adopt_typed_settings(0);
         for shortened in self.shortened_in(&changed) {
-            let mut queue = Queue::clone(&shortened.queue);
-            let mark = (FORMER_POLICIES.to_owned(), Value::Bool(true));
-            queue.definition.attributes.push(mark);
-            self.put_queue(queue);
+            self.put_queue(marked(&shortened.queue));
+        }
+    }
+
+    /// Marks a restored queue that may have had its former policies, if the mark only raises its limits.
+    pub(super) fn with_larger_limits(&self, queue: Queue) -> Queue {
+        let mut variants = [marked(&queue), queue];
+        variants.iter_mut().for_each(|it| self.derive_settings(it));
+        let [former, typed] = variants;
+        let shortens = |old, new| !self.smaller_limits(old, self, new).is_empty();
+        match shortens(&former, &typed) && !shortens(&typed, &former) {
+            true => former,
+            false => typed,
         }
     }
 
     /// Returns the marked queues, each with the smaller limits that it would have without its mark.
     pub fn with_former_policies(&self) -> Vec<Shortened> {
-        let marked = || self.queues().filter(|queue| keeps_former_policies(queue));
+        let keeping = || self.queues().filter(|queue| keeps_former_policies(queue));
         let mut changed = self.clone();
-        for queue in marked() {
+        for queue in keeping() {
             let mut queue = Queue::clone(queue);
             let attributes = &mut queue.definition.attributes;
             attributes.retain(|(name, _)| name != FORMER_POLICIES);
             changed.put_queue(queue);
         }
-        Vec::from_iter(marked().filter_map(|queue| self.compared(queue, &changed)))
+        Vec::from_iter(keeping().filter_map(|queue| self.compared(queue, &changed)))
     }
 
     /// Returns whether the selection of the queue's policies depends on its type.
@@ -56,7 +65,13 @@ impl Catalog {
 
     /// Returns the queue with those of its limits that are smaller in `changed`.
     fn compared(&self, queue: &Arc<Queue>, changed: &Catalog) -> Option<Shortened> {
-        let later = changed.queue_by_id(queue.id)?;
+        let limits = self.smaller_limits(queue, changed, changed.queue_by_id(queue.id)?);
+        let queue = queue.clone();
+        Some(Shortened { queue, limits })
+    }
+
+    /// Returns the limits of `later` in `changed` that are smaller than those of `queue` here.
+    fn smaller_limits(&self, queue: &Queue, changed: &Catalog, later: &Queue) -> Vec<String> {
         let pairs = self.limits(queue).into_iter().zip(changed.limits(later));
         let mut limits = Vec::from_iter(pairs.filter_map(|((name, old), (_, new))| {
             let new = new.filter(|new| old.is_none_or(|old| *new < old))?;
@@ -67,8 +82,7 @@ impl Catalog {
         {
             limits.push("no dead-letter-exchange".to_owned());
         }
-        let queue = queue.clone();
-        Some(Shortened { queue, limits })
+        limits
     }
 
     /// Returns the limits at which the queue gives up messages that it has accepted.

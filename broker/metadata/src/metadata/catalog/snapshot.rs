@@ -31,6 +31,10 @@ pub struct CatalogRecord {
     /// The attributes of the namespaces that have any, including the default one.
     #[prost(message, repeated, tag = "9")]
     pub namespace_attributes: Vec<super::commands::NamespaceRecord>,
+    /// Only in a restore: the backup may come from below `metadata.version` 8. It has an effect from
+    /// version 11.
+    #[prost(bool, tag = "10")]
+    pub may_lack_queue_types: bool,
 }
 
 impl CatalogRecord {
@@ -59,6 +63,7 @@ impl CatalogRecord {
                 .broker_sessions()
                 .map(|(broker, broker_session)| (broker.0, broker_session.0))
                 .collect(),
+            may_lack_queue_types: false,
         };
         (record != CatalogRecord::default()).then_some(record)
     }

@@ -63,6 +63,31 @@ fn a_queue_that_the_migration_would_shorten_keeps_its_policy_until_its_mark_is_r
     assert!(image.catalog.with_former_policies().is_empty());
 }
 
+#[test]
+fn a_restore_from_below_level_8_lowers_no_limit_and_one_from_level_8_gains_none() {
+    // The quorum policy lifts the limit of `jobs` below level 8, or is the only one that limits it.
+    for limits in [(Some(3), None), (None, Some(3))] {
+        let mut source = image_at(7);
+        declare(&mut source, definition("/", "jobs"), Storage::Own);
+        if let Some(limit) = limits.0 {
+            change(&mut source, policy("/", "a", "", limit));
+        }
+        change(&mut source, quorum_policy("jobs", limits.1));
+        for (may_lack_queue_types, expected) in [(true, None), (false, limits.0)] {
+            let mut image = image_at(NEWEST as _);
+            run(&mut image, Command::CreateTopic(topic("jobs", 1)));
+            for part in backup::export(&source.catalog) {
+                let part = CatalogRecord {
+                    may_lack_queue_types,
+                    ..CatalogRecord::decode(&part[..]).unwrap()
+                };
+                change(&mut image, CatalogChange::Restore(Box::new(part)));
+            }
+            assert_eq!(max_length(&image, "jobs"), expected, "{limits:?}");
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 

@@ -31,6 +31,9 @@ pub struct Part {
     pub bindings: Vec<Bytes>,
     #[prost(bytes = "bytes", repeated, tag = "9")]
     pub namespace_attributes: Vec<Bytes>,
+    /// Lets the broker keep the policies that a queue had below `metadata.version` 8.
+    #[prost(bool, tag = "10")]
+    pub may_lack_queue_types: bool,
 }
 
 /// The settings of a virtual host, such as its default type of queue.

@@ -17,7 +17,8 @@ use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use entries::Entries;
+use entries::{Entries, Part};
+use prost::Message as _;
 use selection::{Existing, Request};
 use std::collections::{BTreeSet, HashSet};
 use tidelog_client::{Admin, ErrorCode, ExportedCatalog};
@@ -175,7 +176,22 @@ impl CatalogPlan {
                 false => plan.pause_forwarders(backup).unwrap_or(parts),
             };
         }
+        if !manifest.keeps_passed_messages {
+            plan.mark_as_older();
+        }
         Ok(plan)
+    }
+
+    /// Tells the broker that release 8 or an earlier one took the backup.
+    fn mark_as_older(&mut self) {
+        let mark = Part {
+            may_lack_queue_types: true,
+            ..Part::default()
+        };
+        for part in &mut self.parts {
+            // Concatenated protocol buffers are decoded as one.
+            *part = [&part[..], &mark.encode_to_vec()[..]].concat().into();
+        }
     }
 
     /// Returns the parts of a whole catalog in which no forwarder runs, or `None` if none ran.
