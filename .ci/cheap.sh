@@ -46,8 +46,9 @@ part_deny() {
 
 # Fails on compiler or clippy warnings in any crate. Cargo replays them for crates that are already compiled.
 lints() {
-  local output
-  output=$(cargo build --workspace --all-targets 2>&1) || { echo "$output"; return 1; }
+  local output subcommand=build
+  [ -z "${SHARES_BUILD:-}" ] || subcommand=clippy
+  output=$(on_all_targets "$subcommand" 2>&1) || { echo "$output"; return 1; }
   ! grep -E -A 12 '^(warning|error)' <<< "$output"
 }
 

@@ -9,9 +9,19 @@ unset TEST_PACKAGES TEST_PATTERN
 TEST_BUILD='' TEST_BUILD_SECONDS=''
 
 # linted COMMAND...: runs clippy as part of the build to avoid a second compilation. Every command that shares
-# the build must use this wrapper, or cargo recompiles our crates.
+# the build must use this wrapper, or cargo recompiles our crates. A script that sets SHARES_BUILD uses the build of a
+# plain `cargo test --workspace` instead.
 linted() {
-  RUSTC_WORKSPACE_WRAPPER=$(rustup which clippy-driver) "$@"
+  if [ -n "${SHARES_BUILD:-}" ]; then "$@"; else RUSTC_WORKSPACE_WRAPPER=$(rustup which clippy-driver) "$@"; fi
+}
+
+# on_all_targets SUBCOMMAND OPTION...: Cargo's `--all-targets` leaves out the slow cluster tests.
+on_all_targets() {
+  cargo "$@" --workspace --all-targets && cargo "$@" --workspace --test cluster
+}
+
+test_build() {
+  if [ -n "${SHARES_BUILD:-}" ]; then cargo test --workspace --no-run --timings; else linted on_all_targets build --timings; fi
 }
 
 # cargo_test ARGUMENT...: `cargo test --workspace`, which starts the test binaries through .ci/test-runner.
@@ -24,13 +34,12 @@ select_tests() {
   linted .ci/select-tests "$1" --workspace "${@:2}"
 }
 
-# built_step NAME COMMAND...: a step that needs the test build. The first one builds what `cargo test --workspace`
-# builds, and the benchmarks, which clippy also checks. If that fails, all are skipped, so that the compiler's errors are
-# reported once.
+# built_step NAME COMMAND...: a step that needs the test build. The first one makes it. If that fails, all are skipped,
+# so that the compiler's errors are reported once.
 built_step() {
   if [ -z "$TEST_BUILD" ]; then
     local began=$SECONDS failed=$FAILED
-    step "the test build" linted cargo build --workspace --all-targets --timings
+    step "the test build" test_build
     TEST_BUILD_SECONDS=$((SECONDS - began))
     if [ "$FAILED" = "$failed" ]; then TEST_BUILD=passed; else TEST_BUILD=failed; fi
   fi
@@ -40,7 +49,7 @@ built_step() {
 # Prints the time of the test build, of each test binary and of the twenty slowest tests.
 print_test_times() {
   [ "$TEST_BUILD" = passed ] || return 0
-  echo "== the test build (target/cargo-timings/cargo-timing.html has each crate)"
+  echo "== the test build (target/cargo-timings/ has each crate)"
   printf '%8.1f s\n' "$TEST_BUILD_SECONDS"
   compgen -G "$TEST_RECORDS/*.time" > /dev/null || return 0
   echo "== test binaries: elapsed time, CPU time, package, target"

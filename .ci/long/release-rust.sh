@@ -20,7 +20,7 @@ END
 # Shares the dependencies of the test build.
 part_portable() {
   local failed=$FAILED binary=${CARGO_TARGET_DIR:-$PWD/target}/debug/tidelog
-  step "the portable build" linted cargo build --workspace --all-targets --features tidelog/portable
+  step "the portable build" linted on_all_targets build --features tidelog/portable
   [ "$FAILED" = "$failed" ] || return 0
   step "the default tests, with the portable build" cargo_test --features tidelog/portable
   step "the README's commands, with the portable build" readme --binary "$binary"

@@ -44,7 +44,7 @@ jobs:
         # tests/ci/test_workflow.py checks that these are all the parts of .ci/run.
         parts:
           - format python mutants examples selection deny scripts
-          - clippy unit documents layers tests
+          - clippy unit documents layers tests reuse
           - slow
           - readme packages console
           - clients

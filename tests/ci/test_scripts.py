@@ -179,6 +179,20 @@ class Scripts(unittest.TestCase):
         output, _ = self.check(".ci/quick", status=1)
         self.assertEqual(re.findall("== FAILED: (.*)", output), ["clippy warnings"])
 
+    def test_quick_compiles_no_test_again(self):
+        self.write("outer/inner/src/lib.rs", rust_test("changed"))
+        self.check("cargo", "test", "--workspace")
+        output, ran = self.check(".ci/quick")
+        self.assertIn("changed", ran)
+        self.assertNotIn("Compiling", output)
+
+    def test_a_documented_command_that_compiles_again_is_noticed(self):
+        self.write("CONTRIBUTING.md", "  cargo test --workspace --lib NAME\n")
+        self.check(".ci/run", "reuse")
+        self.write("CONTRIBUTING.md", "  cargo test --release -p inner\n")
+        output, _ = self.check(".ci/run", "reuse", status=1)
+        self.assertIn("error: `cargo test --release -p inner` compiles inner", output)
+
     def test_a_compiler_error_fails_one_step(self):
         self.write("outer/inner/src/lib.rs", "pub fn one() -> u8 {}\n")
         output, ran = self.check(".ci/quick", status=1)

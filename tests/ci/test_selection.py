@@ -68,10 +68,10 @@ def ignored_tests() -> list[tuple[str, str, str]]:
         r'not\(debug_assertions\)|not\(target_os = "linux"\)'
         r'|any\(not\(target_os = "linux"\), feature = "portable"\)'
     )
-    attribute = rf"^ *#\[(cfg_attr\((?!\s*(?:{never}))[^]]*)?ignore"
+    attribute = rf"^ *#\[(cfg_attr\((?!\s*(?:{never}))[^]]*)?(?:ignore|slow)"
     return [
-        (path, name, reason.partition("run by ")[2].removesuffix('"]'))
-        for path in files_with(r"#\[(ignore|cfg_attr)", "*.rs")
+        (path, name, reason.partition("run by ")[2].rstrip('")]'))
+        for path in files_with(r"#\[(ignore|slow|cfg_attr)", "*.rs")
         for _, reason, name in re.findall(
             rf"(?m){attribute}(.*)(?s:.*?)\bfn (\w+)", read(path)
         )
@@ -117,6 +117,11 @@ class RustTests(unittest.TestCase):
                     advice = "the reason must end with 'run by' and one of these parts"
                     self.assertIn(runner, list(parts), advice)
                     self.assertIn(target_option(path), parts[runner])
+
+    def test_the_default_build_has_no_ignored_cluster_test(self) -> None:
+        search = ("git", "grep", "--untracked", "-n", "^ *#.ignore", "cli/tests")
+        found = subprocess.run(search, cwd=CHECKOUT, capture_output=True, check=False)
+        self.assertEqual(found.stdout.decode(), "", "use the attribute `slow`")
 
     def test_each_selection_has_a_test(self) -> None:
         runners = {runner for _, _, runner in ignored_tests()}

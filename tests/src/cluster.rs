@@ -452,7 +452,7 @@ pub fn binary() -> Result<&'static Path> {
 }
 
 /// The binary of the older build whose highest supported `metadata.version` is `version`, for
-/// upgrade tests. `tests/previous` builds it on first use, so tests that call this are `#[ignore]`d
+/// upgrade tests. `tests/previous` builds it on first use, so tests that call this are `#[slow]`
 /// and run by `.ci/run` or `.ci/full`.
 ///
 /// # Errors

@@ -129,8 +129,8 @@ pub(super) fn failed(args: &[&str], output: Output) -> Result<String> {
     Ok(String::from_utf8(output.stderr)?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn users_acls_and_quotas_are_managed() -> Result<()> {
     let secured = SecuredBroker::start().await?;
     reauthentication_is_transparent(&secured).await?;

@@ -32,8 +32,8 @@ fn kill_all(cluster: &mut Cluster) -> Result<()> {
     cluster.brokers.iter_mut().try_for_each(|b| b.kill())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_cluster_forms_again_without_its_seed_broker_and_at_new_addresses() -> Result<()> {
     let mut cluster = start(1).await?;
     for id in 2..=4 {
@@ -68,8 +68,8 @@ async fn a_cluster_forms_again_without_its_seed_broker_and_at_new_addresses() ->
     expect_values(&cluster, TOPIC, &[2, 3, 4], 0..30).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_copy_without_the_seeds_of_its_cluster_leaves_the_original_intact() -> Result<()> {
     let mut cluster = start(3).await?;
     create_on(&cluster, "sole", "3").await?;
@@ -104,8 +104,8 @@ async fn a_copy_without_the_seeds_of_its_cluster_leaves_the_original_intact() ->
     expect_values(&cluster, "sole", &[3], 0..10).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_clone_at_other_addresses_never_calls_its_original() -> Result<()> {
     let mut cluster = start(3).await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -138,8 +138,8 @@ async fn a_clone_at_other_addresses_never_calls_its_original() -> Result<()> {
     expect_values(&cluster, TOPIC, &[1, 2, 3], 0..20).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_older_copy_is_detected_after_more_isolated_starts_than_a_timeline_has_runs()
 -> Result<()> {
     let mut cluster = start(3).await?;

@@ -104,8 +104,8 @@ async fn request_metadata(wire: &mut Wire) -> Result<()> {
     wire.call(&request, METADATA_VERSION).await.map(drop)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn only_valid_credentials_authenticate() -> Result<()> {
     let sasl_broker = SaslBroker::start().await?;
     for sasl in [

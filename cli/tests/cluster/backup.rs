@@ -256,11 +256,11 @@ fn assert_corruption_is_detected(bootstrap: &str, backup_path: &Path, file: &str
     Ok(())
 }
 
-/// Adds a setting that Tidelog does not know, as a backup of Apache Kafka would contain.
-fn add_foreign_setting(backup_path: &Path) -> Result<()> {
+/// Changes the manifest of a backup, and its checksum.
+pub(super) fn edit_manifest(backup_path: &Path, edit: impl FnOnce(&mut Value)) -> Result<()> {
     let path = backup_path.join("manifest.json");
     let mut manifest: Value = serde_json::from_slice(&std::fs::read(&path)?)?;
-    manifest["broker_configs"][""]["quota.window.foreign"] = "9".into();
+    edit(&mut manifest);
     let text = manifest.to_string();
     let checksum = format!("{:08x}", crc32fast::hash(text.as_bytes()));
     std::fs::write(&path, text)?;
@@ -268,12 +268,19 @@ fn add_foreign_setting(backup_path: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Adds a setting that Tidelog does not know, as a backup of Apache Kafka would contain.
+fn add_foreign_setting(backup_path: &Path) -> Result<()> {
+    edit_manifest(backup_path, |manifest| {
+        manifest["broker_configs"][""]["quota.window.foreign"] = "9".into();
+    })
+}
+
 fn text(path: &Path) -> Result<&str> {
     path.to_str().context("a UTF-8 path")
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_backup_is_restored_completely_or_not_at_all() -> Result<()> {
     let backup_path = tempfile::tempdir()?;
     let backup_path = backup_path.path().join("monday");

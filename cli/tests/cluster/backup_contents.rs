@@ -42,8 +42,8 @@ fn check_private(path: &Path) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
     let dir = TempDir::new()?;
     let path = dir.path().join("backup");
@@ -83,8 +83,8 @@ async fn only_a_full_restore_restores_users_acls_and_quotas() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_backup_by_a_regular_user_is_partial_and_has_no_credentials() -> Result<()> {
     let dir = TempDir::new()?;
     let backup = dir.path().to_str().context("a UTF-8 path")?;
@@ -126,8 +126,8 @@ async fn a_backup_by_a_regular_user_is_partial_and_has_no_credentials() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_restored_queue_delivers_exactly_the_unfinished_jobs() -> Result<()> {
     let dir = TempDir::new()?;
     let backup = dir.path().to_str().context("a UTF-8 path")?;

@@ -83,8 +83,8 @@ fn header(api: i16, version: i16) -> Vec<u8> {
     bytes
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn malformed_frames_close_only_their_connection() -> Result<()> {
     let cluster = start_with_idle_limit(SHORT_IDLE_LIMIT).await?;
     let broker = cluster.broker(1).kafka;
@@ -474,8 +474,8 @@ async fn slow_clients_are_bounded() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn idle_connections_are_closed_and_free_their_slots() -> Result<()> {
     let cluster = start_with_idle_limit(SHORT_IDLE_LIMIT).await?;
     let broker = cluster.broker(1).kafka;

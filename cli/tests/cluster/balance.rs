@@ -73,8 +73,8 @@ async fn wait_until_hosted_by(
 
 /// Two brokers join three and receive their share of replicas. The first two brokers are then
 /// decommissioned and unregistered. Producers see no errors.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -150,8 +150,8 @@ async fn a_cluster_grows_and_shrinks_automatically_under_load() -> Result<()> {
 
 /// A dead broker's replicas are rebuilt on other brokers, and it gets them back when
 /// it returns. A decommission can be cancelled.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,
@@ -203,8 +203,8 @@ async fn a_dead_broker_is_replaced_and_a_decommission_can_be_cancelled() -> Resu
 }
 
 /// With balancing disabled, nothing moves until requested, and then only at the throttled rate.
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn balancing_can_be_disabled_and_respects_the_throttle() -> Result<()> {
     const RATE: u64 = 1 << 20;
     const WRITTEN: usize = 6 << 20;

@@ -178,8 +178,8 @@ async fn check_cordon(cluster: &Cluster) -> Result<()> {
 }
 
 /// Racks are repaired only on request. Pinned leaders leave their rack while it is down, and return.
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn racks_are_repaired_and_leaders_follow_their_pins() -> Result<()> {
     let options = four_brokers(&[("leader.imbalance.check.interval.seconds", "1")]);
     let mut cluster = Cluster::start_with(options).await?;
@@ -222,8 +222,8 @@ async fn racks_are_repaired_and_leaders_follow_their_pins() -> Result<()> {
 
 /// Eighty partitions without a majority, half of them with a reassignment that cannot end, do not keep
 /// the others from being repaired. A reassignment to the dead broker is cancelled.
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn a_dead_broker_blocks_no_move_for_ever() -> Result<()> {
     let mut cluster = Cluster::start_with(four_brokers(&[("balance.enable", "false")])).await?;
     create_on(&cluster, "alone", vec![vec![4]; 80]).await?;
@@ -312,8 +312,8 @@ async fn check_unrelieved(cluster: &Cluster, disk: &SmallDisk) -> Result<()> {
 
 /// A producer writes more than the smallest of four disks holds, and the controller is killed while
 /// that disk is being relieved.
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn a_small_disk_is_relieved_before_it_is_full() -> Result<()> {
     let disks = [160, 160, 160, 80].map(SmallDisk::mount);
     let Some(disks) = disks.into_iter().collect::<Result<Option<Vec<_>>>>()? else {

@@ -101,8 +101,8 @@ fn output_of(cluster: &Cluster, line: &str) -> Result<String> {
 
 /// Broker 2 is the only one in its rack, and the other rack's two brokers could take all its replicas
 /// only by filling their disks.
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn the_drain_of_a_rack_leaves_space_for_producers_and_is_undone() -> Result<()> {
     let Some((disks, mut cluster)) = start([160, 160, 80, 80]).await? else {
         return Ok(());
@@ -154,8 +154,8 @@ async fn the_drain_of_a_rack_leaves_space_for_producers_and_is_undone() -> Resul
     expect_rounds(&cluster, 26).await
 }
 
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn a_rebuild_beside_an_older_copy_waits_names_it_and_moves_elsewhere() -> Result<()> {
     let Some((disks, mut cluster)) = start([160, 160, 100, 160]).await? else {
         return Ok(());
@@ -195,8 +195,8 @@ async fn a_rebuild_beside_an_older_copy_waits_names_it_and_moves_elsewhere() -> 
     expect_rounds(&cluster, 19).await
 }
 
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn a_rebuild_that_a_majority_needs_uses_the_margin_but_not_the_reserve() -> Result<()> {
     let Some((disks, mut cluster)) = start([160; 4]).await? else {
         return Ok(());
@@ -223,8 +223,8 @@ async fn a_rebuild_that_a_majority_needs_uses_the_margin_but_not_the_reserve() -
     Ok(())
 }
 
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn relief_moves_only_what_helps_and_returns_what_no_operator_has_placed() -> Result<()> {
     let Some((disks, cluster)) = start([160; 4]).await? else {
         return Ok(());
@@ -253,8 +253,8 @@ async fn relief_moves_only_what_helps_and_returns_what_no_operator_has_placed() 
     expect_rounds(&cluster, 1).await
 }
 
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn a_move_that_does_not_fit_is_cancelled_if_automatic_and_warns_if_manual() -> Result<()> {
     let Some((disks, cluster)) = start([160; 4]).await? else {
         return Ok(());
@@ -298,8 +298,8 @@ async fn a_move_that_does_not_fit_is_cancelled_if_automatic_and_warns_if_manual(
     await_placement(&cluster, BULK, |sets| sets == [vec![1, 2, 4]]).await
 }
 
+#[slow("run by .ci/full balancing")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full balancing"]
 async fn the_restart_of_an_empty_cordoned_broker_changes_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(four_brokers(&[])).await?;
     run(&cluster, "broker alter 4 --config cordoned.log.dirs=*")?;

@@ -42,8 +42,8 @@ fn entries(dir: &Path) -> Result<usize> {
     Ok(fs::read_dir(dir)?.count())
 }
 
+#[slow("run by .ci/run slow")]
 #[test]
-#[ignore = "run by .ci/run slow"]
 fn a_disk_is_measured_and_its_files_are_kept() -> Result<()> {
     let dir = TempDir::new()?;
     fs::write(dir.path().join("journal"), "kept")?;
@@ -68,8 +68,8 @@ fn a_disk_is_measured_and_its_files_are_kept() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[test]
-#[ignore = "run by .ci/run slow"]
 fn unusable_directories_and_options_are_rejected() -> Result<()> {
     let dir = TempDir::new()?;
     let (missing, file) = (dir.path().join("missing"), dir.path().join("file"));
@@ -84,8 +84,8 @@ fn unusable_directories_and_options_are_rejected() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[test]
-#[ignore = "run by .ci/run slow"]
 fn a_disk_in_memory_a_full_one_and_a_read_only_one_are_reported() -> Result<()> {
     // The run has exactly the space that it may use.
     let Some(disk) = SmallDisk::mount(8)? else {
@@ -115,8 +115,8 @@ fn a_disk_in_memory_a_full_one_and_a_read_only_one_are_reported() -> Result<()> 
     ensure_error(&dir, SHORT, 1, "read-only file system")
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_signal_ends_the_run_and_deletes_its_files() -> Result<()> {
     let dir = TempDir::new()?;
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {

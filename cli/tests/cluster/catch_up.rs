@@ -135,8 +135,8 @@ fn small_files() -> Vec<(String, String)> {
     ]
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()> {
     let mut settings = small_files();
     // Bulk writes do not follow a leadership that returns to the replica once it has caught up.
@@ -203,8 +203,8 @@ async fn a_lagging_replica_catches_up_without_blocking_producers() -> Result<()>
 
 /// Found by jepsen, seed 48201. After its restart the source does not know which of its entries are
 /// committed, and of two replicas it cannot commit without the one that is copying.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_snapshot_transfer_between_two_replicas_survives_a_crash_of_its_source() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         // Bulk writes do not follow a leader change.
@@ -297,8 +297,8 @@ async fn check_history_on(
 
 /// A replica is repeatedly killed and restarted during a snapshot transfer, and then the transfer's
 /// source is killed. Each time, enough data remains to be transferred.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn kills_during_catch_up_lose_and_duplicate_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: small_files(),

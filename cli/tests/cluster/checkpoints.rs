@@ -73,8 +73,8 @@ fn state_files(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(files)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_states_of_many_producers_fit_a_small_volume_and_survive_a_crash() -> Result<()> {
     let Some((_disk, mut cluster)) = start(None).await? else {
         return Ok(());
@@ -93,8 +93,8 @@ async fn the_states_of_many_producers_fit_a_small_volume_and_survive_a_crash() -
     .await
 }
 
+#[slow("needs an older release; run by .ci/full upgrades")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn a_journal_volume_that_a_release_has_filled_is_migrated() -> Result<()> {
     let Some((_disk, mut cluster)) = start(Some(9)).await? else {
         return Ok(());
@@ -116,8 +116,8 @@ async fn a_journal_volume_that_a_release_has_filled_is_migrated() -> Result<()> 
     send_all(&cluster, PRODUCERS - 10..PRODUCERS + 1).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_start_that_lacks_space_is_not_ready_and_names_the_volume() -> Result<()> {
     let Some(disk) = SmallDisk::mount(32)? else {
         eprintln!("SKIPPED: this test needs permission to mount a small disk");
@@ -156,8 +156,8 @@ async fn a_start_that_lacks_space_is_not_ready_and_names_the_volume() -> Result<
     send_all(&cluster, 0..1).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_stop_replaces_the_corrupt_state_files_of_idle_partitions() -> Result<()> {
     let Some((_disk, mut cluster)) = start(None).await? else {
         return Ok(());

@@ -11,8 +11,8 @@ use tidelog_tests::{Cluster, ClusterOptions, client_suite};
 /// The features to check. `security` needs listeners that this cluster does not have.
 const NEEDS: [&str; 4] = ["core", "groups", "nextgen", "transactions"];
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_rust_client_passes_its_suite() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
@@ -25,8 +25,8 @@ async fn the_rust_client_passes_its_suite() -> Result<()> {
 }
 
 /// The default batch size is five times the topic's limit.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_topic_with_a_small_batch_limit_gets_every_record_in_order() -> Result<()> {
     const TOO_LARGE: usize = 600;
     let cluster = Cluster::start_with(ClusterOptions {

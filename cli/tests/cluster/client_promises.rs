@@ -33,8 +33,8 @@ async fn start(settings: &[(&str, &str)]) -> Result<Cluster> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn settings_have_their_documented_effects() -> Result<()> {
     let cluster = &start(&[
         ("offsets.retention.check.interval.ms", "200"),
@@ -257,8 +257,8 @@ fn issue(key: &EcdsaKeyPair, file: &Path) -> Result<()> {
     Ok(std::fs::rename(next, file)?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn tokens_are_refreshed_and_failures_have_their_kinds() -> Result<()> {
     let (dir, ca, random) = (
         tempfile::tempdir()?,

@@ -48,8 +48,8 @@ async fn await_findings(cluster: &Cluster, checks: &[&str]) -> Result<Vec<Value>
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn each_finding_names_the_remedy_that_removes_it() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let run = |cluster: &Cluster, line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());

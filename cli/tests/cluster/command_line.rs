@@ -59,8 +59,8 @@ async fn fails(bootstrap: &str, args: &str) -> Result<(i32, String)> {
     Ok((output.status.code().context("an exit code")?, stderr))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -131,8 +131,8 @@ async fn topics_are_created_described_altered_and_deleted() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn lines_round_trip_as_records() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -185,8 +185,8 @@ async fn lines_round_trip_as_records() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_status_reports_a_dead_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();

@@ -107,8 +107,8 @@ async fn check(cluster: &Cluster, topic: &str, writer: &Writer) -> Result<()> {
 
 /// The leader is killed while all replicas compact, and a replica that was down receives a snapshot
 /// of a log with gaps.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn independently_compacted_replicas_agree_through_kills_and_snapshots() -> Result<()> {
     let mut cluster = Cluster::start_with(options()).await?;
     let topic = "compacted";
@@ -153,8 +153,8 @@ async fn independently_compacted_replicas_agree_through_kills_and_snapshots() ->
 }
 
 /// Repeatedly kills a broker with SIGKILL at arbitrary points of a compaction.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_broker_killed_during_compaction_loses_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

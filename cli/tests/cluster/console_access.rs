@@ -12,8 +12,8 @@ use tidelog_tests::wait;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);
@@ -155,8 +155,8 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_live_stream_ends_with_its_session() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);

@@ -61,8 +61,8 @@ async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
     deleted.has(&["Deleted the offsets of billing in 1 partition"])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();

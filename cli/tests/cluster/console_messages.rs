@@ -13,8 +13,8 @@ use tokio::net::TcpStream;
 /// Larger than one message between brokers.
 const LARGE: usize = 3 << 20;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn any_broker_reads_and_writes_messages_of_any_size_and_leader() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("message.max.bytes".into(), (2 * LARGE).to_string())],

@@ -35,8 +35,8 @@ impl Commands {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn schemas_and_decoded_records_follow_the_viewers_permissions() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-console-")?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);

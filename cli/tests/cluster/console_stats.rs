@@ -18,8 +18,8 @@ pub(super) async fn wait_for_page(browser: &mut Browser, path: &str, parts: &[&s
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_console_shows_cluster_state_and_starts_maintenance() -> Result<()> {
     let mut cluster = start().await?;
     let bootstrap = cluster.bootstrap();

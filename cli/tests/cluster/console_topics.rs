@@ -9,8 +9,8 @@ use tidelog_tests::browser::Browser;
 use tidelog_tests::client_suite::ground::{member, write};
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_topic_is_created_altered_and_deleted_in_the_browser() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
@@ -165,8 +165,8 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     wait_for_page(browser, partitions, &["20 records"]).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn topics_are_sorted_by_records_or_size_and_compacted_ones_are_marked() -> Result<()> {
     let cluster = Cluster::start_with(tidelog_tests::ClusterOptions {
         brokers: 1,

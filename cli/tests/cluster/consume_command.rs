@@ -15,8 +15,8 @@ use tidelog_tests::{Cluster, ClusterOptions, cluster, dev, wait};
 use super::RECOVERY_TIMEOUT;
 use super::operator_commands::{json, run, run_failing};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn consume_reads_ranges_several_topics_and_groups() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -379,8 +379,8 @@ async fn resets(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn without_a_majority_a_missing_topic_may_exist() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("auto.create.topics.enable".into(), "false".into())],

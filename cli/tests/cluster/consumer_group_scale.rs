@@ -1,4 +1,4 @@
-//! One large consumer group. Run this test alone: `cargo test -p tidelog --test cluster
+//! One large consumer group. Run this test alone: `cargo test --workspace --test cluster
 //! consumer_group_scale -- --ignored --nocapture`
 
 use std::collections::BTreeSet;
@@ -113,8 +113,8 @@ fn usage(pid: u32) -> Result<(Duration, u64)> {
     Ok((Duration::from_millis(ticks * 10), (pages * 4096) >> 20))
 }
 
+#[slow("needs the whole machine for half a minute; run by .ci/full large-group")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the whole machine for half a minute; run by .ci/full large-group"]
 async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
     const TIMEOUT: Duration = Duration::from_secs(120);
     let ms = |d: Duration| d.as_millis().to_string();

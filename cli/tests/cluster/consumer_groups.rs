@@ -271,8 +271,8 @@ async fn consume(
 }
 
 /// This is the main benefit of the protocol.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_member_that_is_slow_to_revoke_does_not_block_others() -> Result<()> {
     let cluster = start().await?;
     let group = Group::new(&cluster, "slow");
@@ -341,8 +341,8 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
     group.check()
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_group_changes_its_protocol_while_it_reads_and_changes_it_back() -> Result<()> {
     const STEP: usize = 300;
     let cluster = start().await?;

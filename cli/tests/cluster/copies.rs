@@ -79,8 +79,8 @@ fn clone_of(cluster: &Cluster, id: BrokerId) -> Result<Broker> {
     Ok(clone)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_older_copy_of_both_volumes_is_set_aside_and_rebuilt_with_consent() -> Result<()> {
     let mut cluster = start_with_records().await?;
     create_on(&cluster, "sole", "3").await?;
@@ -126,8 +126,8 @@ async fn an_older_copy_of_both_volumes_is_set_aside_and_rebuilt_with_consent() -
     await_readiness(cluster.broker(3), 503, "tidelog directory admit").await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_copy_that_no_reachable_peer_knows_is_revealed_by_a_later_contact() -> Result<()> {
     let mut cluster = start_with_records().await?;
     cluster.broker_mut(2).kill()?;
@@ -190,8 +190,8 @@ async fn a_copy_that_no_reachable_peer_knows_is_revealed_by_a_later_contact() ->
     await_readiness(cluster.broker(2), 503, "was reinstated").await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn neither_a_second_process_nor_a_recovery_on_a_copy_harms_the_cluster() -> Result<()> {
     let mut cluster = start_with_records().await?;
     for id in 1..=3 {

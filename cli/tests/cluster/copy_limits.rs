@@ -76,20 +76,20 @@ async fn move_with_throttle(is_at_sender: bool) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_throttle_at_the_sender_holds_back_only_a_move_until_it_is_raised() -> Result<()> {
     move_with_throttle(true).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_throttle_at_the_receiver_holds_back_only_a_move_until_it_is_raised() -> Result<()> {
     move_with_throttle(false).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_entries_for_a_slow_follower_have_one_bound_for_all_partitions() -> Result<()> {
     const PARTITION_BYTES: u64 = 12 << 20;
     // The budget is at most this, and a leader keeps up to 24 MiB in any case.

@@ -9,8 +9,8 @@ use tidelog_tests::produce::{batch, produce};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_throttled_move_is_shown_until_it_ends() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions::default()).await?;
     let run = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));

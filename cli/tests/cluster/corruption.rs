@@ -20,8 +20,8 @@ use super::{RECOVERY_TIMEOUT, verify_topic_history};
 const STEP: u64 = 300;
 const READER: ProcessId = 1;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_data_dir_of_another_broker_or_cluster_is_rejected() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let mut other = Cluster::start().await?;
@@ -131,8 +131,8 @@ fn middle_of_the_journal(broker: &Broker) -> Result<(PathBuf, u64)> {
     Ok((path, at))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_corrupt_journal_is_reported_and_never_served() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "damaged-journal";
@@ -182,8 +182,8 @@ async fn a_corrupt_journal_is_reported_and_never_served() -> Result<()> {
 
 /// The seed brokers alone are a majority of the five voters, but they lack the metadata that the
 /// corrupt broker committed with the two later ones.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     cluster.join(4).await?;
@@ -239,8 +239,8 @@ async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()
 
 /// The stored metadata may lack a replica that the rebuild must hear from, or list one that is
 /// deleted.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_interrupted_rebuild_opens_partitions_only_with_current_metadata() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "interrupted";
@@ -276,8 +276,8 @@ async fn an_interrupted_rebuild_opens_partitions_only_with_current_metadata() ->
 
 /// With two replicas, a majority needs both. The replica that lost its log votes for the other,
 /// which has every acknowledged record, even though a third replica is being added meanwhile.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_corrupt_journal_on_one_of_two_replicas_loses_nothing() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "damaged-pair";
@@ -321,8 +321,8 @@ async fn a_corrupt_journal_on_one_of_two_replicas_loses_nothing() -> Result<()> 
 
 /// A byte is corrupted in a closed segment. A replica that needs a snapshot gets it from another
 /// broker, and a consumer gets a retriable error until the segment is repaired.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_corrupt_segment_is_neither_replicated_nor_served_and_is_repaired() -> Result<()> {
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let mut cluster = Cluster::start_with(ClusterOptions {

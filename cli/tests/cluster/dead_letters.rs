@@ -139,8 +139,8 @@ async fn dead_letters(
     Ok(dead_letters)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn failing_records_are_dead_lettered_across_a_leader_change() -> Result<()> {
     let pause = Duration::from_millis(1500);
     let mut cluster = Cluster::start().await?;
@@ -238,8 +238,8 @@ async fn start_one() -> Result<Cluster> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_delay_applies_only_to_share_groups() -> Result<()> {
     let cluster = start_one().await?;
     create(&cluster, "later", &[1], &[("message.delay.ms", "1500")]).await?;

@@ -184,8 +184,8 @@ fn generated_commands(mut seed: u64) -> Vec<String> {
     all
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_export_recreates_a_generated_cluster() -> Result<()> {
     let receiver = TcpListener::bind("127.0.0.1:0")?;
     let example = EXAMPLE.replace("127.0.0.1:8080", &receiver.local_addr()?.to_string());
@@ -223,8 +223,8 @@ async fn an_export_recreates_a_generated_cluster() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn nothing_changes_until_everything_is_valid_and_allowed() -> Result<()> {
     let receiver = TcpListener::bind("127.0.0.1:0")?;
     let broker = Broker::start("[[topic]]\nname='a1'\n[[topic]]\nname='b1'", &receiver).await?;
@@ -292,8 +292,8 @@ async fn nothing_changes_until_everything_is_valid_and_allowed() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn pruning_spares_the_dead_letter_targets_of_policies_and_groups() -> Result<()> {
     let file = "[[queue]]\nname='failed'\n[[policy]]\nname='p'\npattern='^q'\n\
                 definition={dead-letter-exchange='',dead-letter-routing-key='failed'}\n\
@@ -308,8 +308,8 @@ async fn pruning_spares_the_dead_letter_targets_of_policies_and_groups() -> Resu
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_team_needs_no_permission_on_the_cluster() -> Result<()> {
     let (dir, port) = (TempDir::new()?, free_base_port()?);
     let (data, file) = (dir.path().join("data"), dir.path().join("a.toml"));
@@ -374,8 +374,8 @@ async fn a_team_needs_no_permission_on_the_cluster() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_incompatible_history_and_a_hidden_topic_converge() -> Result<()> {
     let version = |name: &str| format!("[[schema.version]]\nformat='AVRO'\ntext='{name:?}'\n");
     let entries = "[[topic]]\nname='__heartbeat'\n[[schema]]\nname='s'\ncompatibility='FULL'";
@@ -402,8 +402,8 @@ async fn an_incompatible_history_and_a_hidden_topic_converge() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_exported_reference_survives_the_deletion_of_earlier_versions() -> Result<()> {
     let version = |name: &str, fields: &str| {
         let text = format!(r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#);

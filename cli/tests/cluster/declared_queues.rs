@@ -11,8 +11,8 @@ use tidelog_client::{
 use tidelog_tests::Cluster;
 use tokio::time::timeout;
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn commands_create_fill_purge_and_delete_a_queue() -> Result<()> {
     let cluster = Cluster::start().await?;
     let arguments =
@@ -49,8 +49,8 @@ async fn commands_create_fill_purge_and_delete_a_queue() -> Result<()> {
     fails("purge jobs", "not declared")
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_share_consumer_gets_ordered_groups_and_no_expired_record() -> Result<()> {
     let cluster = Cluster::start().await?;
     let client = ClientConfig::new(&cluster.bootstrap());
@@ -85,8 +85,8 @@ async fn a_share_consumer_gets_ordered_groups_and_no_expired_record() -> Result<
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn commands_subscribe_with_a_filter_and_return_to_a_snapshot() -> Result<()> {
     let cluster = Cluster::start().await?;
     let arguments =

@@ -266,8 +266,8 @@ impl Drop for Temporary {
     }
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_temporary_broker_leaves_nothing_however_it_ends() -> Result<()> {
     let env = TempDir::with_prefix("tidelog-temporary-")?;
     for end in ["stopped", "killed", "its parent killed"] {

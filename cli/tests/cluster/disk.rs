@@ -111,8 +111,8 @@ impl SmallDiskCluster {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_full_follower_disk_does_not_block_writes() -> Result<()> {
     let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
@@ -135,8 +135,8 @@ async fn a_full_follower_disk_does_not_block_writes() -> Result<()> {
     small.check_history(topic, 1, load).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_leader_with_a_full_disk_keeps_only_what_no_other_replica_can_lead() -> Result<()> {
     let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
@@ -230,8 +230,8 @@ async fn writes_resume(load: &Load, partitions: impl IntoIterator<Item = i32>) -
 }
 
 /// Fills all disks twice. The second time, the brokers are killed while their disks are full.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn with_all_disks_full_reads_continue_and_writes_resume() -> Result<()> {
     let Some(mut small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
@@ -273,8 +273,8 @@ async fn with_all_disks_full_reads_continue_and_writes_resume() -> Result<()> {
 }
 
 /// A replica runs out of space during a snapshot transfer and continues once space is freed.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result<()> {
     let Some(mut small) = SmallDiskCluster::start(96).await? else {
         return Ok(());
@@ -303,8 +303,8 @@ async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result
 
 /// Brokers shut down gracefully on full disks, and still have every acknowledged record after a
 /// restart with free space.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     let Some(mut small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
@@ -338,8 +338,8 @@ async fn a_broker_stops_on_a_full_disk() -> Result<()> {
 }
 
 /// Deleting a topic to free space must not itself need free space.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn deleting_a_topic_frees_space_on_a_full_disk() -> Result<()> {
     let Some(small) = SmallDiskCluster::start(64).await? else {
         return Ok(());
@@ -364,8 +364,8 @@ async fn deleting_a_topic_frees_space_on_a_full_disk() -> Result<()> {
 
 /// The remedies for a full disk need a running broker, so it must start with less free space than
 /// one journal file needs, and with none at all.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_restarts_on_a_full_disk() -> Result<()> {
     let Some(disk) = SmallDisk::mount(96)? else {
         eprintln!("SKIPPED: this test needs permission to mount a small disk");

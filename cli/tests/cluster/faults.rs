@@ -39,8 +39,8 @@ async fn killing_a_leader_loses_and_duplicates_nothing() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn killing_a_follower_loses_and_duplicates_nothing() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "follower-killed";
@@ -78,8 +78,8 @@ async fn killing_all_brokers_loses_and_duplicates_nothing() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn resuming_a_paused_leader_loses_and_duplicates_nothing() -> Result<()> {
     let cluster = Cluster::start().await?;
     let topic = "paused";
@@ -110,8 +110,8 @@ async fn resuming_a_paused_leader_loses_and_duplicates_nothing() -> Result<()> {
 /// Only the leader knows a partition's end offset, and a leader that has lost contact with its
 /// followers may have been replaced. Regression test for broker simulation seed 4172, where an
 /// isolated leader reported an end offset below what its successor had acknowledged.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_isolated_leader_does_not_report_the_end_offset() -> Result<()> {
     let cluster = Cluster::start().await?;
     let topic = "ended";
@@ -165,8 +165,8 @@ async fn an_isolated_leader_does_not_report_the_end_offset() -> Result<()> {
 
 /// After each `kill -9` of a leader, a real client's writes are acknowledged again. The times are only
 /// printed, for the benchmarks.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn writes_resume_after_each_leader_kill() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "failover";

@@ -77,8 +77,8 @@ async fn join(cluster: &Cluster, via: BrokerId) -> Result<i16> {
     Ok(wire.call(&request, 0).await?.error_code)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_level_applies_to_every_broker_and_survives_restarts() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     ensure!(level(&cluster, 1, GROUP).await? == (1, 0));
@@ -221,8 +221,8 @@ fn future_command() -> Vec<u8> {
 }
 
 /// A broker that skipped the command would diverge from the brokers that understand it.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn brokers_stop_at_an_unknown_metadata_command() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let reason = format!(

@@ -39,8 +39,8 @@ fn text(path: &Path) -> Result<&str> {
     path.to_str().context("a path in UTF-8")
 }
 
+#[slow("run by .ci/run slow")]
 #[test]
-#[ignore = "run by .ci/run slow"]
 fn the_check_warns_of_two_replicas() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-from-kafka-")?;
     let file = dir.path().join("server.properties");
@@ -59,8 +59,8 @@ fn the_check_warns_of_two_replicas() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_kafka_config_file_starts_a_working_broker() -> Result<()> {
     let dir = TempDir::with_prefix("tidelog-from-kafka-")?;
     let port = dev::free_base_port()?;

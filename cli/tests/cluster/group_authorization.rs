@@ -594,8 +594,8 @@ async fn filters_match_acls(secured: &SecuredCluster) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_group_config_and_cluster_request_requires_its_permission() -> Result<()> {
     let secured = SecuredCluster::start().await?;
     for name in [OPEN, SECRET] {

@@ -71,8 +71,8 @@ async fn commit_first(cluster: &Cluster, number: usize) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_offsets_topic_is_created_once_and_protected_from_clients() -> Result<()> {
     let cluster = start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -108,8 +108,8 @@ async fn the_offsets_topic_is_created_once_and_protected_from_clients() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
     let mut cluster = start_without_leader_rebalancing().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -167,8 +167,8 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
 
 /// The offsets log is compacted while its coordinator runs, and the next coordinator still loads
 /// the latest state.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     const PARTITIONS: i32 = 50;
     const ROUNDS: i64 = 700;
@@ -237,8 +237,8 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
 }
 
 /// A paused coordinator resumes without knowing that it has been replaced.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_resumed_coordinator_returns_no_stale_offset() -> Result<()> {
     let cluster = start_without_leader_rebalancing().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -359,8 +359,8 @@ async fn consume(
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result<()> {
     const PARTITIONS: i32 = 6;
     const STEP: usize = 600;

@@ -47,8 +47,8 @@ fn leader(bootstrap: &str) -> Result<BrokerId> {
     Ok(leader.try_into()?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_health_check_reports_a_lost_majority() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "orders", 3, 3).await?;
@@ -95,8 +95,8 @@ async fn every_health_check_reports_a_lost_majority() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_cluster_that_does_not_form_reports_the_reason() -> Result<()> {
     let dir = TempDir::new()?;
     let base = dev::free_base_port()?;
@@ -154,8 +154,8 @@ async fn a_cluster_that_does_not_form_reports_the_reason() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn readiness_names_topics_only_with_the_metrics_password() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("http.password".to_owned(), "'secret'".to_owned())],

@@ -17,8 +17,8 @@ fn value(metrics: &str, series: &str) -> Result<f64> {
         .with_context(|| series.to_owned())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn metrics_count_client_activity() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "measured";

@@ -83,8 +83,8 @@ async fn wait_for_leader(cluster: &Cluster, topic: &str, broker: BrokerId) -> Re
 
 /// Redpanda #5356 and #3039: every possible leader detects duplicates, whether it was elected after
 /// a failover, received a snapshot after the batches were deleted, or recovered from its disk.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn duplicates_are_detected_after_failover_snapshot_and_restart() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "repeated";
@@ -143,8 +143,8 @@ async fn duplicates_are_detected_after_failover_snapshot_and_restart() -> Result
 
 /// `producer.id.expiration.ms`: all replicas expire the same producers, so the next leader does not
 /// know them either.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn idle_producers_expire_on_all_replicas() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "forgotten";
@@ -236,8 +236,8 @@ async fn a_batch_does_not_overtake_a_rejected_one() -> Result<()> {
 
 /// A broker that is reported as leader accepts batches immediately, so a producer's first batch is
 /// not rejected.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_leader_accepts_batches_as_soon_as_it_is_reported() -> Result<()> {
     const TOPICS: usize = 20;
     const PARTITIONS: i32 = 12;

@@ -63,8 +63,8 @@ fn toggle_corruption(cluster: &Cluster) -> Result<()> {
 
 /// Broker 3 misses a few large entries and cannot fetch them while both sources are corrupt. Broker
 /// 4 has no replica.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restarted_broker_is_not_in_sync_or_ready_until_it_has_caught_up() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,

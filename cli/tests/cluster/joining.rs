@@ -10,8 +10,8 @@ use super::features::{METADATA, NEWEST, level};
 use super::reassignment::{TOPIC, metadata_voters, start};
 
 /// Found by the simulation, seed 38.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_broker_joins_although_the_controller_is_not_among_its_seeds() -> Result<()> {
     let mut cluster = start().await?;
     let controller = topics::metadata(&cluster, 1, TOPIC).await?.controller_id.0;
@@ -24,8 +24,8 @@ async fn a_broker_joins_although_the_controller_is_not_among_its_seeds() -> Resu
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_starts_before_the_cluster_forms_joins_it() -> Result<()> {
     let mut cluster = start().await?;
     for broker in &mut cluster.brokers {

@@ -141,8 +141,8 @@ async fn verify(cluster: &Cluster, load: Load) -> Result<()> {
     verify_replicas(cluster, TOPIC, load.finish().await?.history).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_late_or_wrong_volume_is_refused_and_a_crash_is_not() -> Result<()> {
     let mut cluster = start(3).await?;
     let load = start_load(&cluster).await?;
@@ -179,8 +179,8 @@ async fn a_late_or_wrong_volume_is_refused_and_a_crash_is_not() -> Result<()> {
     verify(&cluster, load).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_older_volume_is_rebuilt_only_on_an_order() -> Result<()> {
     let mut cluster = start(3).await?;
     let load = start_load(&cluster).await?;
@@ -236,8 +236,8 @@ async fn an_older_volume_is_rebuilt_only_on_an_order() -> Result<()> {
     verify(&cluster, load).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_corrupt_journal_is_rebuilt_on_its_volume_and_a_survivor_finds_its_journal() -> Result<()>
 {
     let mut cluster = start(3).await?;
@@ -261,8 +261,8 @@ async fn a_corrupt_journal_is_rebuilt_on_its_volume_and_a_survivor_finds_its_jou
     recover_alone(&mut cluster, 1, "2,3").await.map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_single_broker_moves_its_journal_and_cannot_give_it_up() -> Result<()> {
     let mut cluster = start_plain(1, None).await?;
     let (data, own) = (cluster.broker(1).data_dir.clone(), volume(&cluster, 1));
@@ -300,8 +300,8 @@ async fn a_single_broker_moves_its_journal_and_cannot_give_it_up() -> Result<()>
     expect_error(journal(&cluster, 1, &order), "no other broker")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
     let Some(disk) = SmallDisk::mount(4)? else {
         eprintln!("SKIPPED: this test needs permission to mount a small disk");
@@ -362,8 +362,8 @@ async fn a_full_volume_rejects_producers_until_it_has_space() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn dev_gives_each_broker_a_journal_dir_of_its_own() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (root, port) = (dir.path().display(), dev::free_base_port()?);

@@ -13,8 +13,8 @@ use tidelog_tests::wire::Wire;
 
 use super::tool_requests::{BROKER_RESOURCE, SET, TOPIC_RESOURCE, alter, start};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn new_partitions_need_the_replication_factor_of_their_topic() -> Result<()> {
     let cluster = start(2).await?;
     topics::create(&cluster, "grown", 1, 2).await?;
@@ -36,8 +36,8 @@ async fn new_partitions_need_the_replication_factor_of_their_topic() -> Result<(
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn producer_ids_start_at_0_on_one_broker_only() -> Result<()> {
     let cluster = start(2).await?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);

@@ -44,8 +44,8 @@ async fn exchanges_stay_with_their_topics(cluster: &Cluster) -> Result<()> {
     api.status(200, "GET exchanges/%2F/news").await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn deletions_fetches_and_streams_groups_follow_their_settings() -> Result<()> {
     let settings = [
         ("delete.topic.enable", "false"),

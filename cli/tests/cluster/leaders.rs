@@ -37,8 +37,8 @@ async fn elect(cluster: &Cluster, via: BrokerId, partitions: Option<Vec<i32>>) -
 
 /// With `auto.leader.rebalance.enable=false`, a restarted broker regains its preferred partitions
 /// only after an ElectLeaders request. This works under load and through any broker.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn preferred_leaders_are_elected_on_request() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![(
@@ -137,8 +137,8 @@ async fn preferred_leaders(cluster: &Cluster, broker: BrokerId) -> Result<Vec<i3
 
 /// Otherwise clients would alternate between the old leader and its successor, depending on which
 /// broker they query.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restarted_leader_is_not_reported_until_it_is_elected() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     // Without one of its two replicas the partition has no leader, while the cluster keeps running.

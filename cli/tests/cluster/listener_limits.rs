@@ -70,8 +70,8 @@ async fn start(brokers: i32, setting: &str, value: &str) -> Result<Cluster> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn incomplete_http_requests_lock_out_no_client_and_time_out() -> Result<()> {
     let cluster = start(1, "http.connections.max.idle.ms", "10000").await?;
     let broker = cluster.broker(1);
@@ -80,8 +80,8 @@ async fn incomplete_http_requests_lock_out_no_client_and_time_out() -> Result<()
     until_closed(streams).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn peer_connections_without_a_hello_lock_out_no_broker_and_time_out() -> Result<()> {
     let mut cluster = start(2, "peer.suspicion.timeout.ms", "60000").await?;
     let first = cluster.broker(1);

@@ -141,8 +141,8 @@ async fn leader_is_among(cluster: &Cluster, expected: &Addresses) -> Result<()> 
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn clients_get_the_addresses_of_their_own_listener() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, 3, 3).await?;

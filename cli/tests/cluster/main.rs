@@ -1,5 +1,8 @@
-//! Cluster tests with real processes, sockets and kills. They share one binary, so that it is
-//! linked only once.
+// Cluster tests with real processes, sockets and kills. They share one binary, so that it is linked only
+// once. `fast.rs` includes this file, which therefore has no inner attributes.
+
+#[macro_use]
+extern crate tidelog_test_slow;
 
 mod access_commands;
 mod addresses;

@@ -45,8 +45,8 @@ async fn wait_until_leading(cluster: &Cluster, id: BrokerId) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -139,8 +139,8 @@ async fn set(cluster: &Cluster, broker: &str, setting: &str, value: &str) -> Res
     Ok(response.responses[0].error_code)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn each_step_towards_an_outage_is_reported() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let mut browser = Browser::new(cluster.broker(1).http);

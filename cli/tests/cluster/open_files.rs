@@ -9,8 +9,8 @@ use tidelog_tests::{bulk, read, topics};
 const FILES: u64 = 128;
 const PARTITIONS: i32 = 300;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_writes_to_more_partitions_than_it_may_open_files() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

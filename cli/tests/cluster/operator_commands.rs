@@ -52,8 +52,8 @@ async fn reader(bootstrap: &str, topic: &str) -> Result<Consumer> {
     Ok(reader)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn groups_are_listed_described_reset_and_deleted() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -149,8 +149,8 @@ fn offsets_are_copied_from_another_group(bootstrap: &str) -> Result<()> {
     run(bootstrap, &["group", "delete", "refunds"]).map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn records_and_offsets_are_deleted_and_disk_usage_is_shown() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -215,8 +215,8 @@ async fn records_and_offsets_are_deleted_and_disk_usage_is_shown() -> Result<()>
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn brokers_are_listed_and_the_bench_prints_a_summary() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -251,8 +251,8 @@ async fn brokers_are_listed_and_the_bench_prints_a_summary() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -355,8 +355,8 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[test]
-#[ignore = "run by .ci/full slow"]
 fn completions_and_manual_pages_know_the_commands() -> Result<()> {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = dev::run(&["completion", shell])?;

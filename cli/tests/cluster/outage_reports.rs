@@ -24,8 +24,8 @@ fn objects(cluster: &Cluster, command: &str) -> Result<Vec<Value>> {
         .collect::<Result<_, _>>()?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn sizes_lags_and_dead_brokers_are_reported() -> Result<()> {
     let settings = [
         ("group.initial.rebalance.delay.ms", "0"),

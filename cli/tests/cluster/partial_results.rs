@@ -35,8 +35,8 @@ fn set_group_config(cluster: &Cluster, group: &str, setting: &str) -> Result<()>
     cluster.command(&alter).map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn lists_are_marked_incomplete_during_an_outage() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "jobs", 1, 3).await?;
@@ -65,8 +65,8 @@ async fn lists_are_marked_incomplete_during_an_outage() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_lag_without_some_partitions_is_a_lower_bound() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -86,8 +86,8 @@ async fn a_lag_without_some_partitions_is_a_lower_bound() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn group_lag_matches_across_cli_console_and_metrics() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();
@@ -132,8 +132,8 @@ async fn group_lag_matches_across_cli_console_and_metrics() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_queue_shows_its_current_counts_and_its_backlog() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = cluster.bootstrap();

@@ -54,8 +54,8 @@ fn count_log_lines(broker: &Broker, text: &str) -> Result<usize> {
     Ok(log.lines().filter(|line| line.contains(text)).count())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn brokers_migrate_to_tls_one_by_one_under_load() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;

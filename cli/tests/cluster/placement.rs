@@ -26,8 +26,8 @@ pub(super) async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     kill(&mut cluster, 3).await?;
@@ -50,8 +50,8 @@ async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_dead_broker_can_be_decommissioned() -> Result<()> {
     let options = ClusterOptions {
         brokers: 4,

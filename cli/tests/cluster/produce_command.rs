@@ -43,8 +43,8 @@ fn create(bootstrap: &str, topic: &str, partitions: &str) -> Result<()> {
 }
 
 /// The cases share one broker, because starting it takes longer than any of them.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn produce_reads_files_arguments_and_consume_output() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

@@ -38,8 +38,8 @@ async fn wait_for_states(cluster: &Cluster, broker: BrokerId, count: u64) -> Res
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_limit_refuses_new_producers_and_keeps_recent_ones() -> Result<()> {
     for setting in [
         "max.broker.producer.states",
@@ -67,8 +67,8 @@ async fn a_limit_refuses_new_producers_and_keeps_recent_ones() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_leader_evicts_producers_for_a_full_follower() -> Result<()> {
     let mut cluster = start(3, ("producer.id.retry.period.ms", "1000")).await?;
     for id in 0..3 {

@@ -40,8 +40,8 @@ fn describe_queue(bootstrap: &str, group: &str) -> Result<Value> {
     rows.pop().context("no queue in the output")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn queues_can_be_inspected_and_consumed() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();
@@ -103,8 +103,8 @@ async fn queues_can_be_inspected_and_consumed() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn take_drains_a_queue_despite_a_broker_pause() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();
@@ -143,8 +143,8 @@ async fn wait_for_dead_letters(bootstrap: &str, topic: &str, count: usize) -> Re
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();
@@ -227,8 +227,8 @@ async fn dead_letters_are_redriven_once_and_only_to_their_queue() -> Result<()> 
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn consumer_dead_letters_are_redriven_to_their_source_topic() -> Result<()> {
     let cluster = one_broker().await?;
     let bootstrap = &cluster.bootstrap();

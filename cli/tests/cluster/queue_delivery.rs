@@ -119,8 +119,8 @@ async fn wait_for_metric(cluster: &Cluster, line: &str) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_topic_created_after_the_subscription_delivers_its_first_jobs() -> Result<()> {
     let cluster = one_broker().await?;
     for is_recreated in [false, true] {
@@ -136,8 +136,8 @@ async fn a_topic_created_after_the_subscription_delivers_its_first_jobs() -> Res
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn no_job_waits_for_a_member_that_does_not_fetch() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -191,8 +191,8 @@ async fn a_job_that_crashes_its_worker_fails_no_job_of_another_partition() -> Re
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn brokers_stagger_the_final_deliveries_after_a_crash() -> Result<()> {
     let cluster = Cluster::start().await?;
     create(&cluster, 3).await?;
@@ -227,8 +227,8 @@ async fn clean_restarts_do_not_use_up_the_attempts_of_prefetched_jobs() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_close_without_any_acknowledgement_counts_only_for_the_first_job() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster, 1).await?;
@@ -261,8 +261,8 @@ async fn a_close_without_any_acknowledgement_counts_only_for_the_first_job() -> 
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn depth_counts_only_deliverable_records() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster, 1).await?;

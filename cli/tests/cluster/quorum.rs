@@ -58,8 +58,8 @@ fn now_ms() -> Result<i64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_broker_reports_metadata_voter_progress() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let before = quorum(&cluster, 1).await?;

@@ -205,8 +205,8 @@ async fn connections_are_closed(broker_addr: SocketAddr, admin: &Admin) -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn only_clients_over_their_quota_are_throttled() -> Result<()> {
     let (cluster, admin) = start(&[]).await?;
     let broker = cluster.broker(1);
@@ -281,8 +281,8 @@ async fn connections_are_delayed(broker_addr: SocketAddr) -> Result<()> {
 }
 
 /// With two samples of one second each, a new client may burst one second's worth of its quota.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn produce_and_connection_rates_are_enforced() -> Result<()> {
     let (cluster, admin) = start(&[("quota.window.num", "2")]).await?;
     set_quota(&admin, &client_id("slow"), "producer_byte_rate", Some(1e6)).await?;

@@ -23,8 +23,8 @@ fn moving(bootstrap: &str) -> Result<Value> {
     Ok(status.first().context("a status")?["partitions_moving"].clone())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
     let mut cluster = start().await?;
     cluster.join(4).await?;
@@ -150,8 +150,8 @@ async fn commands_reassign_partitions_and_unregister_a_broker() -> Result<()> {
 /// Regression test for `tidelog-jepsen run --seed 11 --faults move,...`: when a coordinator
 /// partition was reassigned back to a broker, the broker kept using the removed replica and
 /// returned `NOT_COORDINATOR` forever.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn coordinators_work_after_their_partitions_are_reassigned_back() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();

@@ -188,8 +188,8 @@ pub async fn check_history(
 
 /// Two brokers join a cluster of three. All partitions are reassigned to them and one original
 /// broker, the vacated brokers delete their partition directories, and producers are unaffected.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn partitions_are_reassigned_to_new_brokers_under_load() -> Result<()> {
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -247,8 +247,8 @@ async fn partitions_are_reassigned_to_new_brokers_under_load() -> Result<()> {
 
 /// A reassignment completes although the leader and the new replica are killed during it. A
 /// cancelled reassignment restores the original replicas.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
     let mut cluster = start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -311,8 +311,8 @@ async fn reassignments_survive_crashes_and_can_be_cancelled() -> Result<()> {
 /// Found by `tidelog-jepsen run --seed 11 --faults move,...`. If a reassignment starts before any
 /// original replica is up, those replicas must still bootstrap the Raft group, although a new
 /// replica is now the preferred leader.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_partition_reassigned_before_bootstrap_still_bootstraps() -> Result<()> {
     let options = ClusterOptions {
         brokers: 5,
@@ -346,8 +346,8 @@ async fn a_partition_reassigned_before_bootstrap_still_bootstraps() -> Result<()
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_opens_its_replicas_before_it_removes_the_reassigned_ones() -> Result<()> {
     const MOVED: usize = 40;
     let mut cluster = crate::lost_disk::start(3).await?;

@@ -19,8 +19,8 @@ async fn metric(broker: &Broker, name: &str) -> Result<u64> {
     Ok(value.context("the metric is missing")?.parse()?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_end_of_the_log_is_served_from_memory_which_is_then_released() -> Result<()> {
     let cluster = start().await?;
     let broker = cluster.broker(1);
@@ -47,8 +47,8 @@ async fn the_end_of_the_log_is_served_from_memory_which_is_then_released() -> Re
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn batches_that_the_leader_recompresses_are_not_kept() -> Result<()> {
     let cluster = start().await?;
     let mut wire = create_and_connect(&cluster, TOPIC, &[("compression.type", "lz4")]).await?;

@@ -140,8 +140,8 @@ async fn delete_records_requires_the_delete_cleanup_policy() -> Result<()> {
 
 /// Closing the connection is the only way to signal an error, such as a leader change, to a
 /// producer with `acks=0`.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_error_closes_the_connection_with_acks_0() -> Result<()> {
     let cluster = start().await?;
     let topic = "unanswered";
@@ -192,8 +192,8 @@ async fn min_insync_replicas_is_capped_at_the_replication_factor() -> Result<()>
 }
 
 /// The size limit applies to the batch as stored.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_batch_too_large_after_recompression_is_rejected() -> Result<()> {
     let cluster = start().await?;
     // The data is incompressible, so the codec only adds its framing.

@@ -103,8 +103,8 @@ async fn batches_that_would_stop_consumers_are_rejected() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn wrong_offset_deltas_are_corrected() -> Result<()> {
     let cluster = start().await?;
     let mut wire = create_and_connect(&cluster, "deltas", &[]).await?;
@@ -124,8 +124,8 @@ async fn wrong_offset_deltas_are_corrected() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_decompressed_size_is_limited_by_max_message_bytes() -> Result<()> {
     let cluster = start().await?;
     let mut wire = create_and_connect(&cluster, "default", &[]).await?;
@@ -138,8 +138,8 @@ async fn the_decompressed_size_is_limited_by_max_message_bytes() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed() -> Result<()> {
     let cluster = start().await?;
     let mut wire = create_and_connect(&cluster, "ordered", &[]).await?;
@@ -170,8 +170,8 @@ async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn without_acknowledgements_a_rejected_batch_cancels_no_other() -> Result<()> {
     let cluster = start().await?;
     let mut wire = create_and_connect(&cluster, "partly", &[]).await?;
@@ -204,8 +204,8 @@ async fn a_transaction_may_begin_with_a_batch_that_is_decompressed_off_the_reque
 }
 
 /// Without a limit, the flood would decompress to 2 TB.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn batches_that_expand_enormously_delay_no_other_producer() -> Result<()> {
     let cluster = start().await?;
     create_and_connect(&cluster, "flooded", &[("cleanup.policy", "compact")]).await?;

@@ -83,8 +83,8 @@ fn values_of(jobs: &[Value]) -> Vec<&str> {
         .collect()
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_copy_replaces_no_newer_record_in_a_compacted_topic() -> Result<()> {
     let cluster = start().await?;
     let mut create = vec!["topic", "create", "jobs"];
@@ -125,8 +125,8 @@ async fn a_copy_replaces_no_newer_record_in_a_compacted_topic() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_failed_jobs_return_after_their_topic_is_recreated() -> Result<()> {
     let cluster = start().await?;
     cluster.command(&["topic", "create", "jobs"])?;
@@ -145,8 +145,8 @@ async fn the_failed_jobs_return_after_their_topic_is_recreated() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn dead_letters_without_a_topic_id_are_compared_with_the_original() -> Result<()> {
     let cluster = start().await?;
     cluster.command(&["topic", "create", "jobs"])?;
@@ -169,8 +169,8 @@ async fn dead_letters_without_a_topic_id_are_compared_with_the_original() -> Res
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_redriven_copy_has_the_headers_of_the_job() -> Result<()> {
     let cluster = start().await?;
     cluster.command(&["topic", "create", "jobs"])?;

@@ -29,8 +29,8 @@ async fn topic_metadata(wire: &mut Wire, topics: &[&str]) -> Result<Vec<Metadata
     Ok(wire.call(&request, 12).await?.topics)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_stopped_cluster_starts_again_with_its_data() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "stopped";
@@ -47,8 +47,8 @@ async fn a_stopped_cluster_starts_again_with_its_data() -> Result<()> {
 }
 
 /// Each broker is restarted cleanly under load, and the producer sees no error.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_rolling_restart_loses_no_request() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let topic = "rolling";
@@ -67,8 +67,8 @@ async fn a_rolling_restart_loses_no_request() -> Result<()> {
 
 /// A restarted broker must serve current metadata from the moment it listens: a recreated topic has
 /// its new ID, and a topic created during the downtime can be deleted.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restarted_broker_knows_topics_created_while_it_was_down() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, RECREATED, 1, 3).await?;
@@ -126,8 +126,8 @@ async fn a_restarted_broker_knows_topics_created_while_it_was_down() -> Result<(
 /// replica of a partition that has since been reassigned. It must not bootstrap a second Raft group
 /// beside the replica that has the records, even if it has received the current metadata by the
 /// time it opens that partition.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn stale_metadata_does_not_recreate_a_reassigned_replica() -> Result<()> {
     let mut cluster = reassignment::start().await?;
     // Topics are opened in name order, so this large topic delays the opening of the other.
@@ -173,8 +173,8 @@ async fn stale_metadata_does_not_recreate_a_reassigned_replica() -> Result<()> {
 
 /// Startup removes the directories that a crash left of a deleted topic, even if the journal has no
 /// record of them.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn startup_removes_leftover_dirs_of_deleted_topics() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     for topic in ["gone", RECREATED] {
@@ -205,8 +205,8 @@ async fn startup_removes_leftover_dirs_of_deleted_topics() -> Result<()> {
 
 /// An isolated broker cannot know whether a topic in its stale metadata still exists, so it must
 /// not respond to CreateTopics with TOPIC_ALREADY_EXISTS.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_isolated_broker_does_not_report_a_deleted_topic_as_existing() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, RECREATED, 1, 3).await?;
@@ -254,8 +254,8 @@ async fn an_isolated_broker_does_not_report_a_deleted_topic_as_existing() -> Res
 /// A broker with stale metadata must not respond to DeleteTopics with an unknown-topic error if the
 /// topic has since been recreated. Found by `tidelog-jepsen run --minutes 30 --seed 205`, where the
 /// broker had only been paused.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_with_stale_metadata_deletes_the_recreated_topic() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, RECREATED, 1, 3).await?;

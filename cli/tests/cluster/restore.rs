@@ -60,8 +60,8 @@ impl Fixture {
     }
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("topic create prices ledger")?;
@@ -106,8 +106,8 @@ async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Resu
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_record_that_fits_only_when_compressed_is_restored() -> Result<()> {
     let fixture = Fixture::start().await?;
     let bootstrap = fixture.cluster.bootstrap();
@@ -142,8 +142,8 @@ async fn a_record_that_fits_only_when_compressed_is_restored() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("topic create deleted kept --partitions 1")?;

@@ -248,8 +248,8 @@ async fn topic_configs_apply_from_the_next_batch() -> Result<()> {
     wait_for_produce_code(&cluster, topic, now_ms(), 0).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_reassignment_completes_although_retention_overtakes_its_snapshot() -> Result<()> {
     let mut cluster = start().await?;
     let topic = "overtaken";
@@ -293,8 +293,8 @@ async fn a_reassignment_completes_although_retention_overtakes_its_snapshot() ->
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn consumed_records_go_once_queues_and_consumer_groups_have_passed_them() -> Result<()> {
     let cluster = start().await?;
     let topic = "jobs";

@@ -22,8 +22,8 @@ pub(super) fn replicas(bootstrap: &str, topic: &str) -> Result<Vec<Vec<i64>>> {
         .collect()
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn topics_and_queues_get_three_replicas_and_can_be_resized() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         sets_replication_factor: false,

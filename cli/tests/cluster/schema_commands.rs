@@ -106,8 +106,8 @@ impl Fixture {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn all_formats_round_trip_with_references() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.register_orders()?;
@@ -159,8 +159,8 @@ async fn all_formats_round_trip_with_references() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn subjects_are_registered_checked_configured_and_deleted() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.prints(
@@ -237,8 +237,8 @@ async fn subjects_are_registered_checked_configured_and_deleted() -> Result<()> 
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn no_record_is_lost_when_decoding_fails() -> Result<()> {
     let fixture = Fixture::start().await?;
     fixture.run("schema register money money.avsc")?;
@@ -288,8 +288,8 @@ async fn no_record_is_lost_when_decoding_fails() -> Result<()> {
     )
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_registry_is_copied_with_its_ids_and_settings() -> Result<()> {
     let (source, target) = tokio::try_join!(Fixture::start(), Fixture::start())?;
     source.register_orders()?;
@@ -352,8 +352,8 @@ async fn a_registry_is_copied_with_its_ids_and_settings() -> Result<()> {
     target.prints("schema mode", "mode = READWRITE  (global)")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_copy_does_not_reuse_the_ids_that_the_source_has_deleted() -> Result<()> {
     let (source, target) = tokio::try_join!(Fixture::start(), Fixture::start())?;
     let client = |fixture: &Fixture| RegistryConfig::new(&fixture.url).map(Registry::new);

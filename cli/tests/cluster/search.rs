@@ -138,8 +138,8 @@ async fn records_are_found_by_key_header_trace_and_time() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn dead_letters_and_pending_readers_are_shown() -> Result<()> {
     let cluster = one_broker().await?;
     run(
@@ -168,8 +168,8 @@ async fn dead_letters_and_pending_readers_are_shown() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn transactions_and_schemas_are_reported() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster.bootstrap(), "orders", 1).await?;
@@ -205,8 +205,8 @@ async fn transactions_and_schemas_are_reported() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn acls_hide_records_and_names() -> Result<()> {
     let secured = SecuredBroker::start().await?;
     secured.root(&words("user add ann"), "a long password\n")?;
@@ -230,8 +230,8 @@ async fn acls_hide_records_and_names() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_is_killed_during_a_search_leaves_a_gap() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "orders", 3, 1).await?;
@@ -256,8 +256,8 @@ async fn a_broker_that_is_killed_during_a_search_leaves_a_gap() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_transaction_that_begins_during_a_search_leaves_no_gap() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster.bootstrap(), "orders", 40).await?;
@@ -280,8 +280,8 @@ async fn a_transaction_that_begins_during_a_search_leaves_no_gap() -> Result<()>
     Ok(transaction.abort().await?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn partitions_without_a_leader_do_not_hide_the_readers_of_others() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     run(

@@ -83,8 +83,8 @@ fn read_files(dir: &Path) -> Result<BTreeMap<PathBuf, String>> {
         .collect()
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_secure_cluster_admits_clients_with_its_generated_files() -> Result<()> {
     let fixture = Fixture {
         dir: TempDir::with_prefix("tidelog-secure-")?,

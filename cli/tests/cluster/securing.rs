@@ -81,8 +81,8 @@ impl Writer {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_unsecured_cluster_is_secured_while_clients_write() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, UNSECURED_TOPIC, 2, 3).await?;

@@ -161,8 +161,8 @@ async fn every_job_is_processed_although_a_broker_is_killed() -> Result<()> {
 }
 
 /// The next worker processes the jobs that a stopped worker leaves.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn successive_workers_process_every_job() -> Result<()> {
     let cluster = start().await?;
     let bootstrap = cluster.bootstrap();

@@ -51,8 +51,8 @@ async fn list_share_groups(wire: &mut Wire) -> Result<Vec<(String, String)>> {
     Ok(listed.collect())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_share_group_is_reset_and_deleted_across_a_coordinator_failover() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, 6, 3).await?;
@@ -103,8 +103,8 @@ async fn a_share_group_is_reset_and_deleted_across_a_coordinator_failover() -> R
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn share_groups_are_unsupported_without_the_feature() -> Result<()> {
     let cluster = Cluster::start().await?;
     let feature = "share.version";

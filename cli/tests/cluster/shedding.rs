@@ -106,8 +106,8 @@ fn output(cluster: &Cluster, command: &str) -> Result<Vec<u8>> {
     Ok(dev::run(&Vec::from_iter(line.split(' ')))?.stdout)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn kafka_clients_stay_only_while_they_are_served() -> Result<()> {
     let cluster = start().await?;
     let connect = || Wire::connect(cluster.broker(1).kafka);
@@ -174,8 +174,8 @@ async fn kafka_clients_stay_only_while_they_are_served() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn waiting_clients_of_all_protocols_are_shed_until_the_peers_return() -> Result<()> {
     let cluster = start().await?;
     let broker = cluster.broker(1);
@@ -230,8 +230,8 @@ fn endless_poll() -> FetchRequest {
         .with_topics(vec![topic])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_resumed_broker_names_no_outdated_leader() -> Result<()> {
     const PAUSED: BrokerId = 1;
     let cluster = start().await?;

@@ -8,8 +8,8 @@ use tidelog_tests::{load, read, topics};
 
 use super::RECOVERY_TIMEOUT;
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn six_seed_brokers_form_a_cluster_and_take_a_record_on_every_partition() -> Result<()> {
     const TOPIC: &str = "orders";
     const PARTITIONS: i32 = 6;

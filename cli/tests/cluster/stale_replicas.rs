@@ -64,8 +64,8 @@ async fn request_epoch_end(wire: &mut Wire) -> Result<i16> {
     Ok(wire.call(&request, 4).await?.topics[0].partitions[0].error_code)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_resumed_broker_reports_no_stale_end_offsets() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
@@ -112,8 +112,8 @@ async fn a_resumed_broker_reports_no_stale_end_offsets() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_idle_leader_without_a_majority_serves_its_records_and_reports_no_end() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;

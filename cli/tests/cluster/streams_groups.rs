@@ -10,8 +10,8 @@ use crate::RECOVERY_TIMEOUT;
 use crate::operator_commands::{json, run};
 use crate::protocol::streams_groups::{heartbeat_request, join_reading, join_request_for};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn task_assignments_survive_a_coordinator_crash() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

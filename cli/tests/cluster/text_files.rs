@@ -80,8 +80,8 @@ async fn produce_reads_every_encoding_with_every_line_ending() -> Result<()> {
 
 /// Each password is set through one file reader, and verified against a plain file through the
 /// other.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn passwords_certificates_and_profiles_are_read_in_any_encoding() -> Result<()> {
     let (mut cluster, dir) = (one_broker().await?, TempDir::new()?);
     for (user, is_utf16) in [("ann", false), ("bob", true)] {

@@ -140,8 +140,8 @@ fn run_with_profile(
         .output()?)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn tls_listeners_survive_certificate_rotation_and_a_killed_broker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;

@@ -8,8 +8,8 @@ use tidelog_tests::wait;
 use super::RECOVERY_TIMEOUT;
 use super::access_commands::{SecuredBroker, failed, succeeded};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
     let fixture = SecuredBroker::start().await?;
     fixture.root(&["user", "add", "ann"], "a secret")?;

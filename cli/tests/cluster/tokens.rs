@@ -111,8 +111,8 @@ async fn create_renewable(owner: &Admin, renewer: &str) -> Result<DelegationToke
     Ok(owner.create_delegation_token(&new).await?)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_delegation_token_authenticates_as_its_owner_until_it_expires() -> Result<()> {
     let fixture = Fixture::start().await?;
     let (ann, bob, eve) = tokio::try_join!(
@@ -199,8 +199,8 @@ async fn a_delegation_token_authenticates_as_its_owner_until_it_expires() -> Res
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_oauth_token_authenticates_its_subject() -> Result<()> {
     let fixture = Fixture::start().await?;
     let known: serde_json::Value = serde_json::from_str(OAUTH_FIXTURE)?;

@@ -232,8 +232,8 @@ async fn topics_accept_kafka_configs() -> Result<()> {
 }
 
 /// `kafka-transactions --broker-id` queries the given broker, whether or not it is the leader.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn every_replica_describes_its_producers() -> Result<()> {
     let cluster = start(3).await?;
     topics::create(&cluster, "orders", 1, 3).await?;

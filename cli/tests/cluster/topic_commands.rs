@@ -20,8 +20,8 @@ fn run_capturing(bootstrap: &str, args: &[&str]) -> Result<(String, String)> {
     Ok((String::from_utf8(output.stdout)?, stderr))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn topic_and_group_commands_accept_typical_input() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

@@ -23,8 +23,8 @@ fn listed(bootstrap: &str, filters: &[&str]) -> Result<Vec<Value>> {
 }
 
 /// Each filter excludes a transaction that another filter matches.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -97,8 +97,8 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
 
 /// With partition verification disabled, a producer can open a transaction that no coordinator
 /// knows. It can be aborted only by its start offset.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_hanging_transaction_is_found_and_aborted() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![(
@@ -147,8 +147,8 @@ async fn a_hanging_transaction_is_found_and_aborted() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_benchmark_commits_whole_transactions_and_prints_a_summary() -> Result<()> {
     let cluster = Cluster::start().await?;
     let bootstrap = cluster.bootstrap();
@@ -197,8 +197,8 @@ async fn the_benchmark_commits_whole_transactions_and_prints_a_summary() -> Resu
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn consume_omits_aborted_records_unless_they_are_requested() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "orders", 1, 3).await?;

@@ -30,8 +30,8 @@ async fn create_topic_not_led_by(
 /// The coordinator hangs (its process is paused and its connections stay open), once with a
 /// transaction open and once with a decided transaction whose markers are unwritten. A new
 /// coordinator completes the transaction, so consumers advance.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Result<()> {
     for decided in [false, true] {
         // Each case has its own cluster, because leadership moves back to a resumed broker.
@@ -84,8 +84,8 @@ async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Resu
 
 /// A transactional ID that is idle for `transactional.id.expiration.ms` is removed, and stays
 /// removed after a coordinator failover.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn idle_transactional_ids_expire() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("transactional.id.expiration.ms".into(), "8000".into())],
@@ -134,8 +134,8 @@ async fn idle_transactional_ids_expire() -> Result<()> {
 
 /// KIP-890: a late batch from the epoch of a committed or aborted transaction does not open a new
 /// transaction.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_batch_after_the_end_of_its_transaction_is_rejected() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "late", 2, 3).await?;

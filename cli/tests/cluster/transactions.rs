@@ -115,8 +115,8 @@ async fn a_broker_killed_between_markers_leaves_no_partial_transaction() -> Resu
 /// The coordinator is killed right after it responds, and its successor completes the decided
 /// transaction. If the coordinator is killed before a decision, the transaction stays open and the
 /// producer continues it.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_new_coordinator_completes_a_decided_transaction() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, "decided", 3, 3).await?;
@@ -157,8 +157,8 @@ async fn a_new_coordinator_completes_a_decided_transaction() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn zombies_are_fenced_and_transactions_time_out() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "fenced", 1, 3).await?;
@@ -236,8 +236,8 @@ async fn a_delayed_end_txn_does_not_end_the_next_transaction() -> Result<()> {
 }
 
 /// Pipelined requests, the first of which begins the transaction, are processed in order.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "pipelined", 1, 3).await?;
@@ -275,8 +275,8 @@ async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()
 
 /// A batch that belongs to no transaction known to the coordinator is rejected, and nothing is
 /// written.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn records_outside_of_a_transaction_are_rejected() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, "outside", 2, 3).await?;
@@ -313,8 +313,8 @@ async fn records_outside_of_a_transaction_are_rejected() -> Result<()> {
 
 /// The marker reaches the new topic, where the producer has written nothing. A producer of
 /// transaction version 1 then continues with the sequence that it had in the old topic.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_producer_continues_after_its_topic_was_recreated_during_a_transaction() -> Result<()> {
     const TOPIC: &str = "recreated";
     let mut cluster = Cluster::start().await?;

@@ -12,8 +12,8 @@ use super::RECOVERY_TIMEOUT;
 
 const PROBLEM: &str = "HTTPS requests for webhook.targets cannot succeed";
 
+#[slow("run by .ci/full slow")]
 #[tokio::test]
-#[ignore = "run by .ci/full slow"]
 async fn a_missing_trust_store_is_reported_until_it_is_there() -> Result<()> {
     let options = ClusterOptions {
         brokers: 1,
@@ -51,8 +51,8 @@ async fn a_missing_trust_store_is_reported_until_it_is_there() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test]
-#[ignore = "run by .ci/full slow"]
 async fn a_listener_without_signing_keys_has_a_note_and_a_finding() -> Result<()> {
     const NO_KEYS: &str = "listener SASL_PLAINTEXT has no signing key";
     let options = ClusterOptions {

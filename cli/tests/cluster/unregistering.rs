@@ -37,8 +37,8 @@ fn seeds_finding(cluster: &Cluster) -> Result<Option<Value>> {
     Ok(findings.flatten().find(|found| found["check"] == "seeds"))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_voter_leaves_the_quorum_first_unless_the_others_need_it() -> Result<()> {
     let mut cluster = start(1).await?;
     cluster.join(2).await?;
@@ -77,8 +77,8 @@ async fn a_voter_leaves_the_quorum_first_unless_the_others_need_it() -> Result<(
 }
 
 /// Its certificate is rejected before it can send a hello.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_has_missed_its_removal_exits_also_with_tls() -> Result<()> {
     let mut cluster = start(2).await?;
     let ca = TestCa::new("CA")?;

@@ -54,8 +54,8 @@ impl RunningCommand {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn waiting_commands_report_the_reason() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     cluster.command(&["topic", "create", "spread", "--partitions", "6"])?;
@@ -114,8 +114,8 @@ async fn waiting_commands_report_the_reason() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn errors_suggest_a_remedy() -> Result<()> {
     let cluster = Cluster::start().await?;
     let broker = cluster.broker(1);

@@ -88,8 +88,8 @@ impl Fixture {
     }
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_key_authenticates_as_its_user_until_either_is_deleted() -> Result<()> {
     let fixture = Fixture::start("a shared secret").await?;
     let cluster = &fixture.cluster;
@@ -129,8 +129,8 @@ async fn a_key_authenticates_as_its_user_until_either_is_deleted() -> Result<()>
     fixture.log_in(&of_bob).await?.close().await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn restored_keys_work_only_with_the_same_broker_secret() -> Result<()> {
     let (source, same_secret, no_secret) = tokio::try_join!(
         Fixture::start("a shared secret"),

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use tidelog_client::{ErrorCode, Operation};
 use tidelog_proto_kafka::catalog_backup::{CatalogResponse, IN_NAMESPACE, TAG};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_restored_cluster_routes_and_delivers_what_was_unfinished() -> Result<()> {
     let (source, target) = tokio::try_join!(cluster(1), cluster(1))?;
     let limit = [("x-max-length", "5")];
@@ -41,8 +41,8 @@ async fn a_restored_cluster_routes_and_delivers_what_was_unfinished() -> Result<
     same(client.drain("jobs").await?, ["2", "3", "4"])
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_deleted_queue_is_restored_beside_the_others_with_its_routes() -> Result<()> {
     let (cluster, directory) = (cluster(1).await?, tempfile::tempdir()?);
     let path = directory.path().to_str().context("a path in UTF-8")?;
@@ -101,8 +101,8 @@ async fn a_deleted_queue_is_restored_beside_the_others_with_its_routes() -> Resu
     same(client.drain("jobs").await?, ["2", "3"])
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_subscription_comes_back_with_its_filter_and_progress() -> Result<()> {
     let (cluster, directory) = (cluster(1).await?, tempfile::tempdir()?);
     let path = directory.path().to_str().context("a path in UTF-8")?;
@@ -163,4 +163,32 @@ async fn the_catalog_is_exported_and_imported_only_with_rights_on_the_cluster() 
     let corrupt = secured.root.import_catalog(&[vec![0xff; 9].into()]).await;
     let code = corrupt.err().and_then(|error| error.code());
     same(code, Some(ErrorCode::INVALID_REQUEST))
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_backup_of_an_old_release_restores_the_former_policies() -> Result<()> {
+    let source = cluster(1).await?;
+    let api = Api::of(&source)?;
+    // Below level 8, the second policy also replaced the first for a classic queue.
+    for (priority, kind, length) in [(0, "queues", 3), (1, "quorum_queues", 100)] {
+        let definition = json!({"max-length": length});
+        let policy = json!({"pattern": "jobs", "priority": priority, "apply-to": kind, "definition": definition});
+        api.expect(201, &format!("PUT policies/%2F/{kind}"), policy)
+            .await?;
+    }
+    api.status(201, "PUT queues/%2F/jobs").await?;
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().to_string_lossy();
+    source.command(&["cluster", "backup", &path])?;
+    for (is_new, policy) in [(true, "queues"), (false, "quorum_queues")] {
+        crate::backup::edit_manifest(dir.path(), |it| it["keeps_passed_messages"] = is_new.into())?;
+        let target = cluster(1).await?;
+        target.command(&["cluster", "restore", &path])?;
+        same(
+            &Api::of(&target)?.get("queues/%2F/jobs").await?["policy"],
+            policy,
+        )?;
+    }
+    Ok(())
 }

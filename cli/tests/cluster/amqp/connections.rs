@@ -10,8 +10,8 @@ use tidelog_jepsen::run::amqp::framing::FRAME_BYTES_MAX;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::{Cluster, ClusterOptions};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_misbehaving_client_loses_its_connection() -> Result<()> {
     let cluster = cluster(1).await?;
     scenarios!(cluster.broker(1).listener("amqp.listeners")?;

@@ -36,8 +36,8 @@ async fn until_metrics(cluster: &Cluster, lines: &[&str]) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn messages_are_counted_and_quotas_slow_their_clients() -> Result<()> {
     let cluster = start(true, &[]).await?;
     let mut client = connect(&cluster, 1).await?;
@@ -86,8 +86,8 @@ async fn messages_are_counted_and_quotas_slow_their_clients() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn traces_continue_and_a_lost_publish_is_reported() -> Result<()> {
     let (url, mut received) = collector().await?;
     let settings = [

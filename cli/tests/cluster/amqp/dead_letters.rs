@@ -44,8 +44,8 @@ fn described(cluster: &Cluster, queue: &str) -> Result<Value> {
     Ok(serde_json::from_str::<Value>(&text)?["declared"].take())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn no_dead_letter_is_lost_or_holds_up_another() -> Result<()> {
     scenarios!(&cluster(3).await?;
         an_ending_queue_forwards_its_dead_letters_first,
@@ -215,8 +215,8 @@ async fn dead_letters_keep_their_order_while_a_full_target_is_drained(
 }
 
 /// This test has its own cluster, because it reads the brokers' totals.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn discards_are_counted_by_reason() -> Result<()> {
     let cluster = &cluster(3).await?;
     let mut client = connect(cluster, 1).await?;
@@ -270,8 +270,8 @@ async fn discards_are_counted_by_reason() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_unused_queue_outlives_its_expiry_while_its_target_is_unavailable() -> Result<()> {
     let mut cluster = cluster(3).await?;
     cluster.command(&[

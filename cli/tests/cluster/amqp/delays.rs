@@ -20,8 +20,8 @@ async fn delayed(cluster: &Cluster, name: &str, arguments: &[(&str, &str)]) -> R
     Ok(client)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_delayed_exchange_delays_on_every_route_and_loses_nothing() -> Result<()> {
     scenarios!(&cluster(1).await?;
         the_expiry_begins_after_the_delay,

@@ -11,8 +11,8 @@ fn numbers(range: std::ops::Range<u32>) -> Vec<String> {
     range.map(|number| number.to_string()).collect()
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_killed_leader_only_delays_publishers_and_consumers() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut publisher = with_queue(&cluster, "jobs", &[]).await?;
@@ -35,8 +35,8 @@ async fn a_killed_leader_only_delays_publishers_and_consumers() -> Result<()> {
     same(publisher.drain("jobs").await?, numbers(390..400))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn queues_and_bindings_survive_killing_all_brokers() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut client = with_queue(&cluster, "kept", &[]).await?;
@@ -68,8 +68,8 @@ async fn queues_and_bindings_survive_killing_all_brokers() -> Result<()> {
     wait::until("the exclusive queue's end", RECOVERY_TIMEOUT, deleted).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_stopping_broker_closes_connections_and_returns_their_messages() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut client = with_queue(&cluster, "held", &[]).await?;
@@ -89,8 +89,8 @@ async fn a_stopping_broker_closes_connections_and_returns_their_messages() -> Re
     )
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn without_a_quorum_publishes_are_refused_together() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         // Half of the brokers have no quorum, but keep their clients, because the others have none either.
@@ -121,8 +121,8 @@ async fn without_a_quorum_publishes_are_refused_together() -> Result<()> {
 }
 
 /// Found by `tidelog-jepsen run --workload amqp --faults pause,partition --stretch 5 --seed 3`.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_close_does_not_vouch_for_the_acknowledgement_of_a_returned_message() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         listeners: super::LISTENERS,
@@ -146,8 +146,8 @@ async fn a_close_does_not_vouch_for_the_acknowledgement_of_a_returned_message() 
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_clients_of_a_killed_broker_take_up_their_work_without_its_timeout() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         listeners: super::LISTENERS,
@@ -175,8 +175,8 @@ async fn the_clients_of_a_killed_broker_take_up_their_work_without_its_timeout()
     same(standby.bodies(1).await?, ["next"])
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_new_leader_knows_an_idle_consumer_before_it_has_attached() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut idle = with_queue(&cluster, "used", &[]).await?;

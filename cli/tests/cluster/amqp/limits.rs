@@ -10,8 +10,8 @@ use tidelog_amqp091::codec::method::*;
 use tidelog_messaging::Value;
 use tidelog_tests::{Cluster, wait};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn queue_arguments_take_effect() -> Result<()> {
     scenarios!(&cluster(3).await?;
         an_expired_message_is_dead_lettered,

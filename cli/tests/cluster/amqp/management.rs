@@ -60,8 +60,8 @@ impl Api {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_api_and_the_console_show_and_change_the_catalog() -> Result<()> {
     let cluster = cluster(3).await?;
     scenarios!(&cluster; messages, policies, connections, console, queue_pages)
@@ -218,8 +218,8 @@ fn definitions() -> Value {
     })
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn definitions_are_imported_once_and_grant_no_more_than_they_say() -> Result<()> {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";

@@ -50,8 +50,8 @@ async fn deliveries(client: &mut Client, queue: &str) -> Result<i64> {
     Ok(60)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn queues_follow_their_types_and_keep_their_consumers() -> Result<()> {
     scenarios!(&cluster(1).await?;
         a_policy_replaces_the_default_delivery_limit,

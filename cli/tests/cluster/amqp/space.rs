@@ -28,8 +28,8 @@ async fn until_stored(cluster: &Cluster, messages: u64) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_unfinished_message_keeps_only_itself() -> Result<()> {
     let settings = ["log.retention.check.interval.ms", "log.cleaner.backoff.ms"];
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -72,8 +72,8 @@ async fn an_unfinished_message_keeps_only_itself() -> Result<()> {
     same(worker.drain(QUEUE).await?, ["slow", "next"])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_idle_queue_gives_up_its_active_segment() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -97,8 +97,8 @@ async fn an_idle_queue_gives_up_its_active_segment() -> Result<()> {
     until_stored(&cluster, 0).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_waiting_publisher_is_told_of_a_full_disk_until_the_queues_are_emptied() -> Result<()> {
     let Some(disk) = SmallDisk::mount(48)? else {
         eprintln!("SKIPPED: this test needs permission to mount small disks");

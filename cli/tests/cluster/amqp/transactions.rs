@@ -13,8 +13,8 @@ async fn transactional(cluster: &Cluster, broker: i32) -> Result<Client> {
     Ok(client)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_refused_transaction_leaves_nothing() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -124,8 +124,8 @@ async fn a_stomp_transaction_with_a_missing_queue_fails(cluster: &Cluster) -> Re
     same(reader.drain("stomped").await?, ["later"])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_dies_during_a_commit_leaves_no_part_of_it() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let mut leaders = Vec::new();

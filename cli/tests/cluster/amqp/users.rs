@@ -84,8 +84,8 @@ fn permission(expression: &str) -> Value {
     json!({"configure": expression, "write": expression, "read": expression})
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn users_get_exactly_the_access_that_an_administrator_gives_them() -> Result<()> {
     scenarios!(&Site::start().await?;
         a_permission_in_the_default_vhost_covers_nothing_else,
@@ -318,8 +318,8 @@ async fn invalid_requests_change_nothing(site: &Site) -> Result<()> {
     root.status(404, "GET users/eve").await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn imported_access_is_exported_without_hashes_and_survives_a_restore() -> Result<()> {
     let (source, target) = tokio::try_join!(Site::start(), Site::start())?;
     let user = |name| json!({"name": name, "password_hash": HASH, "tags": ["monitoring"]});

@@ -35,8 +35,8 @@ fn queue(properties: &str) -> String {
     format!("<entry><content><QueueDescription>{properties}</QueueDescription></content></entry>")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn tokens_and_acls_limit_the_administration_api() -> Result<()> {
     let [secured, open, management] = [free_port()?, free_port()?, free_port()?]
         .map(|port| SocketAddr::from(([127, 0, 0, 1], port)));

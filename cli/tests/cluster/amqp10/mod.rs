@@ -131,8 +131,8 @@ async fn put_token(
         .integer())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_access_key_opens_what_its_token_and_its_acls_allow_until_it_is_revoked() -> Result<()> {
     let [amqp, stomp] =
         [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
@@ -210,8 +210,8 @@ async fn an_access_key_opens_what_its_token_and_its_acls_allow_until_it_is_revok
     same(client.condition(CLOSE).await?, "amqp:connection:forced")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_client_id_has_one_connection_in_the_cluster() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 3,

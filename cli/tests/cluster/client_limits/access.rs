@@ -91,8 +91,8 @@ async fn revoke(site: &Site, listener: &Listener, login: &Login) -> Result<()> {
         .map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn quotas_and_revocation_hold_on_every_listener() -> Result<()> {
     let site = &Site::start(Plan {
         brokers: 3,
@@ -116,8 +116,8 @@ async fn quotas_and_revocation_hold_on_every_listener() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_listener_has_tls_and_oauth() -> Result<()> {
     let site = &Site::start(Plan {
         has_tls: true,

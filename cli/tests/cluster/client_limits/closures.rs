@@ -5,8 +5,8 @@ use super::peer::Peer;
 use super::site::{Plan, Site};
 use anyhow::{Context, Result};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_listener_logs_why_it_closes_a_connection() -> Result<()> {
     let site = &Site::start(Plan::default()).await?;
     let (login, mut peers) = (&site.user("leaver").await?, Vec::new());

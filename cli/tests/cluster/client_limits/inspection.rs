@@ -30,8 +30,8 @@ const SETTINGS: [(&str, &str); 7] = [
     ),
 ];
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn operators_see_clients_and_diagnostics_but_no_secrets() -> Result<()> {
     let mut site = Site::start(Plan {
         brokers: 3,

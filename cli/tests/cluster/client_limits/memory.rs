@@ -259,8 +259,8 @@ async fn run(scale: Scale) -> Result<()> {
     Ok(())
 }
 
+#[slow("needs the whole machine for minutes; run by .ci/full client-limits")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the whole machine for minutes; run by .ci/full client-limits"]
 async fn one_user_takes_only_its_share_on_every_listener() -> Result<()> {
     run(Scale {
         budget_bytes: 64 << 20,
@@ -270,8 +270,8 @@ async fn one_user_takes_only_its_share_on_every_listener() -> Result<()> {
     .await
 }
 
+#[slow("the full sizes take long; run by .ci/full client-limits")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "the full sizes take long; run by .ci/full client-limits"]
 async fn one_user_takes_only_its_share_at_full_size() -> Result<()> {
     run(Scale {
         budget_bytes: PROCESS_BYTES_MAX / 2,

@@ -91,8 +91,8 @@ fn contains(path: &Path, secret: &str) -> Result<bool> {
     Ok(found)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn forwarders_stop_with_their_owner_and_keep_their_secrets() -> Result<()> {
     let mut site = Site::start(Plan {
         brokers: 3,
@@ -161,8 +161,8 @@ async fn forwarders_stop_with_their_owner_and_keep_their_secrets() -> Result<()>
     all.receiver.answered(200, 7).await.map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_cluster_with_another_key_restores_forwarders_paused() -> Result<()> {
     let backup = tempfile::TempDir::new()?;
     let to = backup.path().join("backup").display().to_string();
@@ -204,8 +204,8 @@ async fn a_cluster_with_another_key_restores_forwarders_paused() -> Result<()> {
     all.receiver.answered(200, 2).await.map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn sessions_bindings_and_moves_follow_the_rights_of_their_users() -> Result<()> {
     let site = Site::start(Plan {
         brokers: 3,
@@ -337,8 +337,8 @@ async fn a_forged_history_moves_nothing(site: &Site) -> Result<()> {
     admin.until_counts("annpay", [0, 0, 0]).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn acls_can_restrict_client_ids() -> Result<()> {
     let site = Site::start(Plan {
         settings: &[("mqtt.client.id.acls", "true")],

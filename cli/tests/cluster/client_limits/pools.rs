@@ -11,8 +11,8 @@ use tidelog_amqp091::codec::Properties;
 use tidelog_amqp091::codec::method::{QueueDeclare, QueueDelete};
 use tidelog_tests::wait;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn shared_pools_have_a_share_for_each_user() -> Result<()> {
     let settings = &[
         ("catalog.max.bytes.per.user", "1000000"),

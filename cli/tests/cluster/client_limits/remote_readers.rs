@@ -173,8 +173,8 @@ async fn serve_links(link: Link, links: u32, (messages, bytes): (usize, usize)) 
     waits(&cluster, leader).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn scans_and_peeks_exceed_the_budget_of_neither_broker() -> Result<()> {
     for link in [Link::HubReader, Link::Browser] {
         let waits = serve_links(link, SUBSCRIPTIONS as u32, (1, MESSAGE_BYTES)).await?;
@@ -183,8 +183,8 @@ async fn scans_and_peeks_exceed_the_budget_of_neither_broker() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn links_without_credit_do_not_stop_the_others() -> Result<()> {
     for link in [Link::HubReader, Link::Browser] {
         serve_links(link, 60, (30, 10_000)).await?;

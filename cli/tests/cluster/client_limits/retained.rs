@@ -20,8 +20,8 @@ fn peak_mib(cluster: &Cluster, broker: i32) -> Result<u64> {
     Ok(kib.context("the peak")?.parse::<u64>()? >> 10)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn subscribers_of_a_large_retained_message_stay_within_the_budget() -> Result<()> {
     let budget = (BUDGET_MIB << 20).to_string();
     let cluster = &Cluster::start_with(ClusterOptions {

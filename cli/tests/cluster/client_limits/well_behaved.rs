@@ -14,8 +14,8 @@ use tidelog_tests::wait;
 /// Well above the five seconds of a stalled request.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(9);
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn ordinary_clients_work_within_the_smallest_budget() -> Result<()> {
     let timeout_ms = UNREAD_TIMEOUT.as_millis().to_string();
     let settings = &[

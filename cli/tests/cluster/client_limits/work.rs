@@ -13,8 +13,8 @@ use tidelog_messaging::Value;
 use tidelog_pubsub::wire::{Any, PublishResponse};
 use tidelog_tests::broker::http_status;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn each_request_has_one_budget_of_steps() -> Result<()> {
     let site = Site::start(Plan::default()).await?;
     scenarios!(&site; attributes_are_counted_first, records_share_their_steps, routing_is_bounded,
@@ -104,8 +104,8 @@ async fn routing_is_bounded(site: &Site) -> Result<()> {
     refused(client.confirms(2).await, "406")
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn health_checks_answer_while_all_connections_are_busy() -> Result<()> {
     let site = Site::start(Plan {
         settings: &[("http.max.connections", "16")],

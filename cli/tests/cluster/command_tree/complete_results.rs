@@ -389,8 +389,8 @@ impl Site {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[test]
-#[ignore = "run by .ci/full slow"]
 fn every_command_has_a_case_or_a_reason_for_none() -> Result<()> {
     let paths = Vec::from_iter(leaves()?.into_iter().map(|leaf| leaf.path));
     let exempt = [LISTINGS, LOCAL, INDIVISIBLE, WITH_OWN_TESTS];
@@ -420,26 +420,26 @@ fn every_command_has_a_case_or_a_reason_for_none() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn no_command_overlooks_a_hidden_topic() -> Result<()> {
     HIDDEN_TOPIC.run().await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn no_command_skips_a_rejected_entry() -> Result<()> {
     REJECTED_ENTRY.run().await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn no_command_skips_a_dead_broker() -> Result<()> {
     DEAD_BROKER.run().await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn no_check_overlooks_the_outage_of_a_hidden_topic() -> Result<()> {
     HIDDEN_TOPIC_ON_A_DEAD_BROKER.run().await
 }

@@ -11,8 +11,8 @@ const HARMLESS: &str = "add admit backup bench broker bundle ca check client com
     reinstate renew resume rotate scrub search send set settings show snapshot start status take test \
     transactions use verify version versions";
 
+#[slow("run by .ci/full slow")]
 #[test]
-#[ignore = "run by .ci/full slow"]
 fn every_command_that_destroys_something_has_a_dry_run() -> Result<()> {
     let mut missing = Vec::new();
     for leaf in leaves()? {
@@ -27,8 +27,8 @@ fn every_command_that_destroys_something_has_a_dry_run() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_dry_run_changes_nothing() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

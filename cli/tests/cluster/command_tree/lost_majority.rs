@@ -34,8 +34,8 @@ async fn secured_survivor() -> Result<Cluster> {
     Ok(cluster)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_command_names_a_lost_majority() -> Result<()> {
     let cluster = secured_survivor().await?;
     let survivor = cluster.broker(1);

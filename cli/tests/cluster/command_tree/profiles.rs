@@ -44,8 +44,8 @@ async fn destination(leaf: &Leaf, has_address: bool) -> Result<String> {
     Ok(reached?.map_or(error, str::to_owned))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn every_command_obeys_a_profile_or_refuses_it() -> Result<()> {
     let mut wrong = Vec::new();
     // The parser refuses the option for the other commands.

@@ -67,8 +67,8 @@ fn count_objects(store: &Path) -> Result<usize> {
         .count())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_clone_leaves_the_store_to_its_running_original() -> Result<()> {
     let store = tempfile::tempdir()?;
     let mut settings = tiering::broker_settings(store.path()).to_vec();
@@ -102,8 +102,8 @@ async fn a_clone_leaves_the_store_to_its_running_original() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_clone_calls_no_webhook_until_its_release() -> Result<()> {
     let receiver = Receiver::start(|_| status(200)).await?;
     let settings = [

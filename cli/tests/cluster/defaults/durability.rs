@@ -11,8 +11,8 @@ fn run(cluster: &Cluster, line: &str) -> Result<String> {
     cluster.command(&Vec::from_iter(line.split(' ')))
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_cluster_that_grows_from_one_broker_survives_the_loss_of_that_broker() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -46,8 +46,8 @@ async fn a_cluster_that_grows_from_one_broker_survives_the_loss_of_that_broker()
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_late_mount_costs_no_sole_replica() -> Result<()> {
     let mut cluster = lost_disk::start(3).await?;
     run(

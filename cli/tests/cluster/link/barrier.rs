@@ -14,8 +14,8 @@ fn partition<'a>(link: &'a Value, topic: &str) -> &'a Value {
         .map_or(&Value::Null, |it| &it["partitions"][0])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn deletions_and_gaps_wait_for_the_dead_letters_but_revocations_do_not() -> Result<()> {
     const QUEUES: [&str; 3] = ["deleted", "recreated", "trimmed"];
     let mut options = site(1, "shared");
@@ -152,8 +152,8 @@ async fn wait_until_nothing_is_saved(cluster: &Cluster) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_failover() -> Result<()>
 {
     let ([mut east, mut west], mut client) = with_copied_message("retry").await?;
@@ -201,8 +201,8 @@ async fn a_message_that_has_moved_into_the_successor_of_its_queue_survives_a_fai
     same(bodies, ["copied", "last", &large])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> Result<()> {
     let ([mut east, mut west], mut client) = with_copied_message("dead").await?;
     run(&west, "topic create dead")?;
@@ -228,8 +228,8 @@ async fn the_progress_waits_for_a_dead_letter_queue_that_cannot_be_copied() -> R
     same(client.drain("jobs").await?, ["copied"])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_busy_topic_that_cannot_be_copied_does_not_stop_the_progress() -> Result<()> {
     let mut options = site(1, "shared");
     let interval = (
@@ -267,8 +267,8 @@ async fn a_busy_topic_that_cannot_be_copied_does_not_stop_the_progress() -> Resu
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_message_that_moves_through_many_deleted_queues_survives_a_failover() -> Result<()> {
     // The message's history has an entry for each name, and must fit into a frame.
     let hop = |number: u32| format!("hop{}", number % 16);
@@ -313,8 +313,8 @@ async fn a_message_that_moves_through_many_deleted_queues_survives_a_failover() 
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn short_lived_and_recreated_queues_do_not_stop_the_progress() -> Result<()> {
     let ([east, west], mut client) = with_copied_message("dead").await?;
     run(&west, "link pause l")?;
@@ -351,8 +351,8 @@ async fn short_lived_and_recreated_queues_do_not_stop_the_progress() -> Result<(
     same(amqp(&west).await?.count("jobs").await?, 0)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_redriven_message_is_reopened_before_its_dead_letter_is_removed() -> Result<()> {
     let [mut east, mut west] =
         Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
@@ -393,8 +393,8 @@ async fn a_redriven_message_is_reopened_before_its_dead_letter_is_removed() -> R
     same(client.drain("jobs").await?, ["redriven"])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_redriven_message_that_dies_into_an_uncopied_queue_survives_a_failover() -> Result<()> {
     let ([mut east, mut west], mut client) = with_copied_message("dead").await?;
     client.declare("dead", &[]).await?;

@@ -37,8 +37,8 @@ async fn check_stream(cluster: &Cluster) -> Result<()> {
     )
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Result<()> {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     run(&east, "topic create t -p 1")?;
@@ -110,8 +110,8 @@ async fn the_check_names_what_differs_and_the_link_remembers_its_result() -> Res
     check_stream(&west).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_failover_agrees_with_the_check_although_the_controller_has_crashed() -> Result<()> {
     let [mut east, mut west] =
         Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
@@ -142,8 +142,8 @@ async fn a_failover_agrees_with_the_check_although_the_controller_has_crashed() 
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_check_without_the_source_keeps_earlier_findings_for_the_failover() -> Result<()> {
     let [mut east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     for cluster in [&east, &west] {
@@ -165,8 +165,8 @@ async fn a_check_without_the_source_keeps_earlier_findings_for_the_failover() ->
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
     let [a, mut b] = Cluster::start_linked([1, 1].map(brokers)).await?;
     run(&a, "topic create t -p 1")?;
@@ -190,8 +190,8 @@ async fn a_new_controller_follows_a_reset_of_the_sources_group() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -> Result<()> {
     let mut options = site(1, "shared");
     options
@@ -253,8 +253,8 @@ async fn a_backup_has_deleted_entries_exact_progress_and_earlier_mqtt_routes() -
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_lists_a_full_disk_and_creates_topics_only_for_its_administrators() -> Result<()>
 {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;

@@ -13,8 +13,8 @@ async fn copy_disk(cluster: &mut Cluster) -> Result<std::path::PathBuf> {
     Ok(copy)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restored_source_stops_its_mirrors_and_only_diverged_partitions_are_copied_again()
 -> Result<()> {
     const TOPICS: [&str; 2] = ["compacted", "t"];

@@ -12,8 +12,8 @@ fn set(name: &str, value: &str) -> [ConfigChange; 1] {
     [ConfigChange::Set(name.to_owned(), value.to_owned())]
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_mirror_follows_its_source_through_crashes_and_rejects_changes() -> Result<()> {
     let [a, mut b] = Cluster::start_linked([brokers(1), brokers(3)]).await?;
     let (source, local) = (admin(&a).await?, admin(&b).await?);
@@ -129,8 +129,8 @@ async fn a_mirror_follows_its_source_through_crashes_and_rejects_changes() -> Re
     assert_fails(&b, "link promote l", "source-gone")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn offsets_and_acls_follow_without_replacing_local_ones() -> Result<()> {
     let secured = |count| {
         let mut options = brokers(count);
@@ -225,8 +225,8 @@ async fn offsets_and_acls_follow_without_replacing_local_ones() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_chain_of_three_keeps_following_when_its_middle_is_promoted() -> Result<()> {
     let [a, b, c] = Cluster::start_linked([1, 1, 1].map(brokers)).await?;
     topics::create(&a, "t", 1, 1).await?;

@@ -11,8 +11,8 @@ pub(super) async fn wait_for_metric(cluster: &Cluster, line: &str) -> Result<()>
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_topic_that_is_not_copied_stops_a_promotion_and_is_listed_by_a_failover() -> Result<()> {
     let store = tempfile::tempdir()?;
     let mut tiered = brokers(1);
@@ -97,8 +97,8 @@ async fn a_topic_that_is_not_copied_stops_a_promotion_and_is_listed_by_a_failove
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_promotion_keeps_a_local_commit_and_leaves_a_deleted_topic_behind() -> Result<()> {
     let [a, b] = Cluster::start_linked([1, 1].map(brokers)).await?;
     let (source, local) = (admin(&a).await?, admin(&b).await?);
@@ -129,8 +129,8 @@ async fn a_promotion_keeps_a_local_commit_and_leaves_a_deleted_topic_behind() ->
     wait_for_state(&b, "deleted", "source-gone").await.map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_lag_is_true_under_a_throttle_and_outlasts_the_leader() -> Result<()> {
     let [mut a, mut b] = Cluster::start_linked([brokers(1), brokers(3)]).await?;
     topics::create(&a, "t", 1, 1).await?;
@@ -160,8 +160,8 @@ async fn the_lag_is_true_under_a_throttle_and_outlasts_the_leader() -> Result<()
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn records_that_a_former_source_has_deleted_are_missing_until_it_copies_them_again()
 -> Result<()> {
     let [a, b] = Cluster::start_linked([1, 1].map(brokers)).await?;
@@ -186,8 +186,8 @@ async fn records_that_a_former_source_has_deleted_are_missing_until_it_copies_th
 }
 
 /// A resync deletes a tiered mirror too, and the link's next round may be seconds away.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_deleted_mirror_is_missing_before_the_next_round() -> Result<()> {
     let [a, b] = Cluster::start_linked([brokers(1), brokers(1)]).await?;
     for topic in ["t", "switched"] {

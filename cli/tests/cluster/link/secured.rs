@@ -50,8 +50,8 @@ async fn identity_provider() -> Result<Receiver> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_link_authenticates_with_a_client_certificate_or_an_oauth_token() -> Result<()> {
     let [mut source, mut standby, mut mirror] =
         Cluster::start_linked([1, 1, 1].map(brokers)).await?;

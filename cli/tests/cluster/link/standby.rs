@@ -158,8 +158,8 @@ async fn consume(cluster: &Cluster, bodies: &[&str], unfinished: usize) -> Resul
     Ok(client)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn applications_continue_after_a_failover_and_after_the_promotion_back() -> Result<()> {
     let [mut east, mut west] =
         Cluster::start_linked([site(1, "shared"), site(3, "shared")]).await?;
@@ -223,8 +223,8 @@ async fn applications_continue_after_a_failover_and_after_the_promotion_back() -
     same(amqp(&west).await?.count("jobs").await?, 0)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn definitions_and_their_deletions_follow_but_the_standbys_own_users_stay() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "one key"), site(1, "another key")]).await?;
     let listings = [
@@ -303,8 +303,8 @@ async fn definitions_and_their_deletions_follow_but_the_standbys_own_users_stay(
     amqp(&east).await?.get("last").await.map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn progress_waits_for_its_records() -> Result<()> {
     let [mut east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     let mut client = amqp(&east).await?;
@@ -335,8 +335,8 @@ async fn progress_waits_for_its_records() -> Result<()> {
     same(&client.drain("jobs").await?[1], "new")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_takes_the_offsets_of_its_source_and_keeps_its_users_through_a_cycle()
 -> Result<()> {
     let [east, mut west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
@@ -391,8 +391,8 @@ async fn a_standby_takes_the_offsets_of_its_source_and_keeps_its_users_through_a
     )
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_keeps_a_deleted_message_until_its_dead_letter_is_copied() -> Result<()> {
     let mut options = site(1, "shared");
     let interval = "log.retention.check.interval.ms";
@@ -442,8 +442,8 @@ async fn a_standby_keeps_a_deleted_message_until_its_dead_letter_is_copied() -> 
     same(client.drain("jobs").await?, ["rejected", "later"])
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_state_is_missing_until_its_first_copy() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     let mut client = amqp(&east).await?;
@@ -456,8 +456,8 @@ async fn the_state_is_missing_until_its_first_copy() -> Result<()> {
     same(missing_in(&report(&west, "link describe l")?.1), ["state "])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_deleted_queue_leaves_no_progress_on_the_standby() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     run(&east, "topic create jobs -p 1")?;
@@ -472,8 +472,8 @@ async fn a_deleted_queue_leaves_no_progress_on_the_standby() -> Result<()> {
     same(run(&west, "queue take jobs")?, "1\n")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_without_topics_is_promoted_with_the_last_definitions() -> Result<()> {
     let [east, west] = Cluster::start_linked([site(1, "shared"), site(1, "shared")]).await?;
     run(&west, "link create l --source c0 --everything")?;

@@ -3,8 +3,8 @@
 use super::*;
 use tidelog_tests::txn::{TxnProducer, read_committed};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_topic_moves_to_another_cluster_and_back_while_a_broker_is_dead() -> Result<()> {
     let [a, mut b] = Cluster::start_linked([brokers(1), brokers(3)]).await?;
     for topic in ["t", "u"] {
@@ -94,8 +94,8 @@ async fn a_topic_moves_to_another_cluster_and_back_while_a_broker_is_dead() -> R
     wait_for_copy(&a, &b, "t", 0..5).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_failover_aborts_open_transactions_and_a_divergent_source_is_copied_again() -> Result<()>
 {
     let [mut a, mut b] = Cluster::start_linked([1, 1].map(brokers)).await?;

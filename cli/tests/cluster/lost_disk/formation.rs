@@ -35,8 +35,8 @@ fn form(cluster: &Cluster, more: &[&str]) -> Result<(bool, String)> {
     Ok((output.status.success(), text))
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn seed_brokers_on_other_hosts_form_a_cluster_only_on_request() -> Result<()> {
     let mut cluster = start(3).await?.configure_twin()?;
     for broker in &cluster.brokers {
@@ -81,8 +81,8 @@ async fn seed_brokers_on_other_hosts_form_a_cluster_only_on_request() -> Result<
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn seed_brokers_that_have_met_the_survivor_never_form_a_cluster() -> Result<()> {
     // Far above the default, so that a busy machine cannot delay the survivor for longer.
     let mut cluster = with_wiped_seeds("cluster.formation.delay.ms = 60000").await?;
@@ -101,8 +101,8 @@ async fn seed_brokers_that_have_met_the_survivor_never_form_a_cluster() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_setting_keeps_seed_brokers_from_forming_a_cluster() -> Result<()> {
     let mut cluster = with_wiped_seeds("cluster.formation.enable = false").await?;
     cluster.broker_mut(4).kill()?;
@@ -117,8 +117,8 @@ async fn the_setting_keeps_seed_brokers_from_forming_a_cluster() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_survivor_that_was_down_rejects_a_second_cluster_and_keeps_its_identity() -> Result<()> {
     let mut cluster = with_wiped_seeds("").await?;
     cluster.broker_mut(4).kill()?;
@@ -142,8 +142,8 @@ async fn a_survivor_that_was_down_rejects_a_second_cluster_and_keeps_its_identit
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_seed_broker_that_was_stopped_while_it_waited_still_forms_the_cluster() -> Result<()> {
     let mut cluster = start(3).await?;
     for id in SEEDS {
@@ -155,8 +155,8 @@ async fn a_seed_broker_that_was_stopped_while_it_waited_still_forms_the_cluster(
     cluster.start_all().await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_only_seed_broker_is_rebuilt_from_the_brokers_that_have_joined_it() -> Result<()> {
     let mut cluster = start(1).await?;
     for id in [2, 3] {
@@ -193,8 +193,8 @@ async fn the_only_seed_broker_is_rebuilt_from_the_brokers_that_have_joined_it() 
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_would_form_a_cluster_by_itself_admits_no_other() -> Result<()> {
     let mut cluster = start(1).await?;
     cluster.broker_mut(1).kill()?;

@@ -28,8 +28,8 @@ async fn verify(cluster: &Cluster, topic: &str, load: Load) -> Result<()> {
 }
 
 /// In the end no record is on the disk that it was first written to.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn every_seed_broker_is_wiped_in_turn_under_load() -> Result<()> {
     let mut cluster = start(3).await?;
     let of_three = start_load(&cluster, TOPIC, 3).await?;
@@ -50,8 +50,8 @@ async fn every_seed_broker_is_wiped_in_turn_under_load() -> Result<()> {
 }
 
 /// The survivor can commit nothing, and after its restart it has applied nothing either.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn each_of_two_brokers_is_rebuilt_from_the_other() -> Result<()> {
     let mut cluster = start(2).await?;
     let load = start_load(&cluster, TOPIC, 2).await?;
@@ -64,8 +64,8 @@ async fn each_of_two_brokers_is_rebuilt_from_the_other() -> Result<()> {
     verify(&cluster, TOPIC, load).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_missing_journal_is_rebuilt_and_a_journal_without_its_identity_is_refused() -> Result<()>
 {
     let mut cluster = start(3).await?;
@@ -93,8 +93,8 @@ async fn a_missing_journal_is_rebuilt_and_a_journal_without_its_identity_is_refu
     verify(&cluster, TOPIC, load).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_paused_process_exits_once_its_directory_has_been_replaced() -> Result<()> {
     let mut cluster = start(3).await?;
     let load = start_load(&cluster, TOPIC, 3).await?;
@@ -112,8 +112,8 @@ async fn a_paused_process_exits_once_its_directory_has_been_replaced() -> Result
     verify(&cluster, TOPIC, load).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_old_disk_is_rejected_by_one_restarted_peer_and_then_by_itself() -> Result<()> {
     let mut cluster = start(3).await?;
     let load = start_load(&cluster, TOPIC, 3).await?;
@@ -138,8 +138,8 @@ async fn an_old_disk_is_rejected_by_one_restarted_peer_and_then_by_itself() -> R
     verify(&cluster, TOPIC, load).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_sole_replica_is_reported_as_lost_and_never_restarts_empty() -> Result<()> {
     let mut cluster = start(3).await?;
     topics::create(&cluster, "single", 3, 1).await?;
@@ -182,8 +182,8 @@ async fn a_sole_replica_is_reported_as_lost_and_never_restarts_empty() -> Result
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_rebuild_waits_for_a_dead_voter_of_five_until_it_is_decommissioned() -> Result<()> {
     let mut cluster = start(5).await?;
     let load = start_load(&cluster, TOPIC, 5).await?;
@@ -230,8 +230,8 @@ async fn a_rebuild_waits_for_a_dead_voter_of_five_until_it_is_decommissioned() -
     verify(&cluster, TOPIC, load).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_unregistered_id_returns_with_an_empty_directory_only() -> Result<()> {
     let mut cluster = start(3).await?;
     cluster.join(4).await?;
@@ -255,8 +255,8 @@ async fn an_unregistered_id_returns_with_an_empty_directory_only() -> Result<()>
 }
 
 /// The metadata cannot tell whether the wiped broker had become the only voter.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_target_of_a_move_to_one_replica_is_rebuilt_if_the_others_have_a_leader() -> Result<()>
 {
     let mut cluster = start(3).await?;

@@ -10,8 +10,8 @@ use crate::RECOVERY_TIMEOUT;
 
 const TOPIC: &str = "orders";
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn two_of_three_wait_until_one_old_disk_returns() -> Result<()> {
     let mut cluster = start(3).await?;
     topics::create(&cluster, TOPIC, 3, 3).await?;
@@ -45,8 +45,8 @@ async fn two_of_three_wait_until_one_old_disk_returns() -> Result<()> {
 }
 
 /// The metadata group of five voters would tolerate both losses.
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_partition_that_would_lose_its_majority_prevents_the_admission() -> Result<()> {
     let mut cluster = start(5).await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
@@ -64,8 +64,8 @@ async fn a_partition_that_would_lose_its_majority_prevents_the_admission() -> Re
     cluster.restart(1).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_second_process_does_not_take_the_id_of_a_running_broker() -> Result<()> {
     let mut cluster = start(3).await?;
     cluster.join(4).await?;

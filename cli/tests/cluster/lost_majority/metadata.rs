@@ -13,8 +13,8 @@ use super::{commit, committed, create_on, entry, expect_values, force_recover, r
 use crate::RECOVERY_TIMEOUT;
 use crate::lost_disk::{checksums, return_disk, start_failing, take_disk};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks() -> Result<()> {
     let mut cluster = start_with_records().await?;
     create_on(&cluster, "pairs", "1,2").await?;
@@ -81,8 +81,8 @@ async fn one_survivor_serves_again_and_the_lost_brokers_return_with_empty_disks(
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_refused_command_changes_nothing() -> Result<()> {
     let mut cluster = start_with_records().await?;
     ensure!(refusal(&cluster, 1, "2,3")?.contains("Broker 2 is running"));

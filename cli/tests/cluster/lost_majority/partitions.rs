@@ -39,8 +39,8 @@ async fn force(cluster: &Cluster, lost: &str, flag: &str) -> Result<serde_json::
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn only_the_partitions_without_a_majority_are_forced() -> Result<()> {
     let mut cluster = start_five().await?;
     for (topic, brokers) in [("kept", "4,1,2"), ("behind", "4,5,3"), ("gone", "4,5")] {

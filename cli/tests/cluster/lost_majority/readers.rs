@@ -11,8 +11,8 @@ use crate::mqtt::client::{
 };
 use crate::registry::{Registry, avro};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn sessions_streams_and_the_registry_go_back_with_their_topics() -> Result<()> {
     let settings = [
         ("balance.enable", "false"),

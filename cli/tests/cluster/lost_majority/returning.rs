@@ -8,8 +8,8 @@ use tidelog_tests::dev;
 use super::{commit, create_on, entry, force_recover, wait_until_healed, write};
 use crate::lost_disk::{start, status_with_controller};
 
+#[slow("run by .ci/full returning")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full returning"]
 async fn a_sole_replica_of_a_lost_journal_is_marked_as_lost_and_keeps_its_segments() -> Result<()> {
     let mut cluster = start(3).await?;
     create_on(&cluster, "single", "3").await?;

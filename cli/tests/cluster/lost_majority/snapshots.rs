@@ -156,8 +156,8 @@ async fn read_replicas(cluster: &Cluster) -> Result<Vec<Vec<(i64, u64)>>> {
     Ok(all)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn snapshots_from_different_moments_become_one_history_beside_their_original() -> Result<()> {
     let original = start().await?;
     let mut copy = original.configure_twin()?;

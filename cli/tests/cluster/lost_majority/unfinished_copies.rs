@@ -72,8 +72,8 @@ fn check(cluster: &Cluster, plan: &Value, report: &Value) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_recovery_sets_the_copied_records_aside_as_planned() -> Result<()> {
     let cluster = interrupt_a_move(3, &[3]).await?;
     let plan = wait::until("the plan is made", RECOVERY_TIMEOUT, async || {
@@ -84,8 +84,8 @@ async fn a_recovery_sets_the_copied_records_aside_as_planned() -> Result<()> {
     check(&cluster, &plan, &recover_online(&cluster, "3").await?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn copied_records_outlive_a_crash_and_a_recovery_without_a_controller() -> Result<()> {
     let mut cluster = interrupt_a_move(3, &[3, 2, 1]).await?;
     let plan = force_recover(&cluster, 1, "2,3", "--dry-run")?;

@@ -10,8 +10,8 @@ use tidelog_mqtt::codec::{Connect, Packet, Version};
 use tidelog_tests::cluster::free_port;
 use tidelog_tests::wait;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn users_reach_only_their_own_sessions_and_topics() -> Result<()> {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let settings = [

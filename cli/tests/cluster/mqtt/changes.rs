@@ -49,8 +49,8 @@ fn round(value: &str) -> impl Iterator<Item = Publish> {
     (0..NAMES).map(move |name| retained(&format!("v/{name}"), value))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn sessions_and_retained_messages_follow_a_change_of_the_routes() -> Result<()> {
     let mut cluster = cluster(3, &[]).await?;
     let mut writer = connect(&cluster, 2, clean("")).await?;
@@ -107,8 +107,8 @@ async fn sessions_and_retained_messages_follow_a_change_of_the_routes() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn added_partitions_keep_the_order_of_each_name_and_its_retained_value() -> Result<()> {
     let source = cluster(1, &[]).await?;
     leave_subscribed(&source, 1, "away", "v/#").await?;
@@ -133,8 +133,8 @@ async fn added_partitions_keep_the_order_of_each_name_and_its_retained_value() -
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restored_topic_that_has_grown_has_the_last_retained_values() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup").display().to_string();
@@ -157,8 +157,8 @@ async fn a_restored_topic_that_has_grown_has_the_last_retained_values() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_session_that_loses_its_routes_keeps_its_backlog() -> Result<()> {
     let mut cluster = cluster(1, &[("mqtt.routes", ALARMS)]).await?;
     leave_subscribed(&cluster, 1, "away", "other").await?;

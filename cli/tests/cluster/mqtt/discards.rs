@@ -35,8 +35,8 @@ async fn backlog(cluster: &Cluster, name: &str, filter: &str, count: u32) -> Res
         .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn discarded_messages_are_counted_by_reason() -> Result<()> {
     let cluster = &cluster(1, &[]).await?;
     let mut writer = connect(cluster, 1, clean("")).await?;

@@ -96,8 +96,8 @@ async fn clients_of_a_killed_leader_continue_on_another_broker() -> Result<()> {
     stopped
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_paused_broker_cannot_act_for_a_session_that_it_has_lost() -> Result<()> {
     let cluster = cluster(3, &[]).await?;
     let mut watcher = subscriber(&cluster, 3, clean(""), "t", 1).await?;

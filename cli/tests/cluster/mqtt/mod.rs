@@ -45,8 +45,8 @@ macro_rules! scenarios {
 }
 use scenarios;
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn three_brokers_serve_mqtt() -> Result<()> {
     let routes = "wide/#=wide:2,trimmed/#=trimmed,small/#=small,#=mqtt";
     let cluster = cluster(3, &[("mqtt.routes", routes)]).await?;

@@ -197,8 +197,8 @@ async fn a_delivery_that_cannot_be_repeated_ends_the_session(cluster: &Cluster) 
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn another_message_with_an_unreleased_packet_id_is_delivered() -> Result<()> {
     let cluster = super::cluster(1, &[]).await?;
     let mut reader = subscriber(&cluster, 1, clean(""), "reused", 1).await?;

@@ -133,8 +133,8 @@ fn partition_sizes(response: &FetchResponse) -> Vec<(i32, usize)> {
         .collect()
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn incremental_fetches_return_only_changed_partitions() -> Result<()> {
     let target = Target::start().await?;
     let mut wire = Wire::connect(target.broker).await?;
@@ -438,8 +438,8 @@ async fn assign_racks(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     assign_racks(&mut cluster).await?;
@@ -515,8 +515,8 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
 
 /// Otherwise kcat, and any other consumer that stops at the end, would mistake part of a partition
 /// for all of it.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_possibly_stale_replica_does_not_report_end_of_partition() -> Result<()> {
     const END: i64 = 2;
     let mut cluster = Cluster::start().await?;

@@ -14,8 +14,8 @@ use tidelog_tests::{Cluster, ClusterOptions};
 
 const DENIED: &str = "PERMISSION_DENIED";
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn calls_need_a_token_and_permissions() -> Result<()> {
     let address = ([127, 0, 0, 1], free_port()?).into();
     let known: Json = serde_json::from_str(include_str!(

@@ -11,8 +11,8 @@ use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::topics::leader_of;
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn delivery_is_exactly_once_across_killed_leaders() -> Result<()> {
     let mut cluster = super::cluster().await?;
     let settings = json!({"enableExactlyOnceDelivery": true, "enableMessageOrdering": true});

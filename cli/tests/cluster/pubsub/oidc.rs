@@ -37,8 +37,8 @@ pub async fn next_claims(endpoint: &mut Endpoint, key_set: &Json) -> Result<Json
     Ok(serde_json::from_slice(&BASE64.decode(claims)?)?)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn all_brokers_sign_with_one_key_that_survives_restarts() -> Result<()> {
     let (mut cluster, mut endpoint) = (super::cluster().await?, Endpoint::start().await?);
     let clients = [1, 2, 3].map(|id| connect(&cluster, id, "shop"));

@@ -67,8 +67,8 @@ impl Site {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_queue_loses_no_job_from_its_declaration_to_its_deletion() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         listeners: &["sqs.listeners", "amqp.listeners"],

@@ -33,8 +33,8 @@ const SCENARIOS: &[Scenario] = &[
     ("delete", |queue| Box::pin(changes::delete(queue))),
 ];
 
+#[slow("run by .ci/full queues")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full queues"]
 async fn all_kinds_of_queues_behave_alike() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         listeners: &["sqs.listeners", "amqp.listeners"],

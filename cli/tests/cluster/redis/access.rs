@@ -40,8 +40,8 @@ async fn secured(address: SocketAddr) -> Result<Cluster> {
     Ok(cluster)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn users_reach_only_their_streams_and_groups() -> Result<()> {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     let cluster = secured(address).await?;

@@ -77,8 +77,8 @@ pub async fn pending_entries_survive(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restored_group_continues_at_its_first_pending_entry() -> Result<()> {
     const READ: &str = "XREADGROUP GROUP g c STREAMS jobs >";
     let start = || {

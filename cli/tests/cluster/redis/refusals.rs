@@ -15,8 +15,8 @@ fn one_broker() -> ClusterOptions {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_mirror_is_neither_extended_nor_trimmed() -> Result<()> {
     let [source, mirror] = Cluster::start_linked([one_broker(), one_broker()]).await?;
     run(&source, "topic create log --partitions 1")?;
@@ -32,8 +32,8 @@ async fn a_mirror_is_neither_extended_nor_trimmed() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_nearly_full_disk_refuses_only_new_entries() -> Result<()> {
     let Some(disk) = SmallDisk::mount(96)? else {
         eprintln!("SKIPPED: this test needs permission to mount a small disk");

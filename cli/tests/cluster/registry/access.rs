@@ -16,8 +16,8 @@ use tidelog_tests::wait;
 
 const NONE: &Value = &Value::Null;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_acls_of_a_topic_apply_to_its_subjects() -> Result<()> {
     let dir = TempDir::new()?;
     let (data, port) = (dir.path().join("data"), free_base_port()?);

@@ -41,8 +41,8 @@ async fn register_until(
     Ok(acknowledged)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn three_brokers_register_concurrently_while_leaders_die() -> Result<()> {
     let mut cluster = cluster(3).await?;
     let stop = Arc::new(AtomicBool::new(false));
@@ -93,8 +93,8 @@ async fn three_brokers_register_concurrently_while_leaders_die() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_id_of_a_deleted_schema_is_not_reused_after_compaction() -> Result<()> {
     let mut cluster = cluster_with(1, &[("log.cleaner.backoff.ms", "50")]).await?;
     let registry = Registry::of(&cluster, 1);

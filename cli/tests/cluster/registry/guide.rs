@@ -9,8 +9,8 @@ use tidelog_tests::dev::Dev;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/schema-registry.md");
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_guide_matches_the_command_output() -> Result<()> {
     let dir = TempDir::new()?;
     let args = ["--brokers", "1", "--temporary", "--enable", "registry"];

@@ -5,8 +5,8 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use tidelog_client::{ClientConfig, Producer, ProducerConfig, Record};
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_topic_of_another_registry_is_served_with_its_ids() -> Result<()> {
     let cluster = cluster(1).await?;
     let registry = Registry::of(&cluster, 1);
@@ -99,8 +99,8 @@ async fn a_topic_of_another_registry_is_served_with_its_ids() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_subject_with_invalid_names_and_defaults_gets_versions_without_validation() -> Result<()>
 {
     let cluster = cluster(1).await?;

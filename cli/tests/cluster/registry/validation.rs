@@ -46,8 +46,8 @@ async fn rejected(wire: &mut Wire, topic: &str, batch: Bytes) -> Result<Vec<i32>
     Ok(indexes)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn records_must_name_a_schema_of_their_topic() -> Result<()> {
     let cluster = cluster(3).await?;
     let (leader, mut wire) =
@@ -131,8 +131,8 @@ async fn records_must_name_a_schema_of_their_topic() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_restore_writes_records_that_are_older_than_the_validation() -> Result<()> {
     const SETTING: &str = "confluent.value.schema.validation";
     let cluster = cluster(1).await?;

@@ -70,8 +70,8 @@ async fn expect_whole(cluster: &Cluster, version: u32) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_majority_migrates_and_the_third_broker_follows() -> Result<()> {
     for (version, dead) in [(1, 1), (1, 3), (7, 1), (7, 2)] {
         let cluster = &mut stopped(version).await?;
@@ -92,8 +92,8 @@ async fn a_majority_migrates_and_the_third_broker_follows() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_lone_survivor_waits_and_migrates_with_its_forced_recovery() -> Result<()> {
     for version in VERSIONS {
         let cluster = &mut stopped(version).await?;
@@ -112,8 +112,8 @@ async fn a_lone_survivor_waits_and_migrates_with_its_forced_recovery() -> Result
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_migration_survives_a_kill_at_each_step() -> Result<()> {
     fn has_logged(cluster: &Cluster, text: &str) -> bool {
         let mut logs = cluster.brokers.iter().map(|broker| broker.log());
@@ -147,8 +147,8 @@ async fn a_migration_survives_a_kill_at_each_step() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_migration_keeps_the_messages_of_a_queue_and_the_outcome_of_a_transaction() -> Result<()>
 {
     let cluster = &mut stopped(7).await?;

@@ -106,15 +106,15 @@ fn check_page_with(
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_released_tour_still_works() -> Result<()> {
     let (cluster, dir) = cluster_and_dir().await?;
     check_page("tour.md", 85, dir.path(), &cluster.bootstrap())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn json_output_keeps_its_released_fields() -> Result<()> {
     let authorizer = "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
     let settings = [
@@ -135,8 +135,8 @@ async fn json_output_keeps_its_released_fields() -> Result<()> {
     check_page("json.md", 70, dir.path(), &cluster.bootstrap())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_released_messaging_commands_still_work() -> Result<()> {
     let (fixture, receiver) = (Fixture::unpack(7)?, Receiver::start(|_| status(200)).await?);
     let targets = format!("'{}'", receiver.address);
@@ -177,8 +177,8 @@ async fn the_released_messaging_commands_still_work() -> Result<()> {
     check_page_with("messaging.md", 83, dir.path(), &bootstrap, &variables)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_released_recovery_commands_still_work() -> Result<()> {
     let fixture = Fixture::unpack(8)?;
     let options = || {
@@ -212,8 +212,8 @@ async fn the_released_recovery_commands_still_work() -> Result<()> {
     check_page_with("recovery.md", 20, dir.path(), &bootstrap, &variables)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_released_operator_commands_still_work() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,
@@ -237,8 +237,8 @@ async fn the_released_operator_commands_still_work() -> Result<()> {
     check_page_with("held.md", 3, dir.path(), &bootstrap, &variables)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_released_declaration_commands_still_work() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

@@ -509,14 +509,14 @@ async fn check_upgrade(version: u32) -> Result<()> {
 /// The versions whose directories have the same contents as an earlier and a later one.
 const REPEATED: [u32; 4] = [2, 3, 8, 9];
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn data_dirs_of_older_releases_open_without_loss() -> Result<()> {
     check_upgrades(|version| !REPEATED.contains(version)).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn data_dirs_of_the_other_releases_open_without_loss() -> Result<()> {
     check_upgrades(|version| REPEATED.contains(version)).await
 }

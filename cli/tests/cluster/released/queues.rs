@@ -59,8 +59,8 @@ async fn drain(cluster: &Cluster, queue: &str, depth: usize) -> Result<BTreeSet<
     Ok(deliveries)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_released_queue_example_still_works() -> Result<()> {
     let cluster = Cluster::start().await?;
     timeout(RECOVERY_TIMEOUT, released_queue(&cluster.bootstrap())).await?

@@ -38,8 +38,8 @@ async fn check_messages(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_features_of_version_10_continue_from_their_stored_state() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut cluster = Cluster::start_with(options(&fixture, "active")?).await?;
@@ -66,8 +66,8 @@ async fn the_features_of_version_10_continue_from_their_stored_state() -> Result
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_standby_and_the_backup_of_version_10_have_the_messages() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut standby = Cluster::start_with(options(&fixture, "standby")?).await?;
@@ -83,8 +83,8 @@ async fn the_standby_and_the_backup_of_version_10_have_the_messages() -> Result<
     check_messages(&cluster).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_replica_that_version_10_displaced_returns() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let _ports = peers::reserve_peer_ports(&fixture)?;
@@ -107,8 +107,8 @@ async fn a_replica_that_version_10_displaced_returns() -> Result<()> {
     same(run(&cluster, "consume displaced")?, "kept\n")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_leases_of_version_10_keep_their_remaining_time() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let (mut cluster, services) = v7::open_directory(&fixture, v7::AHEAD).await?;

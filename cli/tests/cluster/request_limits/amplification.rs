@@ -88,8 +88,8 @@ fn null_records(topic: &str, partitions: usize) -> ProduceRequest {
         .with_topic_data(vec![topic])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn requests_beyond_the_limits_close_only_their_connection() -> Result<()> {
     let cluster = &with_topic(&[]).await?;
     let long_name = null_records(&"x".repeat(30_000), 100_000);
@@ -112,8 +112,8 @@ async fn requests_beyond_the_limits_close_only_their_connection() -> Result<()> 
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
     let cluster = &with_topic(&[("group.initial.rebalance.delay.ms", "0")]).await?;
     let mut wire = cluster.connect(ADMIN).await?;
@@ -158,8 +158,8 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Result<()> {
     let cluster = with_topic(&[("offsets.topic.num.partitions", "50")]).await?;
     let mut wire = cluster.connect(GUEST).await?;
@@ -172,8 +172,8 @@ async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Resu
     ensure_healthy(&cluster).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_small_batch_does_not_keep_its_request_in_memory() -> Result<()> {
     const PADDING_BYTES: usize = 4 << 20;
     let cluster = with_topic(&[]).await?;
@@ -197,8 +197,8 @@ async fn a_small_batch_does_not_keep_its_request_in_memory() -> Result<()> {
     ensure_healthy(&cluster).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn requests_of_large_installations_are_served() -> Result<()> {
     const PARTITIONS: i32 = 100_000;
     const TOPICS: usize = 10_000;

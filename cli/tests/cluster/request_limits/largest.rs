@@ -19,15 +19,15 @@ use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
 /// APIs with a high memory cost per element.
 const COSTLIEST: [&str; 3] = ["Produce", "DescribeConfigs", "DescribeGroups"];
 
+#[slow("takes several minutes in a debug build; run by .ci/full largest-requests")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes several minutes in a debug build; run by .ci/full largest-requests"]
 async fn the_largest_request_of_every_api_is_served_or_rejected() -> Result<()> {
     run(largest).await
 }
 
 /// A variant that takes about a minute: most APIs get a tenth of the elements.
+#[slow("needs the whole machine for a minute; run by .ci/full largest-requests")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the whole machine for a minute; run by .ci/full largest-requests"]
 async fn a_large_request_of_every_api_is_served_or_rejected() -> Result<()> {
     run(|api| {
         let version = api.versions.1;

@@ -31,8 +31,8 @@ async fn keep_sending(wire: &mut Wire, bytes: usize) {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn slow_senders_of_large_requests_delay_no_producer() -> Result<()> {
     let cluster = capped_broker(&[]).await?;
     let mut producer = cluster.connect(ADMIN).await?;
@@ -72,8 +72,8 @@ async fn partly_received_requests_do_not_wait_for_each_other_forever() -> Result
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn unauthenticated_clients_do_not_delay_large_sasl_messages() -> Result<()> {
     let cluster = SaslCluster::start(1, &[]).await?;
     let address = cluster.broker().kafka;
@@ -91,8 +91,8 @@ async fn unauthenticated_clients_do_not_delay_large_sasl_messages() -> Result<()
     cluster.wait_for_log(TIMED_OUT, 1).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_client_that_reads_no_responses_is_disconnected() -> Result<()> {
     let cluster = SaslCluster::start(1, &[("connections.max.idle.ms", "5000")]).await?;
     // The responses far exceed the socket buffers.
@@ -116,8 +116,8 @@ async fn a_client_that_reads_no_responses_is_disconnected() -> Result<()> {
     cluster.wait_for_log("has not read a response", 1).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn pipelined_requests_are_charged_for_their_decoded_size() -> Result<()> {
     let cluster = capped_broker(&[]).await?;
     let mut other = cluster.connect(GUEST).await?;

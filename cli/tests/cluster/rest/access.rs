@@ -59,8 +59,8 @@ async fn until_status(rest: &Rest, line: &str, body: &Value, expected: u16) -> R
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_controls_of_kafka_clients_apply() -> Result<()> {
     let (dir, port) = (TempDir::new()?, free_base_port()?);
     let args = format!(

@@ -101,8 +101,8 @@ async fn read_two(creator: &Rest, rest: &Rest, commits: [i64; 2]) -> Result<()> 
     rest.call(&format!("DELETE {instance}"), "").await.map(drop)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn instances_and_streams_continue_in_a_recreated_topic() -> Result<()> {
     let cluster = super::cluster(1, &[]).await?;
     let rest = &Rest::of(&cluster, 1);
@@ -156,8 +156,8 @@ async fn read_from(rest: &Rest, instance: &str, value: i32, partitions: &[i64]) 
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_group_that_starts_at_the_end_skips_no_later_record() -> Result<()> {
     let cluster = super::cluster(1, &[]).await?;
     let rest = &Rest::of(&cluster, 1);

@@ -33,8 +33,8 @@ pub async fn expect_in_order(receiver: &Receiver, count: u64, keys: u64) -> Resu
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn producers_consumers_streams_and_webhooks_survive_the_leader() -> Result<()> {
     let mut cluster = cluster(3, &[]).await?;
     topics::create(&cluster, "t", 1, 3).await?;

@@ -68,8 +68,8 @@ async fn any_broker_produces_and_consumes() -> Result<()> {
     event_grid::an_array_is_one_atomic_batch(cluster).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn webhooks_deliver_retry_and_stop() -> Result<()> {
     let cluster = &cluster(1, &[]).await?;
     webhooks::records_become_cloud_events(cluster).await?;

@@ -194,8 +194,8 @@ pub async fn v3_reports_each_record(cluster: &Cluster) -> Result<()> {
         .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_produce_stream_outlasts_the_idle_timeout() -> Result<()> {
     let cluster = cluster(1, &[("http.connections.max.idle.ms", "3000")]).await?;
     topics::create(&cluster, "endless", 1, 1).await?;

@@ -5,8 +5,8 @@ use super::{Rest, cluster, column, run};
 use anyhow::Result;
 use serde_json::{Value, json};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restored_topic_has_its_subscriptions_and_a_paused_webhook() -> Result<()> {
     let (cluster, directory) = (&cluster(1, &[]).await?, tempfile::tempdir()?);
     let (rest, backup) = (Rest::of(cluster, 1), directory.path().display());
@@ -53,8 +53,8 @@ async fn a_restored_topic_has_its_subscriptions_and_a_paused_webhook() -> Result
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_interrupted_restore_is_resumed_only_in_its_own_topics() -> Result<()> {
     let (cluster, directory) = (&cluster(1, &[]).await?, tempfile::tempdir()?);
     let (rest, backups) = (Rest::of(cluster, 1), directory.path().display());

@@ -41,8 +41,8 @@ async fn client(cluster: &SaslCluster, sasl: Sasl) -> tidelog_client::Result<Adm
     Admin::new(ClientConfig::new(&cluster.cluster.bootstrap()).with_sasl(sasl)).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn removing_a_user_closes_its_connections_and_a_new_password_does_not() -> Result<()> {
     let cluster = SaslCluster::start(3, &[("super.users", "'User:admin;User:ann'")]).await?;
     cluster.add_user("ann").await?;
@@ -122,8 +122,8 @@ async fn connections_end_with_their_delegation_token_and_tokens_with_their_owner
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
     let mut cluster = SaslCluster::start(1, &[]).await?;
     let broker_ca = TestCa::new("CA")?;
@@ -176,8 +176,8 @@ async fn a_connection_ends_when_its_certificate_expires() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_that_has_not_caught_up_authenticates_no_client() -> Result<()> {
     let mut sasl = SaslCluster::start(3, &[]).await?;
     let stale = sasl.cluster.broker(3).kafka;

@@ -81,8 +81,8 @@ fn ensure_acquired(got: &[AcquiredRange], expected: &[AcquiredRange]) -> Result<
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn each_acknowledge_type_takes_effect() -> Result<()> {
     let cluster = start().await?;
     let address = cluster.broker(1).kafka;
@@ -400,8 +400,8 @@ async fn a_member_over_its_quota_acquires_nothing() -> Result<()> {
     ensure_acquired(&got, &[(1, 1, 1)])
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn acquisitions_survive_a_leader_change() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;

@@ -14,8 +14,8 @@ fn run(cluster: &Cluster, command: &str) -> Result<String> {
     cluster.command(&command.split(' ').collect::<Vec<_>>())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn requests_need_a_key_and_permissions() -> Result<()> {
     let (address, endpoint) = (
         format!("127.0.0.1:{}", free_port()?),

@@ -10,8 +10,8 @@ use tidelog_tests::read::end_offset;
 use tidelog_tests::topics::leader_of;
 use tidelog_tests::wait;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn killed_leaders_lose_repeat_and_reorder_nothing() -> Result<()> {
     let (mut cluster, q) = (cluster().await?, "jobs.fifo");
     let client = connect(&cluster, 1)?;

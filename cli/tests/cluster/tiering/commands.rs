@@ -39,8 +39,8 @@ fn check_records(cluster: &Cluster, topic: &str, offsets: Range<i64>) -> Result<
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn describe_consume_and_log_show_both_tiers() -> Result<()> {
     let tiered = with_objects(20).await?;
     let cluster = &tiered.cluster;
@@ -79,8 +79,8 @@ async fn describe_consume_and_log_show_both_tiers() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_recovered_topic_keeps_its_offsets_and_reports_lost_objects() -> Result<()> {
     let old = with_objects(40).await?;
     let id = json_of(&old.cluster, "topic describe events")?["id"].clone();
@@ -135,8 +135,8 @@ async fn a_recovered_topic_keeps_its_offsets_and_reports_lost_objects() -> Resul
     check_records(cluster, "again", 30..41)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_backup_has_remote_records_and_restores_with_or_without_tiering() -> Result<()> {
     let source = with_objects(20).await?;
     // Its two retentions must stay equal while the restore lifts one of them.
@@ -178,8 +178,8 @@ async fn wait_for_page(browser: &mut Browser, path: &str, parts: &[&str]) -> Res
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_console_reads_remote_records_and_says_when_it_cannot() -> Result<()> {
     let tiered = with_objects(20).await?;
     let browser = &mut Browser::new(tiered.cluster.broker(1).http);
@@ -223,8 +223,8 @@ async fn the_console_reads_remote_records_and_says_when_it_cannot() -> Result<()
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn dev_keeps_remote_records_in_its_data_directory() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let data = dir.path().join("a b%41");

@@ -89,8 +89,8 @@ async fn start_with_standby(options: ClusterOptions) -> Result<[Cluster; 2]> {
     Cluster::start_linked([options, standby]).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn cut_transactions_are_aborted_for_consumers_mirrors_and_later_recoveries() -> Result<()> {
     let (store, [aborted, committed]) = abandoned_store().await?;
     let options = Tiered::options(&store, 1, &[FEW_PARTITIONS, SHORT_TAKEOVER_WAIT]);
@@ -130,8 +130,8 @@ async fn cut_transactions_are_aborted_for_consumers_mirrors_and_later_recoveries
     wait_for_committed(third.cluster.broker(1), &[0, 100, 101, 102]).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_forced_recovery_without_a_survivor_ends_cut_transactions() -> Result<()> {
     let mut tiered = Tiered::start_with(3, &[FEW_PARTITIONS]).await?;
     tiered.create(TOPIC, 2).await?;

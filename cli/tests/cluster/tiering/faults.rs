@@ -27,8 +27,8 @@ fn flip_byte(path: &Path, position: u64) -> Result<()> {
     Ok(file.write_all_at(&[!byte[0]], position)?)
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn nothing_is_dropped_or_skipped_while_the_store_is_down() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     let broker = tiered.cluster.broker(1);
@@ -57,8 +57,8 @@ async fn nothing_is_dropped_or_skipped_while_the_store_is_down() -> Result<()> {
     wait_for_metric(broker, "remote_storage_unavailable", |is_set| is_set == 0).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn lost_and_corrupt_objects_are_errors() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     let broker = tiered.cluster.broker(1);
@@ -87,8 +87,8 @@ async fn lost_and_corrupt_objects_are_errors() -> Result<()> {
     verify(broker, TOPIC, 0..31).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_lost_object_is_uploaded_again_before_its_segment_is_dropped() -> Result<()> {
     let tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -106,8 +106,8 @@ async fn a_lost_object_is_uploaded_again_before_its_segment_is_dropped() -> Resu
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn leaders_that_are_killed_while_uploading_lose_nothing() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -179,8 +179,8 @@ async fn a_nearly_full_disk_drops_uploaded_segments_and_serves_them() -> Result<
     verify(tiered.cluster.broker(1), TOPIC, 0..21).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_second_cluster_does_not_write_to_the_store() -> Result<()> {
     let first = Tiered::start(1).await?;
     first.create(TOPIC, 1).await?;
@@ -198,8 +198,8 @@ async fn a_second_cluster_does_not_write_to_the_store() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_recovered_topic_continues_after_its_leader_is_killed() -> Result<()> {
     let old = Tiered::start(1).await?;
     old.create(TOPIC, 1).await?;
@@ -226,8 +226,8 @@ async fn a_recovered_topic_continues_after_its_leader_is_killed() -> Result<()> 
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_empty_mount_point_is_not_claimed() -> Result<()> {
     let tiered = Tiered::start_on(Store::in_directory()?, 1, &[]).await?;
     let broker = tiered.cluster.broker(1);
@@ -246,8 +246,8 @@ async fn an_empty_mount_point_is_not_claimed() -> Result<()> {
     verify(broker, TOPIC, 0..21).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_broker_stops_although_the_store_hangs() -> Result<()> {
     let mut tiered = Tiered::start_on(
         Store::in_directory()?,
@@ -265,8 +265,8 @@ async fn a_broker_stops_although_the_store_hangs() -> Result<()> {
     broker.stop().await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn recovery_reports_a_corrupt_object_and_replaces_a_corrupt_owner() -> Result<()> {
     let old = Tiered::start(1).await?;
     old.create(TOPIC, 1).await?;
@@ -289,8 +289,8 @@ async fn recovery_reports_a_corrupt_object_and_replaces_a_corrupt_owner() -> Res
     verify(tiered.cluster.broker(1), TOPIC, 10..20).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_follower_replaces_a_lost_object_whose_segment_the_leader_has_dropped() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;

@@ -81,8 +81,8 @@ async fn expect_hold(cluster: &Cluster, is_held: bool) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restored_cluster_only_reads_until_it_is_released() -> Result<()> {
     let receiver = Receiver::start(|_| status(200)).await?;
     let dir = tempfile::tempdir()?;
@@ -184,8 +184,8 @@ async fn a_restored_cluster_only_reads_until_it_is_released() -> Result<()> {
     verify(tiered.cluster.broker(2), "t", 0..45).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_original_reclaims_the_store_that_a_copy_has_changed() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     let (cluster, store) = (&tiered.cluster, &tiered.store);

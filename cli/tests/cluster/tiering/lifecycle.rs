@@ -31,8 +31,8 @@ async fn write_objects(tiered: &Tiered, end: i64) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn retention_counts_remote_and_local_bytes_once() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;
@@ -54,8 +54,8 @@ async fn retention_counts_remote_and_local_bytes_once() -> Result<()> {
     wait_for_objects(&tiered, std::slice::from_ref(&(51..61))).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_deleted_topic_is_purged_although_its_brokers_restart() -> Result<()> {
     let mut tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;
@@ -71,8 +71,8 @@ async fn a_deleted_topic_is_purged_although_its_brokers_restart() -> Result<()> 
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_sweep_deletes_only_orphans() -> Result<()> {
     let tiered = Tiered::start_with(1, &[("remote.storage.sweep.interval.ms", "1000")]).await?;
     tiered.create(TOPIC, 1).await?;
@@ -94,8 +94,8 @@ async fn the_sweep_deletes_only_orphans() -> Result<()> {
     wait_for_metric(broker, "remote_lost_object_errors_total", |count| count > 0).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn turning_tiering_off_keeps_what_every_replica_has() -> Result<()> {
     let tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -121,8 +121,8 @@ async fn turning_tiering_off_keeps_what_every_replica_has() -> Result<()> {
     wait_for_objects(&tiered, std::slice::from_ref(&(20..30))).await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn an_idle_partition_is_uploaded_after_its_local_retention() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;

@@ -7,8 +7,8 @@ use super::{EARLIEST, EARLIEST_PENDING_UPLOAD, Tiered, offsets_of, verify};
 use crate::lost_disk::take_disk;
 use crate::lost_majority::{await_commit_on, commit, entry, recover_alone, wait_until_healed};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create("t", 3).await?;
@@ -54,8 +54,8 @@ async fn the_objects_of_a_lost_tail_are_moved_aside() -> Result<()> {
     verify(tiered.cluster.broker(3), "t", start..45).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_partition_without_a_survivor_adopts_its_objects() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create("t", 2).await?;

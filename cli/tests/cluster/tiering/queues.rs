@@ -57,8 +57,8 @@ async fn redeliver(tiered: &Tiered, group: &str, offset: i64) -> Result<(i16, Ve
     Ok((result.error_code, result.deleted.clone()))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_store_outage_costs_no_job_and_no_delivery() -> Result<()> {
     let mut tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;

@@ -8,8 +8,8 @@ use super::*;
 
 const TOPIC: &str = "events";
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn every_replica_serves_remote_records_also_after_a_crash() -> Result<()> {
     let mut tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 3).await?;
@@ -124,8 +124,8 @@ async fn aborted_records_stay_hidden_across_every_boundary() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn concurrent_readers_share_each_download() -> Result<()> {
     let tiered = Tiered::start(1).await?;
     tiered.create(TOPIC, 1).await?;
@@ -143,8 +143,8 @@ async fn concurrent_readers_share_each_download() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_new_replica_copies_only_local_records() -> Result<()> {
     let tiered = Tiered::start(3).await?;
     tiered.create(TOPIC, 1).await?;

@@ -27,8 +27,8 @@ async fn wait_for_remote_bytes(cluster: &Cluster, below: usize) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_read_only_topic_never_changes_the_store() -> Result<()> {
     let store = owner().await?.into_store();
     // Without an owner, nothing but the option protects the objects.
@@ -69,8 +69,8 @@ async fn a_read_only_topic_never_changes_the_store() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_running_owner_keeps_its_store_unless_the_take_over_is_forced() -> Result<()> {
     let store = Store::new().await?;
     let patient = [("remote.storage.takeover.wait.ms", "25000")];

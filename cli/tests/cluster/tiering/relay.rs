@@ -103,8 +103,8 @@ async fn check_fetched_bytes(broker: &Broker) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn batches_cross_racks_through_the_store_and_directly_when_it_fails() -> Result<()> {
     let (mut tiered, mut next) = (start_in_racks().await?, 0);
     tiered.wait_for_traffic(&mut next, 0..5).await?;

@@ -119,8 +119,8 @@ pub(super) async fn cluster_and_dir() -> Result<(Cluster, TempDir)> {
     Ok((cluster, dir))
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_tour_matches_the_command_output() -> Result<()> {
     let pages = [
         ("docs/reference/cli.md", 13),
@@ -133,8 +133,8 @@ async fn the_tour_matches_the_command_output() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_operator_pages_match_the_command_output() -> Result<()> {
     let cluster = Cluster::start().await?;
     let dir = TempDir::new()?;

@@ -335,8 +335,8 @@ async fn check_end(bank: &Bank, reader: &mut Reader) -> Result<usize> {
     Ok(left)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn transfers_are_atomic_while_brokers_are_killed_and_paused() -> Result<()> {
     let seconds = std::env::var("TRANSFER_SECONDS").unwrap_or_else(|_| "8".to_owned());
     let cluster = Cluster::start_with(options()).await?;

@@ -47,8 +47,8 @@ async fn finish(cluster: &Cluster, load: Load, expected_level: u32) -> Result<()
     Ok(())
 }
 
+#[slow("needs an older release; run by .ci/full upgrades")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn a_mistaken_rolling_restart_stops_at_its_first_broker_and_can_be_undone() -> Result<()> {
     let (mut cluster, load) = start_below_floor().await?;
     let reason = "stop all brokers and start them with this binary";
@@ -73,8 +73,8 @@ async fn a_mistaken_rolling_restart_stops_at_its_first_broker_and_can_be_undone(
     finish(&cluster, load, NEWEST).await
 }
 
+#[slow("needs an older release; run by .ci/full upgrades")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn no_migration_stops_a_broker_of_the_latest_release() -> Result<()> {
     let (mut cluster, load) = start_below_floor().await?;
     cluster.use_binary(&previous_binary(FLOOR)?);

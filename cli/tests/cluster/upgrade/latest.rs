@@ -40,8 +40,8 @@ async fn tier_present_records(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+#[slow("needs the latest release; run by .ci/run upgrade")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the latest release; run by .ci/run upgrade"]
 async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     let store = TempDir::new()?;
     let messaging = Messaging::new().await?;

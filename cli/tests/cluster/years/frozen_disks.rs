@@ -200,26 +200,26 @@ async fn clients_are_served(contents: Contents, bytes: usize) -> Result<()> {
     Ok(())
 }
 
+#[slow("needs root, and waits until a disk counts as hanging; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, and waits until a disk counts as hanging; run by .ci/full years"]
 async fn clients_are_served_while_the_only_volume_is_frozen() -> Result<()> {
     clients_are_served(Contents::Everything, LARGE_BYTES).await
 }
 
+#[slow("needs root, and waits until a disk counts as hanging; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, and waits until a disk counts as hanging; run by .ci/full years"]
 async fn clients_are_served_while_the_data_volume_is_frozen() -> Result<()> {
     clients_are_served(Contents::Data, SMALL_BYTES).await
 }
 
+#[slow("needs root, and waits until a disk counts as hanging; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, and waits until a disk counts as hanging; run by .ci/full years"]
 async fn clients_are_served_while_the_data_volume_of_large_batches_is_frozen() -> Result<()> {
     clients_are_served(Contents::Data, LARGE_BYTES).await
 }
 
+#[slow("needs root, and waits until a disk counts as hanging; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, and waits until a disk counts as hanging; run by .ci/full years"]
 async fn clients_are_served_while_the_journal_volume_is_frozen() -> Result<()> {
     clients_are_served(Contents::Journal, SMALL_BYTES).await
 }

@@ -48,8 +48,8 @@ async fn metric(broker: &Broker, name: &str) -> Result<u64> {
     text.lines().find_map(value).context("the metric")
 }
 
+#[slow("needs strace, and waits until a sync counts as hanging; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs strace, and waits until a sync counts as hanging; run by .ci/full years"]
 async fn a_leader_whose_syncs_hang_hands_over_and_bounds_its_memory() -> Result<()> {
     let cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;

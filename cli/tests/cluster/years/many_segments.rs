@@ -30,8 +30,8 @@ fn split_first_segment(dir: &Path) -> Result<()> {
     Ok(())
 }
 
+#[slow("writes 10,000 files; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "writes 10,000 files; run by .ci/full years"]
 async fn open_files_and_mappings_do_not_grow_with_the_segments() -> Result<()> {
     let Some(disk) = SmallDisk::mount(1_024)? else {
         eprintln!("SKIPPED: this test needs permission to mount a small disk");

@@ -32,8 +32,8 @@ fn set_timeout(cluster: &Cluster, ms: u64) -> Result<String> {
     cluster.command(&["broker", "alter", "all", "--config", &setting])
 }
 
+#[slow("starts seven brokers; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "starts seven brokers; run by .ci/full years"]
 async fn voters_spread_over_the_racks_and_dead_ones_are_replaced() -> Result<()> {
     const RACKS: &str = "abcaabc";
     let mut cluster = Cluster::start().await?;
@@ -76,8 +76,8 @@ async fn voters_spread_over_the_racks_and_dead_ones_are_replaced() -> Result<()>
     Ok(())
 }
 
+#[slow("restarts brokers until a timeout has passed; run by .ci/full years")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "restarts brokers until a timeout has passed; run by .ci/full years"]
 async fn a_broker_is_declared_dead_although_the_controller_keeps_restarting() -> Result<()> {
     const TIMEOUT_MS: u64 = 10_000;
     let mut cluster = Cluster::start().await?;

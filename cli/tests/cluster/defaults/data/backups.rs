@@ -20,20 +20,15 @@ async fn own_settings(cluster: &Cluster, topic: &str) -> Result<Vec<String>> {
 
 /// Gives a backup the form that older builds wrote.
 fn remove_inherited_values(backup: &Path) -> Result<()> {
-    let mut manifest: Value = serde_json::from_slice(&fs::read(backup.join("manifest.json"))?)?;
-    for topic in manifest["topics"].as_array_mut().into_iter().flatten() {
-        topic.as_object_mut().and_then(|it| it.remove("inherited"));
-    }
-    let text = manifest.to_string();
-    fs::write(
-        backup.join("manifest.crc32"),
-        format!("{:08x}", crc32fast::hash(text.as_bytes())),
-    )?;
-    Ok(fs::write(backup.join("manifest.json"), text)?)
+    crate::backup::edit_manifest(backup, |manifest| {
+        for topic in manifest["topics"].as_array_mut().into_iter().flatten() {
+            topic.as_object_mut().and_then(|it| it.remove("inherited"));
+        }
+    })
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restore_keeps_the_old_retention_or_refuses_records_that_would_expire() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let restore = format!("cluster restore {}", dir.path().display());
@@ -101,8 +96,8 @@ async fn wait_for_two_brokers(cluster: &Cluster) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_recovery_refuses_records_that_would_expire() -> Result<()> {
     let store = tempfile::tempdir()?;
     let url = format!("'file://{}'", store.path().display());
@@ -130,8 +125,8 @@ async fn a_recovery_refuses_records_that_would_expire() -> Result<()> {
     run(&target, &decided).map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_hidden_topic_or_an_unenforced_acl_stops_a_copy() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let [backup, restore] =
@@ -164,8 +159,8 @@ async fn a_hidden_topic_or_an_unenforced_acl_stops_a_copy() -> Result<()> {
 }
 
 #[cfg(feature = "rest")]
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_whole_restore_pauses_its_webhooks() -> Result<()> {
     use crate::rest::receiver::{Receiver, status};
     let (dir, receiver) = (

@@ -50,8 +50,8 @@ impl Site {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_import_that_would_skip_an_entry_changes_nothing() -> Result<()> {
     let site = Site::start(&[]).await?;
     let mut file = json!({
@@ -68,8 +68,8 @@ async fn an_import_that_would_skip_an_entry_changes_nothing() -> Result<()> {
     run(&site.cluster, &site.import(&file)?).map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_permission_that_a_topic_permission_restricts_is_left_out() -> Result<()> {
     let site = Site::start(&[AUTHORIZER[0], ("super.users", "'User:ANONYMOUS'")]).await?;
     let all = |user: &str| json!({"user": user, "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"});
@@ -95,8 +95,8 @@ async fn a_permission_that_a_topic_permission_restricts_is_left_out() -> Result<
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_policy_that_can_discard_messages_needs_consent_in_both_commands() -> Result<()> {
     let site = Site::start(&[]).await?;
     let cluster = &site.cluster;
@@ -134,8 +134,8 @@ async fn a_policy_that_can_discard_messages_needs_consent_in_both_commands() -> 
     refuses(cluster, &format!("{pruning} --prune"), "gets max-length 5")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_export_has_everything_or_fails() -> Result<()> {
     let site = Site::start(&[]).await?;
     let cluster = &site.cluster;
@@ -164,8 +164,8 @@ async fn an_export_has_everything_or_fails() -> Result<()> {
     run(cluster, &format!("{export} --allow-partial")).map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_default_profile_names_the_management_listener() -> Result<()> {
     let site = Site::start(&[]).await?;
     run(&site.cluster, "queue create jobs")?;
@@ -185,8 +185,8 @@ async fn the_default_profile_names_the_management_listener() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn users_are_not_imported_with_permissions_that_would_restrict_nothing() -> Result<()> {
     let mut site = Site::start(&[("sasl.enabled.mechanisms", "'PLAIN'")]).await?;
     let broker = site.cluster.broker_mut(1);

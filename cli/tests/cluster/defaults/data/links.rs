@@ -3,8 +3,8 @@
 use super::*;
 use tidelog_client::{ConfigResource, ConfigSource, TopicPartition};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_link_does_not_overlook_a_hidden_topic() -> Result<()> {
     let [source, target] =
         Cluster::start_linked([brokers(1, &AUTHORIZER), brokers(1, &[])]).await?;
@@ -27,8 +27,8 @@ async fn a_link_does_not_overlook_a_hidden_topic() -> Result<()> {
     run(&target, "link promote l --allow-partial").map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_link_copies_the_offsets_of_all_groups_unless_it_is_told_otherwise() -> Result<()> {
     let [source, target] = Cluster::start_linked([1, 1].map(|count| brokers(count, &[]))).await?;
     run(&source, "topic create orders -p 1")?;
@@ -52,8 +52,8 @@ async fn a_link_copies_the_offsets_of_all_groups_unless_it_is_told_otherwise() -
     refuses(&target, "link promote l", "copies no offsets")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_without_an_authorizer_must_be_asked_for() -> Result<()> {
     let [source, standby] =
         Cluster::start_linked([brokers(1, &AUTHORIZER), brokers(1, &[])]).await?;
@@ -74,8 +74,8 @@ async fn a_standby_without_an_authorizer_must_be_asked_for() -> Result<()> {
     run(&standby, "link promote l --skip-acls").map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_failover_is_refused_until_the_source_has_lost_its_majority() -> Result<()> {
     let [mut source, target] =
         Cluster::start_linked([3, 1].map(|count| brokers(count, &[]))).await?;
@@ -98,8 +98,8 @@ async fn a_failover_is_refused_until_the_source_has_lost_its_majority() -> Resul
     run(&target, "produce orders b").map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_failover_does_not_drop_the_acls_unasked() -> Result<()> {
     let [mut source, standby] =
         Cluster::start_linked([brokers(1, &AUTHORIZER), brokers(1, &[])]).await?;
@@ -115,8 +115,8 @@ async fn a_failover_does_not_drop_the_acls_unasked() -> Result<()> {
     run(&standby, "link failover l --allow-partial --skip-acls").map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_copy_of_a_queues_topic_gets_no_shorter_retention() -> Result<()> {
     let [source, standby] = Cluster::start_linked([
         brokers(1, &[("log.retention.hours", "2160")]),

@@ -205,8 +205,8 @@ async fn losses(case: &Case) -> Result<Vec<&'static str>> {
     Ok(losses)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_moved_topic_keeps_all_that_its_source_keeps() -> Result<()> {
     let mut failures = Vec::new();
     for seed in 0..SEEDS {

@@ -15,8 +15,8 @@ async fn open_site() -> Result<Site> {
     Site::single(&[], &settings).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_acls_of_a_queue_protect_its_dead_letters() -> Result<()> {
     let site = open_site().await?;
     site.run(
@@ -37,8 +37,8 @@ async fn the_acls_of_a_queue_protect_its_dead_letters() -> Result<()> {
     same(site.run("consume jobs.dlq")?, "a\n")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn dead_letters_do_not_go_to_the_queue_of_a_user_who_may_not_read_them() -> Result<()> {
     let site = open_site().await?;
     site.run(

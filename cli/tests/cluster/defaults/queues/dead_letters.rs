@@ -12,8 +12,8 @@ use tidelog_tests::{ClusterOptions, topics};
 
 const AMQP: &[&str] = &["amqp.listeners"];
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn failed_jobs_reach_a_default_queue_although_a_broker_dies() -> Result<()> {
     let mut site = Site::start(ClusterOptions::default()).await?;
     site.run(
@@ -35,8 +35,8 @@ async fn failed_jobs_reach_a_default_queue_although_a_broker_dies() -> Result<()
     same(site.run("queue take jobs.dlq")?, "again\n")
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn only_a_request_or_the_rules_of_rabbitmq_discard_a_message() -> Result<()> {
     let site = Site::single(AMQP, &[]).await?;
     site.run(
@@ -83,8 +83,8 @@ async fn a_message_that_a_jms_client_rejects_is_kept() -> Result<()> {
     site.until_counts("jms.dlq", 1, 0).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn waiting_dead_letters_outlast_a_typo_a_purge_and_a_deletion() -> Result<()> {
     let site = Site::single(AMQP, &[]).await?;
     amqp::connect(&site.cluster, 1)
@@ -147,8 +147,8 @@ async fn a_length_limit_below_the_backlog_needs_consent() -> Result<()> {
     site.until_counts("jobs", 1, 0).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_backup_and_an_export_carry_the_choice_and_the_dead_letters() -> Result<()> {
     let (source, dir) = (Site::single(&[], &[]).await?, tempfile::tempdir()?);
     source.run(
@@ -174,8 +174,8 @@ async fn a_backup_and_an_export_carry_the_choice_and_the_dead_letters() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_export_has_the_settings_of_a_default_dead_letter_queue() -> Result<()> {
     let site = Site::single(&[], &[]).await?;
     site.run("queue create jobs; queue send jobs a; queue take jobs --reject")?;
@@ -185,8 +185,8 @@ async fn an_export_has_the_settings_of_a_default_dead_letter_queue() -> Result<(
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_description_names_the_queue_that_has_the_dead_letters() -> Result<()> {
     let site = Site::single(&[], &[]).await?;
     site.run(

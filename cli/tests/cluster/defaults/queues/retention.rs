@@ -31,8 +31,8 @@ impl Site {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_default_spares_the_unfinished_jobs_of_an_existing_topic() -> Result<()> {
     let site = Site::single(&[], &EAGER).await?;
     site.run(
@@ -48,8 +48,8 @@ async fn a_default_spares_the_unfinished_jobs_of_an_existing_topic() -> Result<(
     site.until_consumed("jobs", "").await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_mqtt_session_gets_all_messages_under_any_default() -> Result<()> {
     let site = Site::single(&["mqtt.listeners"], &EAGER).await?;
     let mut billing = subscriber(&site.cluster, 1, persistent("billing"), "meter/#", 1).await?;

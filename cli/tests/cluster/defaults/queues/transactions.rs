@@ -10,8 +10,8 @@ use tidelog_tests::{ClusterOptions, dev, txn, wait};
 
 const TIMEOUT_MS: i32 = 120_000;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_running_transaction_is_not_aborted_in_one_partition() -> Result<()> {
     let mut site = Site::start(ClusterOptions::default()).await?;
     site.run("topic create debits credits")?;
@@ -32,8 +32,8 @@ async fn a_running_transaction_is_not_aborted_in_one_partition() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn readers_omit_uncommitted_records_and_say_what_is_held_back() -> Result<()> {
     let site = Site::single(&[], &[]).await?;
     let cluster = &site.cluster;
@@ -69,8 +69,8 @@ async fn readers_omit_uncommitted_records_and_say_what_is_held_back() -> Result<
     browser.get("/ui/topics/orders").await?.has(&[notice])
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_transaction_that_acls_hide_is_not_taken_for_a_hanging_one() -> Result<()> {
     let settings = [
         (

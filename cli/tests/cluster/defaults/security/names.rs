@@ -8,8 +8,8 @@ use tidelog_tests::browser::Browser;
 use tidelog_tests::cluster::free_port;
 use tidelog_tests::wait;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_notes_of_an_outage_name_no_hidden_topic() -> Result<()> {
     let mut cluster = cluster(3, &[AUTHORIZER, ("super.users", "User:ANONYMOUS")]).await?;
     run(
@@ -49,8 +49,8 @@ async fn the_notes_of_an_outage_name_no_hidden_topic() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_request_through_a_local_proxy_is_not_local() -> Result<()> {
     let amqp = format!("SASL_PLAINTEXT://127.0.0.1:{}", free_port()?);
     let cluster = cluster(1, &[("amqp.listeners", &amqp)]).await?;

@@ -313,8 +313,8 @@ fn run_in_namespace(test: &str) -> Result<()> {
     Ok(())
 }
 
+#[slow("needs a network namespace; run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a network namespace; run by .ci/full slow"]
 async fn a_port_admits_a_stranger_only_if_it_is_opened_by_name() -> Result<()> {
     if std::env::var_os(IN_NAMESPACE).is_none() {
         return run_in_namespace("a_port_admits_a_stranger_only_if_it_is_opened_by_name");

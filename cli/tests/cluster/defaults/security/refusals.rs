@@ -150,8 +150,8 @@ async fn a_refused_start_changes_no_file() -> Result<()> {
     refuse_start(&mut cluster(1, &[]).await?).await
 }
 
+#[slow("needs an older release; run by .ci/full upgrades")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an older release; run by .ci/full upgrades"]
 async fn the_release_opens_a_directory_after_a_refused_upgrade() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(10),

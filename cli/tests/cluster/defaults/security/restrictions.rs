@@ -26,8 +26,8 @@ async fn add_user(cluster: &Cluster, name: &str) -> Result<()> {
 
 /// Only broker 1 has the routes in its settings. The other protocols are tried on broker 2, where the
 /// console uses Kafka's protocol.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_acl_for_all_users_grants_only_the_subtree_of_a_device() -> Result<()> {
     let settings = [
         AUTHORIZER,
@@ -150,8 +150,8 @@ async fn a_permission_that_would_not_be_enforced_is_refused() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_foreign_page_opens_no_websocket_without_sasl() -> Result<()> {
     const LISTENERS: &[&str] = &[
         "amqp.listeners",

@@ -56,8 +56,8 @@ impl Opened<'_> {
     }
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn the_features_of_version_8_continue_from_their_stored_state() -> Result<()> {
     let fixture = &Fixture::unpack(VERSION)?;
     let [amqp, sasl_amqp] =

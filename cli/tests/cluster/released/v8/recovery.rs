@@ -73,8 +73,8 @@ async fn check_rebuilt(fixture: &Fixture) -> Result<()> {
 }
 
 /// The steps run one after the other, because they use the same ports.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_forced_recovery_and_the_rebuilds_of_version_8_continue() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let _ports = reserve_peer_ports(&fixture)?;

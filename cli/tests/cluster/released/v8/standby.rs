@@ -9,8 +9,8 @@ use crate::RECOVERY_TIMEOUT;
 use crate::amqp::same;
 use crate::released::{Fixture, descriptions};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     // Without its source, the link reports only the lag and the missing topic that it has stored.
@@ -52,8 +52,8 @@ async fn a_standby_of_version_8_continues_to_copy_and_fails_over() -> Result<()>
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_cluster_that_version_8_sealed_stays_sealed_until_that_is_lifted() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut sealed = Cluster::start_with(fixture.options("sealed")?).await?;

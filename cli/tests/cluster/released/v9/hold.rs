@@ -33,8 +33,8 @@ async fn expect_held(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/run slow"]
 async fn a_cluster_that_version_9_restored_is_held_until_its_release() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let _ports = peers::reserve_peer_ports(&fixture)?;
@@ -71,8 +71,8 @@ async fn a_cluster_that_version_9_restored_is_held_until_its_release() -> Result
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_restore_that_version_9_ordered_is_carried_out() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let _ports = peers::reserve_peer_ports(&fixture)?;

@@ -7,8 +7,8 @@ use crate::released::steps::raise_and_kill;
 use crate::released::{Fixture, v7};
 
 /// One SQS lease lasts ten seconds. It ends only if the broker reads the queue's stored clock.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_leases_of_version_9_keep_their_remaining_time() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let (mut cluster, services) = v7::open_directory(&fixture, v7::AHEAD).await?;

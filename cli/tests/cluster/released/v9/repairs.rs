@@ -49,14 +49,14 @@ async fn check(third: &str) -> Result<()> {
     same(run(&cluster, "consume orders")?, orders)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_timelines_of_version_9_reveal_an_older_copy() -> Result<()> {
     check("older").await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_older_copy_is_set_aside_as_version_9_ordered() -> Result<()> {
     check("set-aside").await
 }

@@ -81,8 +81,8 @@ async fn check_dead_letters(cluster: &Cluster, stage: &str) -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_features_of_version_9_continue_from_a_journal_volume() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut cluster = Cluster::start_with(active_options(&fixture)?).await?;
@@ -115,8 +115,8 @@ async fn the_features_of_version_9_continue_from_a_journal_volume() -> Result<()
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_backup_of_version_9_is_restored() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut empty = options(&fixture, "active")?;

@@ -10,8 +10,8 @@ use crate::amqp::same;
 use crate::released::steps::{raise_and_kill, run};
 use crate::released::{Fixture, descriptions};
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_standby_of_version_9_continues_to_copy_and_fails_over() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let sites = [active_options(&fixture)?, options(&fixture, "standby")?];
@@ -26,8 +26,8 @@ async fn a_standby_of_version_9_continues_to_copy_and_fails_over() -> Result<()>
     check_messages(&standby, &fixture).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_messages_that_a_standby_of_version_9_saved_return_after_a_failover() -> Result<()> {
     let fixture = Fixture::unpack(VERSION)?;
     let mut standby = Cluster::start_with(options(&fixture, "saving")?).await?;

@@ -14,8 +14,8 @@ async fn start_dev(disk: &FaultyDisk, port: u16, out: &std::path::Path) -> Resul
     Ok(dev)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn topics_that_differ_in_case_share_no_files() -> Result<()> {
     let Some(disk) = FaultyDisk::mount(Options {
         ignores_case: true,

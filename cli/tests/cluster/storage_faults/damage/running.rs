@@ -3,8 +3,8 @@
 use super::*;
 use tidelog_tests::faulty_disk::BLOCK_BYTES;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_unreadable_block_is_repaired_on_every_replica() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -38,8 +38,8 @@ async fn an_unreadable_block_is_repaired_on_every_replica() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn replicas_that_are_all_corrupt_at_different_records_repair_each_other() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -70,8 +70,8 @@ async fn replicas_that_are_all_corrupt_at_different_records_repair_each_other() 
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_failed_repair_is_repeated_without_a_reader() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -99,8 +99,8 @@ async fn a_failed_repair_is_repeated_without_a_reader() -> Result<()> {
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn the_first_block_of_another_partition_is_not_served() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());

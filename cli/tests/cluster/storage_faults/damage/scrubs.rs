@@ -27,8 +27,8 @@ async fn wait_for_metric(cluster: &Cluster, broker: BrokerId, line: &str) -> Res
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_pass_repairs_what_the_page_cache_hides() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -68,8 +68,8 @@ async fn a_pass_repairs_what_the_page_cache_hides() -> Result<()> {
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn damage_without_a_source_is_reported_until_the_source_returns() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -104,8 +104,8 @@ async fn damage_without_a_source_is_reported_until_the_source_returns() -> Resul
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_scheduled_pass_continues_after_a_restart_and_is_overdue_while_it_cannot_read()
 -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
@@ -152,8 +152,8 @@ async fn a_scheduled_pass_continues_after_a_restart_and_is_overdue_while_it_cann
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_wrong_offset_between_gaps_and_a_wrong_index_are_corrected() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
         settings: vec![("log.cleaner.backoff.ms".to_owned(), "100".to_owned())],

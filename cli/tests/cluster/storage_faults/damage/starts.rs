@@ -26,8 +26,8 @@ impl Fixture {
     }
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_starts_with_unreadable_blocks_and_repairs_them() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -50,8 +50,8 @@ async fn a_broker_starts_with_unreadable_blocks_and_repairs_them() -> Result<()>
     fixture.wait_for_repair(1, RECORDS + 5).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn missing_bytes_and_a_missing_directory_are_copied_again() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -63,8 +63,8 @@ async fn missing_bytes_and_a_missing_directory_are_copied_again() -> Result<()> 
     fixture.wait_for_repair(2, RECORDS).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn an_unreadable_journal_is_rebuilt_without_losing_the_only_intact_batch() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());
@@ -84,8 +84,8 @@ async fn an_unreadable_journal_is_rebuilt_without_losing_the_only_intact_batch()
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_volume_that_fails_all_reads_has_nothing_set_aside() -> Result<()> {
     let Some(mut fixture) = Fixture::start().await? else {
         return Ok(());

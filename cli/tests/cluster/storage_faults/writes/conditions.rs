@@ -9,8 +9,8 @@ use tidelog_tests::produce::produce;
 use tidelog_tests::small_disk::SmallDisk;
 use tidelog_tests::wire::Wire;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_full_disk_that_hangs_is_reported_as_both() -> Result<()> {
     let Some(disk) = FaultyDisk::mount(Options::default())? else {
         return Ok(());
@@ -34,8 +34,8 @@ async fn a_full_disk_that_hangs_is_reported_as_both() -> Result<()> {
     wait_for_sync(&cluster, true).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_follower_that_cannot_evict_producers_blocks_no_new_ones() -> Result<()> {
     let Some(disk) = FaultyDisk::mount(Options::default())? else {
         return Ok(());
@@ -70,8 +70,8 @@ async fn a_follower_that_cannot_evict_producers_blocks_no_new_ones() -> Result<(
     disk.heal()
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_full_follower_blocks_no_move_of_another_replica() -> Result<()> {
     let Some(disk) = SmallDisk::mount(64)? else {
         return Ok(());

@@ -18,8 +18,8 @@ fn delete_records(cluster: &Cluster) -> Result<()> {
     cluster.command(&command).map(drop)
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_full_follower_keeps_its_reserve_restarts_and_applies_deletions() -> Result<()> {
     let Some(disk) = SmallDisk::mount(96)? else {
         return Ok(());
@@ -44,8 +44,8 @@ async fn a_full_follower_keeps_its_reserve_restarts_and_applies_deletions() -> R
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_copy_needs_no_more_space_than_the_retention() -> Result<()> {
     let Some(disk) = SmallDisk::mount(108)? else {
         return Ok(());
@@ -70,8 +70,8 @@ async fn a_copy_needs_no_more_space_than_the_retention() -> Result<()> {
 }
 
 /// The disks fill up one after another, to the last byte, while records are in flight.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_deletion_is_committed_when_most_or_all_disks_are_full() -> Result<()> {
     let disks: Result<Option<Vec<_>>> = (0..3).map(|_| SmallDisk::mount(96)).collect();
     let Some(disks) = disks? else {
@@ -114,8 +114,8 @@ async fn a_deletion_is_committed_when_most_or_all_disks_are_full() -> Result<()>
 
 /// Without a reserve, the broker fills the disk to the last byte, mostly with batches that are only in
 /// their segment.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_broker_starts_after_a_crash_on_a_disk_that_it_has_filled() -> Result<()> {
     crash_on_filled_disk(100, "1", "0").await?;
     // New journal files take the space of the records that the journal must write again.
@@ -164,8 +164,8 @@ async fn crash_on_filled_disk(mebibytes: u32, reference_bytes: &str, reserve: &s
     .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_rebuild_on_a_tight_disk_keeps_the_only_intact_batch() -> Result<()> {
     let Some(disk) = SmallDisk::mount(110)? else {
         return Ok(());

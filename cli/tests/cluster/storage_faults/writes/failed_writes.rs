@@ -6,8 +6,8 @@ use anyhow::ensure;
 use tidelog_tests::faulty_disk::{FaultyDisk, Lasting, Operation, Options};
 use tidelog_tests::load::Load;
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_disk_that_keeps_failing_hands_over_and_is_reported_until_it_works() -> Result<()> {
     let Some(disk) = FaultyDisk::mount(Options::default())? else {
         return Ok(());
@@ -40,8 +40,8 @@ async fn a_disk_that_keeps_failing_hands_over_and_is_reported_until_it_works() -
 }
 
 /// The writes fail while the follower appends, rolls and checkpoints, and then while it starts and copies.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_replica_continues_after_failed_writes_to_any_of_its_files() -> Result<()> {
     let Some(disk) = FaultyDisk::mount(Options::default())? else {
         return Ok(());

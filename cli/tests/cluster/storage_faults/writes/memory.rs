@@ -42,30 +42,30 @@ async fn memory_is_bounded_during(fault: impl Fn(&FaultyDisk) -> Result<()>) -> 
     Ok(())
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn memory_is_bounded_while_the_data_disk_is_full() -> Result<()> {
     memory_is_bounded_during(|disk| disk.leave_free(0)).await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn memory_is_bounded_while_the_data_disk_rejects_writes() -> Result<()> {
     let files = "data/partitions/*";
     memory_is_bounded_during(|disk| disk.fail_files(Operation::Write, files, Lasting::ForGood))
         .await
 }
 
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn memory_is_bounded_while_the_data_disk_hangs() -> Result<()> {
     memory_is_bounded_during(|disk| disk.set_state(State::WritesHang)).await
 }
 
 /// The records are only in the journal of broker 1, which must send them to broker 3 before it can
 /// commit and apply them.
+#[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by .ci/full slow"]
 async fn a_start_loads_only_the_bound_and_loses_no_entry() -> Result<()> {
     let settings = [IN_JOURNAL, ("journal.file.bytes", "268435456")];
     let mut cluster = Cluster::start_with(ClusterOptions {
