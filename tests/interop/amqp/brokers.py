@@ -3,13 +3,19 @@
 import contextlib
 import json
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
 
 import temporary
 from tidelog import Node
 
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from launcher import processes, waiting
+
 TIMEOUT_SECONDS = 60
+until = partial(waiting.until, seconds=TIMEOUT_SECONDS, interval=0.02)
 
 
 class Broker(Node):
@@ -34,29 +40,16 @@ def running(
         try:
             yield process
         finally:
-            process.terminate()
-            try:
-                process.wait(10)
-            except subprocess.TimeoutExpired:
-                process.kill()
+            processes.stop([process], 10)
 
 
 def leader_first(brokers: list[Broker], queue: str) -> list[Broker]:
     """The brokers, beginning with the queue's leader."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while time.monotonic() < deadline:
+
+    def leaders() -> list[int]:
         command = ["kcat", "-L", "-J", "-b", brokers[0].kafka, "-t", queue]
-        listed = json.loads(subprocess.check_output(command))
-        for partition in listed["topics"][0]["partitions"]:
-            if (leader := partition["leader"]) > 0:
-                return sorted(brokers, key=lambda broker: broker.id != leader)
-        time.sleep(0.05)
-    raise TimeoutError(f"no leader of {queue}")
+        topic = json.loads(subprocess.check_output(command))["topics"][0]
+        return [it["leader"] for it in topic["partitions"] if it["leader"] > 0]
 
-
-def until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.02)
+    leader = until(f"a leader of {queue}", leaders, interval=0.05)[0]
+    return sorted(brokers, key=lambda broker: broker.id != leader)

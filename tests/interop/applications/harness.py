@@ -7,24 +7,22 @@ import queue
 import subprocess
 import sys
 import threading
-import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
+from launcher import processes, waiting
+from ports import free_port  # noqa: F401 (the scenarios import it from here)
 from tidelog import Cluster
 from tidelog import Node as Broker
-
-sys.path.append(str(Path(__file__).resolve().parents[2]))
-from ports import free_port  # noqa: F401 (the scenarios import it from here)
 
 BINARY = os.environ["TIDELOG_BIN"]
 INSTALLED = Path(os.environ["APPLICATION_DIR"])
 REPOSITORY = Path(__file__).resolve().parents[3]
 TIMEOUT_SECONDS = 120
 
-T = TypeVar("T")
+until = partial(waiting.until, seconds=TIMEOUT_SECONDS)
 failures: list[str] = []
 
 
@@ -96,12 +94,7 @@ class Process:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.child.terminate()
-        try:
-            self.child.wait(15)
-        except subprocess.TimeoutExpired:
-            self.child.kill()
-            self.child.wait()
+        processes.stop([self.child], 15)
 
 
 def output(*command: object) -> str:
@@ -124,16 +117,6 @@ def java(main_class: str, *, optimizes: bool = False) -> list[str]:
         classes,
         main_class,
     ]
-
-
-def until(what: str, condition: Callable[[], T | None]) -> T:
-    """Polls until the condition returns a true value, and returns that value."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.05)
-    return value
 
 
 def expect(actual: object, expected: object) -> None:

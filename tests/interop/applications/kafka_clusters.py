@@ -1,13 +1,14 @@
 """Tidelog and Apache Kafka with SCRAM and ACLs, for scenarios that compare them. Every password is `secret`."""
 
 import contextlib
-import socket
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 from harness import BINARY, Process, free_port, java, output, until
+from launcher.broker import free, member_settings, start_command
+from launcher.processes import listens
 
 AUTHORIZATION = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -51,36 +52,23 @@ def addresses(count: int) -> list[str]:
     return [f"127.0.0.1:{free_port()}" for _ in range(count)]
 
 
-def listens(address: str) -> bool:
-    with socket.socket() as client:
-        return client.connect_ex(("127.0.0.1", int(address.split(":")[1]))) == 0
-
-
 @contextlib.contextmanager
 def tidelog_cluster() -> Iterator[Cluster]:
     """Three brokers, whose ids are their positions."""
-    unused = addresses(12)
-    plain, sasl, peer, http = (unused[first::4] for first in range(4))
+    ports, sasl = free(range(3)), addresses(3)
+    plain = [f"127.0.0.1:{it.kafka}" for it in ports.values()]
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         cluster = Cluster(",".join(plain), ",".join(sasl), [], directory)
         for broker in range(3):
-            settings = AUTHORIZATION | {
-                "broker.id": broker,
-                "data.dir": directory / str(broker),
+            settings = member_settings(broker, ports, directory / str(broker))
+            settings |= AUTHORIZATION | {
                 "audit.log.file": directory / f"{broker}.audit",
                 "listeners": f"PLAINTEXT://{plain[broker]},SASL_PLAINTEXT://{sasl[broker]}",
-                "peer.listener": peer[broker],
-                "http.listener": http[broker],
-                "seed.brokers": ",".join(
-                    f"{seed}@{address}" for seed, address in enumerate(peer)
-                ),
                 "delegation.token.secret.key": "the access keys are derived from this test value",
             }
-            options = (f"--set={name}={value}" for name, value in settings.items())
-            cluster.brokers.append(
-                stack.enter_context(Process(BINARY, "start", *options))
-            )
+            process = Process(*start_command(BINARY, settings))
+            cluster.brokers.append(stack.enter_context(process))
         cluster.run("cluster", "status", "--wait", 100)
         yield cluster
 
@@ -115,5 +103,6 @@ def apache_kafka() -> Iterator[Cluster]:
             path,
         )
         with Process(*java("kafka.Kafka"), path) as broker:
-            until("Apache Kafka listens", lambda: listens(plain) and listens(sasl))
+            ports = [int(address.split(":")[1]) for address in (plain, sasl)]
+            until("Apache Kafka listens", lambda: all(map(listens, ports)))
             yield Cluster(plain, sasl, [broker], Path(directory))

@@ -86,7 +86,7 @@ def run(name: str, binary: Path) -> tuple[int, int]:
     environment |= {
         "APPLICATION_DIR": str(directory),
         "PATH": f"{directory}/conda/bin:{directory}/venv/bin:{os.environ['PATH']}",
-        "PYTHONPATH": f"{HERE}:{HERE.parents[2]}/deploy/packages/python",
+        "PYTHONPATH": f"{HERE}:{HERE.parents[2]}/deploy/packages/python:{HERE.parents[1]}",
         "TIDELOG_BIN": str(binary),
     }
     command = [

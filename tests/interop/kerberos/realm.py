@@ -2,10 +2,14 @@
 
 import os
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+import sys
+from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from launcher.waiting import retry
 
 AES_TYPES = [
     "aes256-cts-hmac-sha1-96",
@@ -28,16 +32,9 @@ def execute(*command: str | Path, text: str = "") -> str:
     return done.stdout
 
 
-def eventually(action: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 100
-    while True:
-        try:
-            action()
-            return
-        except (CommandError, AssertionError):
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
+eventually = partial(
+    retry, seconds=100, interval=0.1, tolerate=(CommandError, AssertionError)
+)
 
 
 def kadmin(words: str) -> None:

@@ -4,13 +4,17 @@ import base64
 import functools
 import json
 import os
-import socket
 import subprocess
-import time
+import sys
 import uuid
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+import launcher.cluster
+from launcher import processes, waiting
+from launcher.broker import consecutive
 
 REPO = Path(__file__).resolve().parents[3]
 BUILT = REPO / "target/interop"
@@ -44,17 +48,13 @@ def execute(*command, **options):
 
 def until(what, read, expected=True):
     """Polls until `read` returns `expected`. Commands may fail meanwhile."""
-    deadline = time.monotonic() + TIMEOUT
-    while True:
-        try:
-            last = read()
-        except CommandError as error:
-            last = error
-        if last == expected:
-            return
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"{what}: {last!r:.500}, expected {expected!r:.500}")
-        time.sleep(0.1)
+
+    def is_expected():
+        if (last := read()) != expected:
+            raise waiting.Pending(f"{last!r:.500}, expected {expected!r:.500}")
+        return True
+
+    waiting.until(what, is_expected, TIMEOUT, 0.1, (CommandError,))
 
 
 def refused(text, action):
@@ -78,22 +78,21 @@ def bootstrap(site, brokers=3):
     return ",".join(address(site, broker) for broker in range(1, brokers + 1))
 
 
-class Cluster:
+class Cluster(launcher.cluster.Cluster):
     def __init__(self, name, site, brokers, settings):
-        self.site, self.settings = site, settings
-        self.ids = range(1, brokers + 1)
-        self.bootstrap = bootstrap(site, brokers)
+        self.site, self.directory = site, WORK / name
+        ports = consecutive(range(1, brokers + 1), port(site), (PEER, EXTRA))
+        super().__init__(BINARY, ports, settings, self.directory)
         self.config = {
             "bootstrap.servers": self.bootstrap,
             "log_level": 0,
             "reconnect.backoff.max.ms": 200,
         }
-        self.directory = WORK / name
         self.directory.mkdir()
-        self.processes = {}
 
     def __enter__(self):
-        assert not any(map(self.listens, self.ids)), f"{self.bootstrap} is in use"
+        for ports in self.ports.values():
+            assert not processes.listens(ports.kafka), f"{self.bootstrap} is in use"
         try:
             self.start(*self.ids)
         except BaseException:
@@ -102,25 +101,15 @@ class Cluster:
         return self
 
     def __exit__(self, *_):
-        self.kill(*self.processes)
+        self.close()
 
     @functools.cached_property
     def admin(self):
         return AdminClient(self.config)
 
-    def listens(self, broker):
-        if process := self.processes.get(broker):
-            assert process.poll() is None, f"see {self.directory}/{broker}.log"
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port(self.site, broker))) == 0
-
     def start(self, *brokers):
-        for broker in brokers:
-            with open(self.directory / f"{broker}.log", "ab") as log:
-                self.processes[broker] = subprocess.Popen(
-                    self.command(broker), stdout=log, stderr=log
-                )
-        until("the brokers listen", lambda: all(map(self.listens, brokers)))
+        super().start(*brokers)
+        self.wait_listening(TIMEOUT, 0.1)
         until(
             "the brokers register",
             lambda: (
@@ -191,7 +180,7 @@ class Kafka(Cluster):
             "broker.session.timeout.ms": 60000,
         } | self.settings
 
-    def command(self, broker):
+    def command_line(self, broker):
         java = [*JAVA, "-cp", f"{BUILT}/link/lib/*"]
         path = self.directory / f"{broker}.properties"
         if not path.exists():
@@ -210,29 +199,17 @@ class Kafka(Cluster):
 
 
 class Tidelog(Cluster):
-    """Three brokers. Without `settings`, their profile `old` names the Kafka cluster."""
+    """Without `settings`, the brokers' profile `old` names the Kafka cluster."""
 
-    def __init__(self, name="new", site=1, settings=None):
-        super().__init__(
-            name, site, 3, settings or {"link.source.old.bootstrap.servers": address(0)}
-        )
-
-    def command(self, broker):
-        settings = {
-            "broker.id": broker,
-            "listeners": address(self.site, broker),
-            "peer.listener": address(self.site, broker, PEER),
-            "http.listener": address(self.site, broker, EXTRA),
-            "data.dir": self.directory / str(broker),
-            "seed.brokers": ",".join(
-                f"{n}@{address(self.site, n, PEER)}" for n in self.ids
-            ),
+    def __init__(self, name="new", site=1, settings=None, brokers=3):
+        defaults = {
             "default.replication.factor": 3,
             "auto.create.topics.enable": "false",
             "group.initial.rebalance.delay.ms": 0,
             "journal.file.bytes": 1 << 23,
-        } | self.settings
-        return [BINARY, "start", *(f"--set={k}={v}" for k, v in settings.items())]
+        }
+        settings = settings or {"link.source.old.bootstrap.servers": address(0)}
+        super().__init__(name, site, brokers, defaults | settings)
 
     def describe(self, link):
         return json.loads(self.run(f"link describe {link} --json"))

@@ -14,15 +14,14 @@ from report import check, expect
 
 
 class Site(Tidelog):
-    def command(self, broker):
+    def own_settings(self, broker):
         settings = {
             f"{protocol}.listeners": address(self.site, broker, distance)
             for protocol, distance in protocols.LISTENERS.items()
         }
         settings["sqs.listeners"] = f"SASL_PLAINTEXT://{settings['sqs.listeners']}"
         settings["delegation.token.secret.key"] = "the key of both sites"
-        own = [f"--set={name}={value}" for name, value in settings.items()]
-        return super().command(broker) + own
+        return settings
 
 
 def send(applications, site, values):

@@ -22,6 +22,9 @@ import uuid
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2]))
+from launcher import waiting
+
 PARTITIONS = 6
 DEADLINE_S = 90
 bootstrap, records, data, restarted = sys.argv[1], int(sys.argv[2]), pathlib.Path(sys.argv[3]), sys.argv[4]
@@ -102,11 +105,8 @@ class Run:
             return sum(map(len, self.seen.values()))
 
     def until(self, condition, what):
-        end = time.monotonic() + DEADLINE_S
-        while not condition():
-            if time.monotonic() > end:
-                raise AssertionError(f"not within {DEADLINE_S} s: {what}; {self.count()} of {self.written} seen")
-            time.sleep(0.02)
+        waiting.until(what, condition, DEADLINE_S, 0.02,
+                      error=lambda text: AssertionError(f"{text}; {self.count()} of {self.written} seen"))
 
     def produce(self, count):
         for n in range(self.written, self.written + count):

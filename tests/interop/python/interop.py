@@ -10,11 +10,15 @@ import sys
 import time
 import traceback
 import uuid
+from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition, TIMESTAMP_CREATE_TIME
 from confluent_kafka.admin import (
     AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic, OffsetSpec, ResourceType,
 )
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from launcher import waiting
 
 CLIENT = "confluent-kafka"
 PARTITIONS = 6
@@ -38,15 +42,8 @@ def expect(left, right, what):
         raise AssertionError(f"{what}: {left!r}, expected {right!r}")
 
 
-def until(condition, what, deadline_s=30):
-    end = time.monotonic() + deadline_s
-    while True:
-        got = condition()
-        if got:
-            return got
-        if time.monotonic() > end:
-            raise AssertionError(f"not within {deadline_s} s: {what}")
-        time.sleep(0.05)
+def until(condition, what):
+    return waiting.until(what, condition, 30, error=AssertionError)
 
 
 def load(path):

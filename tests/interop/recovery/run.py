@@ -37,20 +37,12 @@ TRUNCATION_ERRORS = {
 
 class FiveBrokers(Tidelog):
     def __init__(self) -> None:
-        super().__init__(settings={"balance.enable": "false"})
-        self.ids = range(1, 6)
-        self.bootstrap = bootstrap(self.site, 2)
-        self.config["bootstrap.servers"] = self.bootstrap
-
-    def command(self, broker: int) -> list[str]:
+        super().__init__(settings={"balance.enable": "false"}, brokers=5)
+        self.bootstrap = self.config["bootstrap.servers"] = bootstrap(self.site, 2)
         # Five brokers need more ports than a site has between its kinds.
-        peers = {n: f"127.0.0.1:{port(self.site + 1, n)}" for n in self.ids}
-        self.settings |= {
-            "peer.listener": peers[broker],
-            "http.listener": f"127.0.0.1:{port(self.site + 2, broker)}",
-            "seed.brokers": ",".join(f"{n}@{peer}" for n, peer in peers.items()),
-        }
-        return super().command(broker)
+        for n, ports in self.ports.items():
+            peer, http = port(self.site + 1, n), port(self.site + 2, n)
+            self.ports[n] = ports._replace(peer=peer, http=http)
 
     def write(self, topic: str, values: list[str]) -> None:
         self.kcat("-P", "-t", topic, input="".join(f"{value}\n" for value in values))

@@ -2,10 +2,10 @@
 
 import queue
 import re
-import socket
 import tempfile
 
 import harness as h
+from launcher.processes import listens
 from paho.mqtt import client as mqtt
 
 COUNT = 100
@@ -40,11 +40,6 @@ class Peer:
         return found
 
 
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 def bridge(option: str) -> None:
     example = re.search(r"```text\n(connection .*?)```", GUIDE.read_text(), re.DOTALL)[
         1
@@ -65,7 +60,7 @@ def bridge(option: str) -> None:
         centre = Peer(second.port("mqtt"), "centre")
         centre.send("retained", retain=True)
         with h.Process(h.INSTALLED / "conda/sbin/mosquitto", "-c", file.name):
-            h.until("Mosquitto's listener", lambda: is_listening(port))
+            h.until("Mosquitto's listener", lambda: listens(port))
             edge = Peer(port, "edge")
             h.expect(
                 edge.received.get(timeout=h.TIMEOUT_SECONDS),

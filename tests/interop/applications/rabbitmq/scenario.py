@@ -13,11 +13,9 @@ from typing import Any
 
 import harness
 import pika
-from harness import Broker, check, expect, until
-
-sys.path.append(str(harness.REPOSITORY / "tests"))
 from differential.framework.servers import Servers
 from differential.rabbitmq.server import Ports, start_rabbitmq
+from harness import Broker, check, expect, until
 
 GUIDE = (harness.REPOSITORY / "docs/guides/amqp.md").read_text()
 ACCESS = (harness.REPOSITORY / "docs/reference/amqp-access.md").read_text()

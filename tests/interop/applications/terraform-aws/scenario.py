@@ -2,7 +2,6 @@
 
 import contextlib
 import tempfile
-import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -22,6 +21,7 @@ from harness import (
     output,
     until,
 )
+from launcher.broker import free, member_settings, start_command, unready_reason
 
 
 def client(service: str, url: str, ca_file: str | None = None) -> Any:
@@ -43,45 +43,27 @@ def error_of(request: Callable[[], object]) -> str | None:
     return None
 
 
-def is_ready(address: str) -> bool:
-    with contextlib.suppress(OSError):
-        return urllib.request.urlopen(f"http://{address}/readyz").status == 200
-    return False
-
-
 @contextlib.contextmanager
 def tls_cluster(directory: str) -> Iterator[list[Broker]]:
     output(BINARY, "cert", "ca", "--dir", directory)
     output(BINARY, "cert", "broker", "localhost", "127.0.0.1", "--dir", directory)
-    names = ("kafka", "peer", "http", "plaintext", "tls")
-    addresses = {
-        id: {name: f"127.0.0.1:{free_port()}" for name in names} for id in (1, 2, 3)
-    }
-    seeds = ",".join(f"{id}@{own['peer']}" for id, own in addresses.items())
-    brokers = []
+    ports, brokers = free((1, 2, 3)), []
     with contextlib.ExitStack() as processes:
-        for id, own in addresses.items():
-            settings = {
-                "broker.id": id,
+        for id in ports:
+            own = {name: f"127.0.0.1:{free_port()}" for name in ("plaintext", "tls")}
+            settings = member_settings(id, ports, f"{directory}/{id}") | {
                 "cluster.formation.delay.ms": 0,
-                "data.dir": f"{directory}/{id}",
-                "http.listener": own["http"],
                 "journal.file.bytes": 4 << 20,
-                "listeners": own["kafka"],
-                "peer.listener": own["peer"],
-                "seed.brokers": seeds,
                 "sqs.encryption.attributes.ignore": "true",
                 "sqs.listeners": f"PLAINTEXT://{own['plaintext']},SSL://{own['tls']}",
                 "ssl.keystore.location": f"{directory}/localhost.pem",
                 "ssl.keystore.type": "PEM",
             }
-            flags = (f"--set={name}={value}" for name, value in settings.items())
-            process = processes.enter_context(Process(BINARY, "start", *flags))
-            http = f"http://{own['http']}"
-            brokers.append(Broker(id, process.child.pid, own["kafka"], http, own))
-        until(
-            "the brokers", lambda: all(is_ready(b.endpoints["http"]) for b in brokers)
-        )
+            process = processes.enter_context(Process(*start_command(BINARY, settings)))
+            kafka, http = settings["listeners"], f"http://{settings['http.listener']}"
+            brokers.append(Broker(id, process.child.pid, kafka, http, own))
+        http_ports = [it.http for it in ports.values()]
+        until("the brokers", lambda: not any(map(unready_reason, http_ports)))
         yield brokers
 
 

@@ -48,16 +48,14 @@ class Site(Tidelog):
             name,
             site,
             SETTINGS | {"mqtt.routes": routes, "default.replication.factor": brokers},
+            brokers,
         )
-        self.ids = range(1, brokers + 1)
-        self.bootstrap = self.config["bootstrap.servers"] = bootstrap(site, brokers)
 
-    def command(self, broker: int) -> list[Any]:
-        own = [
-            f"--set={name}.listeners={address(self.site, broker, distance)}"
+    def own_settings(self, broker: int) -> dict[str, str]:
+        return {
+            f"{name}.listeners": address(self.site, broker, distance)
             for name, distance in LISTENERS.items()
-        ]
-        return super().command(broker) + own
+        }
 
     def start(self, *brokers: int) -> None:
         super().start(*brokers)
