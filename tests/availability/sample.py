@@ -1,16 +1,21 @@
 """One sample: starts the clients, injects a fault, and observes them until they have resumed."""
 
 import math
+import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
 
 import faults
 import protocol
 from brokers import FAULTY, Cluster
 from clients import Client, Driver
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher.waiting import until
 
 SETUP_SECONDS = 300
 NEW_CLIENTS_AFTER_SECONDS = 6
@@ -36,14 +41,7 @@ class Workload:
     seconds_max: int
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + SETUP_SECONDS
-    while time.monotonic() < deadline:
-        with suppress(OSError):
-            if condition():
-                return
-        time.sleep(0.25)
-    raise TimeoutError(f"timed out waiting for {what}")
+wait_until = partial(until, seconds=SETUP_SECONDS, interval=0.25, tolerate=(OSError,))
 
 
 class Sample:

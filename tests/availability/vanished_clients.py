@@ -13,6 +13,9 @@ from pathlib import Path
 from brokers import Cluster, Product
 from network import Network, address
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher.waiting import retry
+
 REPO = Path(__file__).resolve().parents[2]
 BROKER, CLIENTS, PORT = 1, 2, 15672
 # docs/reference/limits.md promises 80 s. The live client must stay for all of this time.
@@ -84,17 +87,6 @@ class Client:
         return self.input.read(int.from_bytes(head[3:], "big") + 1)[:-1]
 
 
-def await_broker(stack: ExitStack) -> Client:
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            return Client(stack)
-        except ConnectionError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.5)
-
-
 def is_deleted(queue: str) -> bool:
     with ExitStack() as stack:
         code = Client(stack).declare(queue, PASSIVE)
@@ -103,7 +95,7 @@ def is_deleted(queue: str) -> bool:
 
 
 def check(stack: ExitStack, network: Network) -> None:
-    publisher = await_broker(stack)
+    publisher = retry(lambda: Client(stack), 60, 0.5, (ConnectionError,))
     vanishing = {"vanished-idle", "vanished-with-data"}
     owners = {queue: Client(stack) for queue in vanishing | {"not-reading"}}
     for queue, owner in owners.items():

@@ -2,9 +2,12 @@
 
 import os
 import subprocess
-import time
-from collections.abc import Callable
+import sys
+from functools import partial
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import waiting
 
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = Path(os.environ.get("TIDELOG_BIN", ROOT / "target/release/tidelog")).resolve()
@@ -26,18 +29,14 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def until(what: str, condition: Callable[[], object]) -> None:
-    """Waits until the condition is true. A failed program counts as false."""
-    deadline = time.monotonic() + DEADLINE_SECONDS
-    last: object = None
-    while time.monotonic() < deadline:
-        try:
-            if last := condition():
-                return
-        except CommandError as error:
-            last = error
-        time.sleep(1)
-    raise AssertionError(f"timed out waiting until {what}: {last}")
+# A failed program counts as false.
+until = partial(
+    waiting.until,
+    seconds=DEADLINE_SECONDS,
+    interval=1,
+    tolerate=(CommandError,),
+    error=AssertionError,
+)
 
 
 def parse_metrics(page: str) -> dict[str, float]:

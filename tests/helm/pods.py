@@ -2,24 +2,26 @@
 
 import os
 import subprocess
-import time
+import sys
+from functools import partial
+from pathlib import Path
 
 from chart import BINARY, CommandError, container_environment, expand, run
 from sandbox import Sandbox, create_volume, write_files
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import waiting
+
 HOSTNAME = "external-dns.alpha.kubernetes.io/hostname"
 
 
-def until(what, condition):
-    deadline, last = time.monotonic() + 180, None
-    while time.monotonic() < deadline:
-        try:
-            if last := condition():
-                return last
-        except CommandError as error:
-            last = error
-        time.sleep(0.5)
-    raise AssertionError(f"timed out waiting until {what}: {last}")
+until = partial(
+    waiting.until,
+    seconds=180,
+    interval=0.5,
+    tolerate=(CommandError,),
+    error=AssertionError,
+)
 
 
 class Pods(Sandbox):

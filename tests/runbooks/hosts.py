@@ -6,10 +6,13 @@ import os
 import re
 import shutil
 import subprocess
-import time
-from collections.abc import Callable
+import sys
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher.waiting import retry
 
 TIMEOUT_SECONDS = 120
 PASSWORD = "the-password-of-admin"
@@ -33,17 +36,10 @@ group.initial.rebalance.delay.ms = 0
 """
 
 
-def eventually(check: Callable[[], object]) -> None:
-    """Repeats `check` until its assertions hold."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while True:
-        try:
-            check()
-            return
-        except AssertionError:
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(0.5)
+# Repeats a check until its assertions hold.
+eventually = partial(
+    retry, seconds=TIMEOUT_SECONDS, interval=0.5, tolerate=(AssertionError,)
+)
 
 
 class Host:

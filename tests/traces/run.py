@@ -11,13 +11,14 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
+from launcher import processes
+from launcher.broker import start_command
+from launcher.waiting import Pending, until
 from ports import free_port
 
 HERE = Path(__file__).resolve().parent
@@ -38,9 +39,9 @@ def free_address() -> str:
 
 
 @contextmanager
-def running(log: IO[bytes], *words: str | Path) -> Iterator[None]:
+def running(log: Path, *words: str | Path) -> Iterator[None]:
     """A program that ends with the `with`."""
-    process = subprocess.Popen(words, stdout=log, stderr=log)
+    process = processes.start(words, log, own_session=False)
     try:
         yield
     finally:
@@ -50,14 +51,13 @@ def running(log: IO[bytes], *words: str | Path) -> Iterator[None]:
 
 def until_there(path: Path, what: str, count: int) -> str:
     """What a program has printed, once something is in it so often."""
-    end = time.monotonic() + LIMIT
-    while True:
-        text = path.read_text()
-        if text.count(what) >= count:
-            return text
-        if time.monotonic() > end:
-            raise SystemExit(f"no {count} times {what!r} within {LIMIT} s:\n{text}")
-        time.sleep(0.1)
+
+    def printed() -> str:
+        if (text := path.read_text()).count(what) < count:
+            raise Pending(text)
+        return text
+
+    return until(f"{count} times {what!r}", printed, LIMIT, 0.1, error=SystemExit)
 
 
 def spans(text: str) -> set[tuple[str, str]]:
@@ -89,17 +89,10 @@ def main() -> None:
             "peer.listener": free_address(),
             "otel.exporter.otlp.endpoint": f"http://{otlp}",
         }
-        sets = [
-            word
-            for name, value in broker.items()
-            for word in ("--set", f"{name}={value}")
-        ]
         printed = folder / "collector.log"
         with (
-            open(printed, "wb") as log,
-            open(folder / "broker.log", "wb") as broker_log,
-            running(log, collector, "--config", f"file:{settings}"),
-            running(broker_log, tidelog, "start", *sets),
+            running(printed, collector, "--config", f"file:{settings}"),
+            running(folder / "broker.log", *start_command(tidelog, broker)),
         ):
             until_there(printed, "Everything is ready", 1)
 

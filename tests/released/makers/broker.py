@@ -4,16 +4,15 @@ import json
 import os
 import signal
 import subprocess
-import sys
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from .context import HOST, TIMEOUT_SECONDS, CommandLine, until
-
-sys.path.append(str(Path(__file__).resolve().parents[2]))
+from launcher import processes
+from launcher.broker import unready_reason
 from ports import free_port
+
+from .context import HOST, TIMEOUT_SECONDS, CommandLine, until
 
 Settings = dict[str, str | int]
 
@@ -62,13 +61,7 @@ class Broker:
         return subprocess.check_output(command, text=True)
 
     def is_ready(self) -> bool:
-        url = f"http://{HOST}:{self.http}/readyz"
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        try:
-            with opener.open(url, timeout=5) as response:
-                return bool(response.status == 200)
-        except OSError:
-            return False
+        return not unready_reason(self.http)
 
     @contextmanager
     def started(
@@ -76,16 +69,14 @@ class Broker:
     ) -> Iterator[None]:
         """Starts the broker, and ends it with this signal."""
         command = [self.binary, "start", "--config", self.config]
-        with (self.room / "broker.log").open("a") as log:
-            environment = os.environ | (env or {})
-            process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+        log, environment = self.room / "broker.log", os.environ | (env or {})
+        process = processes.start(command, log, own_session=False, env=environment)
         try:
             yield
             process.send_signal(end)
             process.wait(TIMEOUT_SECONDS)
         finally:
-            process.kill()
-            process.wait()
+            processes.kill([process])
 
     @contextmanager
     def running(

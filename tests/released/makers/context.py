@@ -3,12 +3,13 @@
 import base64
 import json
 import subprocess
-import time
 import urllib.request
-from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
+
+from launcher import waiting
 
 HOST = "127.0.0.1"
 TIMEOUT_SECONDS = 60
@@ -18,13 +19,7 @@ STAGES = [CHECKPOINT, JOURNAL]
 CENTURY_DAYS = 36_500
 CENTURY_MS = CENTURY_DAYS * 86_400_000
 
-
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting for {what}")
-        time.sleep(0.05)
+until = partial(waiting.until, seconds=TIMEOUT_SECONDS)
 
 
 def expect(found: object, expected: object) -> None:

@@ -13,13 +13,12 @@ import shutil
 import signal
 import socket
 import subprocess
-import time
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from ..broker import Broker, Settings
-from ..context import HOST, TIMEOUT_SECONDS, expect, until
+from ..context import HOST, expect, until
 
 DIRECTORIES = ["ordered", "survivor", "replaced", "rebuilt-1", "rebuilt-2", "rebuilt-3"]
 # Brokers find each other at the addresses in the metadata, so a later build must use these too.
@@ -69,10 +68,8 @@ def interrupt_rebuild(broker: Broker) -> None:
     """Kills a broker as soon as it has begun the rebuild of its empty directory."""
     shutil.rmtree(broker.data)
     marker = broker.data / "journal.rebuild"
-    deadline = time.monotonic() + TIMEOUT_SECONDS
     with broker.started(signal.SIGKILL):
-        while not marker.exists() and time.monotonic() < deadline:
-            time.sleep(0.001)
+        until("the rebuild", marker.exists, interval=0.001)
     expect(marker.exists(), True)
 
 

@@ -6,12 +6,11 @@ on an older copy and is then dead.
 
 import shutil
 import signal
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
 from ..broker import Broker
-from ..context import TIMEOUT_SECONDS, CommandLine, expect, until
+from ..context import CommandLine, expect, until
 from ..v8.recovery import create_on_one, run_all
 from ..v8.tiering import store_settings
 from .hold import upload
@@ -22,10 +21,8 @@ DIRECTORIES = ["released-1", "released-2", "released-store", "older", "set-aside
 def interrupt_set_aside(broker: Broker) -> None:
     """Kills a broker on an older copy as soon as it has stored its order."""
     order = broker.data / "set-aside.json"
-    deadline = time.monotonic() + TIMEOUT_SECONDS
     with broker.started(signal.SIGKILL):
-        while not order.exists() and time.monotonic() < deadline:
-            time.sleep(0.001)
+        until("the stored order", order.exists, interval=0.001)
     expect(order.exists(), True)
 
 
