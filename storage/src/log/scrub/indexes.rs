@@ -11,6 +11,8 @@ pub struct Indexes {
     files: [Vec<u8>; 2],
     /// The bytes of each file that the walk has passed.
     passed: [usize; 2],
+    /// A file was unreadable or wrong, so no entry is compared. That stays damage even if a reader has the
+    /// file rebuilt meanwhile, because another file may be wrong too.
     is_suspect: bool,
     /// The position and the relative offset after the last batch that was passed.
     reached: (u64, u32),
@@ -75,26 +77,26 @@ impl Indexes {
         take(1, [&header.max_timestamp.to_be_bytes(), &relative]);
     }
 
-    /// Whether an entry is left that a passed batch should have matched.
-    pub fn has_left_entry(&self) -> bool {
+    /// Whether a file is suspect, or has an entry left that a passed batch should have matched.
+    pub fn are_wrong_so_far(&self) -> bool {
         let rest = |which: usize| &self.files[which][self.passed[which]..];
         let (offsets, times) = (
             rest(0).get(..OFFSET_ENTRY_BYTES),
             rest(1).get(..TIME_ENTRY_BYTES),
         );
-        offsets.is_some_and(|entry| u64::from(be_u32(&entry[4..])) < self.reached.0)
+        self.is_suspect
+            || offsets.is_some_and(|entry| u64::from(be_u32(&entry[4..])) < self.reached.0)
             || times.is_some_and(|entry| be_u32(&entry[8..]) < self.reached.1)
     }
 
     /// Call at the end of the segment. Blocks on the disk.
     pub fn are_corrupt(&self, segment: &Segment) -> Result<bool, StorageError> {
         let is_passed = |which: usize| self.passed[which] == self.files[which].len();
-        if !self.is_suspect && is_passed(0) && is_passed(1) {
-            return Ok(false);
+        if self.is_suspect || is_passed(0) && is_passed(1) {
+            return Ok(self.is_suspect);
         }
         // A reader may have had the files rebuilt meanwhile.
-        Ok(read_all(segment)?.is_none_or(|now| {
-            !self.is_suspect && (0..2).all(|which| now[which].starts_with(&self.files[which]))
-        }))
+        Ok(read_all(segment)?
+            .is_none_or(|now| (0..2).all(|which| now[which].starts_with(&self.files[which]))))
     }
 }

@@ -95,7 +95,7 @@ impl Walk {
 
     /// Whether the verified batches have shown that an index is wrong.
     pub fn has_wrong_index(&self) -> bool {
-        self.has_newer_batch || self.indexes.has_left_entry()
+        self.has_newer_batch || self.indexes.are_wrong_so_far()
     }
 
     /// Verifies about `bytes` of the segment, which holds the offsets below `end`.

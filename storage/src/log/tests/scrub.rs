@@ -71,6 +71,37 @@ fn a_wrong_index_entry_before_a_corrupt_batch_is_found_in_the_same_pass() {
 }
 
 #[test]
+fn a_wrong_index_is_found_although_another_file_has_been_repaired_meanwhile() {
+    for has_corrupt_batch in [false, true] {
+        let dir = scratch();
+        let log = filled(dir.path());
+        let path = |suffix| log.segments()[0].path.with_extension(suffix);
+        let write = |suffix, bytes: &[u8], position| {
+            let file = std::fs::File::options().write(true).open(path(suffix));
+            file.and_then(|file| file.write_all_at(bytes, position))
+                .expect("written");
+        };
+        let [batches, times] =
+            ["log", "timeindex"].map(|it| std::fs::read(path(it)).expect("read"));
+        write("index", &[0; 8], 8);
+        std::fs::write(path("timeindex"), []).expect("truncated");
+        if has_corrupt_batch {
+            write("log", b"wrong", batches.len() as u64 - 5);
+        }
+        let (mut scrub, mut found) = (Scrub::new(log.clone(), 0), None);
+        while !scrub.is_finished() {
+            let damage = scrub.step(1).expect("a step").damage;
+            write("timeindex", &times, 0);
+            if damage.is_some() {
+                write("log", &batches, 0);
+                found = damage;
+            }
+        }
+        assert_eq!(found, Some(Damage::Index(0)), "{has_corrupt_batch}");
+    }
+}
+
+#[test]
 fn a_scrub_follows_deletions_and_appends() {
     let dir = scratch();
     let log = filled(dir.path());
