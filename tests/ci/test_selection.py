@@ -128,12 +128,13 @@ class RustTests(unittest.TestCase):
         for runner in selecting_parts():
             self.assertIn(runner, runners)
 
-    def test_no_library_with_tests_has_disabled_them(self) -> None:
-        tested = files_with(r"^ *#\[(tokio::)?test\b", "*.rs")
-        for manifest in files_with("^test = false", "*Cargo.toml"):
-            if not tomllib.loads(read(manifest)).get("lib", {}).get("test", True):
-                sources = manifest.replace("Cargo.toml", "src/")
-                self.assertEqual([it for it in tested if it.startswith(sources)], [])
+    def test_no_library_or_program_has_disabled_its_tests(self) -> None:
+        # `cargo test --workspace` would leave them out, and `--lib --bins` would then compile them.
+        for path in files_with("^test = false", "*Cargo.toml"):
+            manifest = tomllib.loads(read(path))
+            if path != "tests/fuzz/Cargo.toml":
+                for target in [manifest.get("lib", {}), *manifest.get("bin", [])]:
+                    self.assertTrue(target.get("test", True), path)
 
     def test_quick_knows_the_cluster_tests_of_each_adapter(self) -> None:
         known = dict(re.findall(r"\[tidelog-([\w-]+)\]='(.*?)'", read(".ci/quick")))
