@@ -1,5 +1,10 @@
 # The parts of .ci/full and their kinds. A part with shards is listed as PART:SHARD, and each shard has its own result.
 # shellcheck shell=bash
+
+# largest-requests sends the largest legal request of every API to a broker with 1 GiB; LARGEST_REQUESTS=all sends every
+# variant. client-limits runs careless clients against every listener, or against those whose names contain LISTENER.
+# returning reopens a partition whose only replica was in a lost journal. queues runs every `queue` command and console
+# page against a share group and the queues of three protocols.
 CLUSTER_SHARDS=(slow largest-requests large-group returning balancing years queues client-limits)
 UPSTREAM_SHARDS=(requests clients admin tools security streams streams-stores quotas connect mirror-maker)
 

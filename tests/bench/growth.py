@@ -1,7 +1,17 @@
 #!/usr/bin/env python3
 """Takes each kind of state to a usual size and to ten times that, and compares the broker's costs.
 
-Exits with 1 if a cost exceeds its limit. See "The benchmark of growth" in docs/internals/testing.md.
+Each kind has its own broker, and only one broker is under load at a time. At ten times the size, an operation on one
+item may cost twice the CPU time and written bytes. An operation on all items, a restart after kill -9 and ten idle
+seconds may cost twelve times as much, and an idle broker may write 10 kB/s. An operation's costs are the minimum of its
+samples, because other work only adds to them. Each row also has the longest wait of an unrelated client.
+
+The named cases in states/report.py also have absolute limits on the median; idle-producers needs a machine with 6 GiB.
+Exits with 1 if a cost exceeds its limit.
+
+The benchmark does not grow the number of brokers or their settings, the signing keys, the histories of users, routes
+and recoveries, or the states of Service Bus's sessions. To add a kind, subclass Kind in states/, and list it in its
+module's KINDS.
 """
 
 import argparse

@@ -1,4 +1,7 @@
-"""The image, alone and with the Compose files. Runs under `with-podman` and `tests/with-s3`."""
+"""The image, alone and with the Compose files. Runs under `with-podman` and `tests/with-s3`.
+
+The object store is behind a TLS proxy, whose CA is only in the image's trust store.
+"""
 
 import json
 import os

@@ -1,6 +1,7 @@
 """The life of the Debian package under a real systemd. Needs root.
 
-An emulated boot is slow, so one test takes one guest through all stages.
+The guest is Debian 12 under QEMU, with one emulated processor, 2 GiB and no network. An emulated boot is slow, so one
+test takes one guest through all stages. The upgrade starts from the same binary with a lower package version.
 """
 
 import json

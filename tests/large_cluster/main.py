@@ -1,6 +1,8 @@
 """Checks that many seed brokers form a cluster, take records, and survive a kill of the controller.
 
 Prints the time of each stage and the cost of the idle brokers. No time fails the test, except --timeout.
+The failover time includes librdkafka's search for new leaders. The brokers have the default settings, except for
+journal files of 4 MiB.
 The logs stay in target/large-cluster/BASE_PORT until the next run, and the data is deleted at the end.
 """
 

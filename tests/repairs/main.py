@@ -4,6 +4,11 @@ Prints each sample, and then the median and the range of each measure. The limit
 bandwidth that the live load leaves. CPU is the use of the whole machine: near 100 %, the processors were the
 bottleneck. Needs root, iproute2, cc and /dev/net/tun. The volumes need FUSE, loop devices and up to 10 GB of memory for
 each job.
+
+cases.py describes the cases. A repair lasts from the start of the process until all brokers are ready and all replicas
+are in sync. The bytes sent per byte are the IP packets that reach the broker, or that leave a link's source, divided by
+the missing and the live bytes. The sources' growth is the largest rise of one source's anonymous memory. The p99 is that
+of the live load, from the time at which a record was due. The program fails if a transfer does not end.
 """
 
 import argparse

@@ -1,6 +1,11 @@
 """Causes the fault of each runbook, runs the page's commands, and checks the records.
 
-A run of all scenarios also fails if a runbook has a command that none of them has run.
+A run of all scenarios also fails if a runbook has a command that none of them has run, or lacks one of
+the five parts in pages.py.
+
+The three brokers have TLS, SASL and ACLs, and a script stands in for systemctl. The test replaces a few example values,
+such as a journal's id and a transaction's offset. The transaction that it aborts by its offset is that of a killed
+producer, so its coordinator still knows it. Remedies without a command, such as a faster disk, are not tested.
 """
 
 import argparse
