@@ -2,6 +2,11 @@
 
 Prints each sample, and then the median and the range of each measure. Times are in seconds, and "never" means not
 within the observation. Needs root, iproute2, cc, /dev/net/tun and loop devices. The logs stay in target/availability.
+
+Each broker leads one partition with three replicas and min.insync.replicas=2, and the clients reach all brokers. Two
+producers write four records of 2 kB a second to each of their partitions, and two groups read and commit. One of each
+depends on broker 1. New clients start 6 s into the fault. To get the directory of jars for --kafka, run:
+mvn -f tests/compare/pom.xml dependency:copy-dependencies -DoutputDirectory="$PWD/target/kafka"
 """
 
 import argparse

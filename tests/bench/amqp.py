@@ -5,6 +5,10 @@ RabbitMQ's PerfTest drives both, with persistent messages of 1 KiB, confirms and
 up, are warmed up until their rates are level, and are sampled in turn. Prints Markdown tables, and keeps the samples as
 JSON. Needs Go, a JDK, Maven and micromamba.
 
+A message counts once it is confirmed and received, and the first two seconds of a sample are skipped. Each queue has one
+producer and one consumer, with the windows in THROUGHPUT. Consumers acknowledge a tenth of their window at a time, or each
+message in the case `latency`. A temporary queue is exclusive, and carries one message.
+
   one, many    the rate through one queue, and through 100
   latency      at 1,000 messages/s
   temporary    declare, use and delete a temporary queue, beside 10,000 queues

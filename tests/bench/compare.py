@@ -14,6 +14,12 @@ own producer (tests/bench/java). CPU and memory are those of all brokers togethe
 The sustained cases send for 40 s while retention deletes old segments, so that every system writes to the disk. The
 other produce cases are short bursts. The disk's figures are those of the whole device, so nothing else should use it.
 
+With 64 synchronous producers, a record counts once every consumer group has read it. Older data is measured on its second
+read, and exceeds the cache of recent batches. Memory is resident memory, including mapped page cache. Kafka leaves its
+socket buffers to the kernel, because its fixed defaults stall small batches on loopback, and removes the files of deleted
+topics after half a second. Its offsets and share state topics have one partition per broker, so that they add little to
+the follower fetches of other loads.
+
 Prints a Markdown table with the median and the range of all rounds, and keeps the samples as JSON.
 
   compare.py                                     all cases; three to four hours

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Guards the rows for 10,000 partitions of docs/internals/measurements.md against regressions.
+"""Guards the rows for 10,000 partitions of docs/reference/benchmarks.md against regressions.
 
 Measures two Tidelog programs alternately, each sample on a new cluster, and prints a Markdown table. Exits with 1 if
 the median of a row is worse than the baseline's by more than the tolerance. Single samples can vary twofold, so a

@@ -4,6 +4,7 @@
 Installs what it needs (Go modules and Maven jars under target/bench, packages by apt-get), starts each peer on this
 machine, one after the other, and writes records of 1 KiB and 100 B as fast as it goes, then about 1,000 of 200 B a
 second. CPU and memory are those of the servers. A peer that cannot be had is named with the reason.
+IGGY names a directory with Iggy's programs. The load tools differ, so small differences mean nothing.
 
 Prints a Markdown table with the median and the range, and keeps the samples as JSON.
 

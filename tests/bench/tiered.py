@@ -9,7 +9,7 @@ move       a partition of 5 GB with one replica, of which 100 MB are local, is r
 Prints a Markdown table of medians and ranges. A ratio is the tiered median divided by the
 baseline's, except for the time of a move, where it is the inverse. Every sample of `read` and
 `consumers` begins with restarted brokers, and so with an empty chunk cache; their baseline
-without tiering reads from the page cache.
+without tiering reads from the page cache. Needs 17 GB on disk and 6 GB on tmpfs.
 """
 
 import argparse

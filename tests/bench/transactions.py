@@ -5,7 +5,7 @@ transactions.py NAME=BOOTSTRAP=PID,PID,... ...: one word a cluster, with the pid
 
 The load is `tidelog bench transactions` ($TIDELOG_BIN, else target/release/tidelog), the same for all. SAMPLES (3),
 BENCH_SECONDS (10), WARM_UP (5) and PRODUCERS ("1 8") change it. Prints a line a sample, and a table with the median
-and the range of each. CPU is that of all brokers.
+and the range of each. CPU is that of all brokers. Give Kafka transaction.version 2 and five minutes of warm-up.
 """
 import json
 import os

@@ -3,6 +3,7 @@
 
 Every sample of Tidelog has new volumes and new brokers. A rate includes the final sync, so that the page cache hides
 nothing, and the device's figures are the mean of the brokers. Needs root, Go, libfuse3-dev, e2fsprogs and xfsprogs.
+Warm Kafka up until its rate on unlimited volumes is well above 25 MB/s, because the processors limit it otherwise.
 
   volumes.py --kafka                                     all cases on ext4 and XFS, beside a warm Kafka
   volumes.py --fs ext4 --cases small,load60 --journal-dir both
