@@ -117,6 +117,20 @@ impl Browser {
 }
 
 impl Page {
+    /// The value of a hidden field, as the page has it.
+    ///
+    /// # Errors
+    /// Fails if the page has no such field.
+    pub fn field(&self, name: &str) -> Result<String> {
+        let start = format!("type=\"hidden\" name=\"{name}\" value=\"");
+        let value = self
+            .text
+            .split_once(&start)
+            .and_then(|it| it.1.split_once('"'));
+        let (value, _) = value.with_context(|| format!("{} has no field {name}", self.path))?;
+        Ok(value.to_owned())
+    }
+
     /// # Errors
     /// Fails if the status is not 200 or the body lacks one of `parts`.
     pub fn has(&self, parts: &[&str]) -> Result<()> {

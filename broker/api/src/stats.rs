@@ -1,5 +1,6 @@
 //! Broker status and the metrics of the last hour, as the console receives them.
 
+use crate::health::HealthLine;
 use std::collections::BTreeMap;
 pub use tidelog_proto_inspection::{CopyReport, Outlook};
 use tidelog_proto_kafka::TopicPartition;
@@ -98,9 +99,9 @@ pub struct BrokerReport {
     pub disk_total_bytes: i64,
     pub disk_free_bytes: i64,
     /// Why the broker is not serving clients.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<HealthLine>,
     /// Other problems.
-    pub notes: Vec<String>,
+    pub notes: Vec<HealthLine>,
     /// The number of under-replicated partitions that the broker leads, and the first few.
     pub under_replicated: (usize, Vec<TopicPartition>),
     /// The number of partitions for which this broker has the only in-sync replica.

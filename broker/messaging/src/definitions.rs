@@ -3,6 +3,7 @@
 //! A change resolves once every live broker has applied it. An identical declaration writes
 //! nothing. Deleting what does not exist succeeds.
 
+use crate::access::{AccessRequest, Explanation};
 use crate::catalog::{
     Binding, ConnectionId, Exchange, Parent, Policy, Protocol, Queue, QueueDefinition,
     QueueSettings,
@@ -74,6 +75,13 @@ pub trait Definitions: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Declared<Queue>>>;
     /// Begins a dry run on the current metadata. A broker has one at a time, to bound their memory.
     fn dry_run(&self) -> BoxFuture<'_, Result<Box<dyn crate::DryRun>>>;
+    /// Explains an access by the code that authorizes the requests of all protocols. The caller must
+    /// have checked that `viewer` may see the ACLs and the super users.
+    fn explain_access<'a>(
+        &'a self,
+        viewer: &'a User,
+        request: &'a AccessRequest,
+    ) -> BoxFuture<'a, Result<Vec<Explanation>>>;
     /// Validates and authorizes a declaration, but creates nothing.
     fn check_declaration<'a>(
         &'a self,

@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn the_accept_header_selects_json() {
         let unready = Health {
-            reasons: vec!["alone".to_owned()],
+            reasons: vec![tidelog_broker_api::health::HealthCode::Other.line("alone")],
             ..ready()
         };
         let mut headers = HeaderMap::new();

@@ -27,3 +27,12 @@ pub fn would(json: bool, step: &str) -> Result<()> {
     };
     Ok(writeln!(std::io::stdout().lock(), "{line}")?)
 }
+
+/// Prints a clause that says what the steps would bring about.
+pub fn consequence(json: bool, clause: &str) -> Result<()> {
+    let line = match json {
+        true => plain_json(json!({"dry_run": true, "consequence": clause}).to_string()),
+        false => format!("then {}", plain(clause)),
+    };
+    Ok(writeln!(std::io::stdout().lock(), "{line}")?)
+}

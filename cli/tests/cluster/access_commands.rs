@@ -30,6 +30,11 @@ pub(super) struct SecuredBroker {
 
 impl SecuredBroker {
     pub(super) async fn start() -> Result<SecuredBroker> {
+        SecuredBroker::start_with(&[]).await
+    }
+
+    /// The further settings have TOML values.
+    pub(super) async fn start_with(further: &[(&str, &str)]) -> Result<SecuredBroker> {
         let settings = [
             (
                 "authorizer.class.name",
@@ -37,10 +42,11 @@ impl SecuredBroker {
             ),
             ("super.users", "'User:ANONYMOUS'"),
         ];
-        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let settings = settings.iter().chain(further);
+        let settings = settings.map(|&(name, value)| (name.to_owned(), value.to_owned()));
         let options = ClusterOptions {
             brokers: 1,
-            settings: settings.into(),
+            settings: settings.collect(),
             ..Default::default()
         };
         let mut cluster = Cluster::start_with(options).await?;

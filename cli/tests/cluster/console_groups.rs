@@ -45,13 +45,13 @@ async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
     let preview = browser.get(&format!("{reset}?to=earliest")).await?;
     preview.has(&["It has 1 member", "4 records read again"])?;
     ensure!(!preview.text.contains("name=\"plan\""), "{}", preview.text);
-    let rejected = browser.post(reset, &format!("plan={topic}+0+0")).await?;
+    let rejected = browser.post(reset, &format!("plan={topic}+0+0+4")).await?;
     rejected.has(&["has members. Stop them first."])?;
 
     consumer.close().await?;
     let preview = browser.get(&format!("{reset}?to=by&by=-3")).await?;
     preview.has(&["3 records read again", &format!("value=\"{topic} 0 1")])?;
-    let plan = format!("plan={topic}+0+1%0D%0A");
+    let plan = format!("plan={topic}+0+1+4%0D%0A");
     let changed = browser.post(reset, &plan).await?;
     changed.has(&["1 partition"])?;
     wait_for_page(&mut browser, billing, &["<dt>Lag</dt><dd>9</dd>"]).await?;

@@ -160,7 +160,8 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     preview.has(&["10 records will be permanently deleted", "value=\"0:10\""])?;
     let rejected = browser.post(records, "offsets=0:10&name=").await?;
     rejected.has(&["Nothing was changed"])?;
-    let deleted = browser.post(records, "offsets=0:10&name=orders").await?;
+    let form = format!("offsets=0:10&name=orders&plan={}", preview.field("plan")?);
+    let deleted = browser.post(records, &form).await?;
     deleted.has(&["1 partition of orders"])?;
     wait_for_page(browser, partitions, &["20 records"]).await
 }

@@ -39,6 +39,7 @@ mod compaction;
 mod console_access;
 mod console_groups;
 mod console_messages;
+mod console_plans;
 mod console_schemas;
 mod console_stats;
 mod console_topics;

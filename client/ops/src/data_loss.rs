@@ -1,7 +1,8 @@
-//! Finds the changes of a queue's settings that can discard messages.
+//! Finds the changes of a topic's or a queue's settings that can discard messages.
 
 use tidelog_client::DeclaredQueue;
 
+const TOPIC_LIMITS: [&str; 3] = ["retention.ms", "retention.bytes", "retention.consumed.ms"];
 const QUEUE_LIMITS: [&str; 5] = [
     "message.ttl.ms",
     "max.length",
@@ -16,6 +17,29 @@ const QUEUE_LIMITS: [&str; 5] = [
 pub fn limit(text: Option<&str>) -> u64 {
     text.and_then(|text| text.trim().parse().ok())
         .unwrap_or(u64::MAX)
+}
+
+/// Whether a value of `cleanup.policy` lists the policy.
+#[must_use]
+pub fn has_policy(policies: Option<&str>, policy: &str) -> bool {
+    let mut listed = policies.unwrap_or_default().split(',');
+    listed.any(|it| it.trim() == policy)
+}
+
+/// Explains how the change of a topic's setting can delete records. A `new` value of `None` stands
+/// for an unknown default, which may be stricter.
+#[must_use]
+pub fn of_topic_setting(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
+    let is_true = |it: Option<&str>| it.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+    let is_stricter = match name {
+        "cleanup.policy" => new.is_none_or(|new| {
+            let mut policies = new.split(',').map(str::trim);
+            policies.any(|policy| !policy.is_empty() && !has_policy(old, policy))
+        }),
+        "remote.storage.enable" => is_true(old) && !is_true(new),
+        name => TOPIC_LIMITS.contains(&name) && (new.is_none() || limit(new) < limit(old)),
+    };
+    is_stricter.then(|| format!("the new {name} can delete records"))
 }
 
 /// Explains how the change of a setting of a queue or share group can discard messages. `None` stands

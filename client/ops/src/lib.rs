@@ -4,12 +4,13 @@
 //! [`lag`] computes consumer group lag and [`reset`] resets offsets. [`queue`] describes a share
 //! group, [`peek`] shows the records that it delivers next, and [`dead_letters`] lists and redrives
 //! its dead letters. [`position`] parses positions in a partition, [`reader`] reads records at
-//! arbitrary offsets, and [`listing`] lists groups. [`acl`] formats and evaluates ACLs.
+//! arbitrary offsets, and [`listing`] lists groups. [`acl`] formats ACLs and explains access.
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
 //! cluster links. [`inspection`] lists connections and MQTT sessions. [`deleted_entries`] reads and
 //! restores what Redis's `XDEL` has removed. [`reserve`] finds what stopping a broker would interrupt.
 //! [`search`] finds records in the topics and queues whose names match a [`pattern`]. [`data_loss`]
 //! finds the changes that can discard messages, and [`open_transactions`] what holds records back.
+//! [`plan`] says what the change of a topic would destroy, with [`numbers`] that people can read.
 
 pub mod acl;
 pub mod data_loss;
@@ -20,9 +21,11 @@ pub mod inspection;
 pub mod lag;
 pub mod link;
 pub mod listing;
+pub mod numbers;
 pub mod open_transactions;
 pub mod pattern;
 pub mod peek;
+pub mod plan;
 pub mod position;
 pub mod queue;
 pub mod queue_declaration;

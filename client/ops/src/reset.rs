@@ -20,8 +20,41 @@ pub struct OffsetChange {
     /// `None` if the group has no committed offset in the partition.
     pub from: Option<i64>,
     pub to: i64,
+    /// The partition's log start offset.
+    pub first: i64,
     /// The partition's current end offset.
     pub end: i64,
+}
+
+impl OffsetChange {
+    /// Where the group continues without the reset. That is unknown without a committed offset in the
+    /// log, because each member's `auto.offset.reset` then decides.
+    pub fn position(&self) -> Option<i64> {
+        self.from.filter(|it| (self.first..=self.end).contains(it))
+    }
+
+    /// The most records that the group skips. Offsets also count transaction markers, and records that
+    /// were aborted or compacted.
+    pub fn skipped_max(&self) -> i64 {
+        (self.to - self.position().unwrap_or(self.first)).max(0)
+    }
+
+    /// The most records that the group reads although it would not without the reset.
+    pub fn repeated_max(&self) -> i64 {
+        (self.position().unwrap_or(self.end) - self.to).max(0)
+    }
+
+    /// Whether this change skips or repeats more than it did when the group was at `shown_from`. The
+    /// workers of a queue may go on meanwhile, because its plan says that all later records are
+    /// delivered again.
+    pub fn exceeds(&self, shown_from: Option<i64>, is_queue: bool) -> bool {
+        let shown = OffsetChange {
+            from: shown_from,
+            ..*self
+        };
+        self.skipped_max() > shown.skipped_max()
+            || (!is_queue && self.repeated_max() > shown.repeated_max())
+    }
 }
 
 pub type Plan = BTreeMap<TopicPartition, OffsetChange>;
@@ -108,6 +141,7 @@ fn clamp_offsets(requested: &Offsets, from: &Offsets, first: &Offsets, last: &Of
         let change = OffsetChange {
             from: from.get(topic_partition).copied(),
             to: offset.clamp(first, end.max(first)),
+            first,
             end,
         };
         Some((topic_partition.clone(), change))
@@ -141,6 +175,29 @@ mod tests {
         let steps = plan.values().map(|change| (change.from, change.to));
         let expected = [(Some(20), 10), (Some(20), 50), (None, 90)];
         assert_eq!(steps.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn without_a_usable_commit_the_whole_log_is_at_stake() {
+        let change = |from| OffsetChange {
+            from,
+            to: 30,
+            first: 10,
+            end: 90,
+        };
+        for (from, bounds) in [
+            (Some(20), (10, 0)),
+            (Some(50), (0, 20)),
+            (None, (20, 60)),
+            (Some(5), (20, 60)),
+        ] {
+            let change = change(from);
+            assert_eq!((change.skipped_max(), change.repeated_max()), bounds);
+        }
+        assert!(!change(Some(25)).exceeds(Some(20), false));
+        assert!(change(Some(15)).exceeds(Some(20), true) && change(None).exceeds(Some(20), true));
+        assert!(change(Some(60)).exceeds(Some(50), false));
+        assert!(!change(Some(60)).exceeds(Some(50), true));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! resources, and the [`InspectResponse`] in the same field of the response. A broker without the
 //! extension responds without the field.
 
+pub mod access;
 mod copies;
 pub mod validation;
 

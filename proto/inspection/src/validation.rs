@@ -30,6 +30,7 @@ pub enum StepKind {
     Bind = 12,
     Unbind = 13,
     SetPolicy = 14,
+    DeleteRecords = 15,
 }
 
 /// A change, or a permission that it needs. Each kind ignores the fields that do not apply to it.

@@ -144,7 +144,8 @@ pub fn copy_dir(from: &Path, to: &Path) {
 
 /// Why `/readyz` would fail. Empty if the broker is ready.
 pub fn unready_reasons(broker: &Broker) -> Vec<String> {
-    Health::of(&broker.cluster).reasons
+    let reasons = Health::of(&broker.cluster).reasons.into_iter();
+    reasons.map(|reason| reason.text).collect()
 }
 
 /// Checks a broker's current state against all earlier observations.

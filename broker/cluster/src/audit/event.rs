@@ -163,6 +163,9 @@ pub fn reason(decision: &Decision) -> String {
             decision.is_allowed
         ),
         Reason::NotAllowed => "no ACL allows the operation".to_owned(),
+        Reason::NotAllowedOnSource => {
+            "no ACL allows the operation on the source of the dead letters".to_owned()
+        }
         Reason::OnlySubtree => "an ACL for all users grants only a subtree in MQTT".to_owned(),
         Reason::NotLoaded => "ACLs are not loaded yet".to_owned(),
     }

@@ -23,6 +23,7 @@ use crate::cluster::Cluster;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use tidelog_broker_api::health::{HealthCode as Code, HealthLine};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_proto_recovery::MetadataOutcome;
 use tidelog_replication::{BrokerAction, BrokerId, BrokerStatus, METADATA_GROUP};
@@ -43,9 +44,9 @@ pub enum Detail {
 pub struct Health {
     pub status: BrokerStatus,
     /// Why the broker is not ready. Empty if it is ready.
-    pub reasons: Vec<String>,
+    pub reasons: Vec<HealthLine>,
     /// Problems that do not affect readiness.
-    pub notes: Vec<String>,
+    pub notes: Vec<HealthLine>,
     pub partitions: Partitions,
 }
 
@@ -59,12 +60,12 @@ impl Health {
     pub fn with_detail(cluster: &Cluster, detail: Detail) -> Health {
         let image = cluster.metadata.load();
         let status = cluster.status();
-        let mut reasons = status::reasons(cluster, status, detail);
+        let mut reasons = Code::Other.lines(status::reasons(cluster, status, detail));
         if !status.permits(BrokerAction::UseData) {
             return Health {
                 status,
                 reasons,
-                notes: conflicts::notes(cluster),
+                notes: Code::Conflict.lines(conflicts::notes(cluster)),
                 partitions: Partitions::of(cluster, &image),
             };
         }
@@ -79,7 +80,7 @@ impl Health {
         }
         if reasons.is_empty() && !status.permits(BrokerAction::ReportReady) {
             let message = "waiting for the leader of the metadata group to register this broker";
-            reasons.push(message.to_owned());
+            reasons.push(Code::Other.line(message));
         }
         if reasons.is_empty() {
             let seeds = cluster.config.seeds().into_iter().map(|seed| seed.broker);
@@ -87,45 +88,48 @@ impl Health {
                 seeds.filter(|b| !image.brokers.contains_key(b) && !image.retired.contains(b));
             let missing: Vec<_> = unknown.collect();
             if !missing.is_empty() {
-                reasons.push(format!(
+                reasons.push(Code::Other.line(format!(
                     "waiting for {} of seed.brokers to register for the first time",
                     format_brokers(&missing)
-                ));
+                )));
                 reasons.extend(connection_errors(cluster, &missing));
             }
         }
         let may_open = !knows_no_voters && status != BrokerStatus::Migrating;
         if cluster.opened_index.load(Ordering::Acquire) == 0 && may_open {
-            reasons.push(unopened_replicas_reason(cluster, &image, detail));
+            reasons.push(Code::Other.line(unopened_replicas_reason(cluster, &image, detail)));
         }
-        reasons.extend(conflicts::diverged_reason(cluster, &image, detail));
+        reasons.extend(Code::Conflict.lines(conflicts::diverged_reason(cluster, &image, detail)));
         let partitions = Partitions::of(cluster, &image);
-        let mut notes: Vec<String> = full_disk_note(cluster).into_iter().collect();
-        notes.extend(journal_volume_note(cluster));
-        notes.extend(hanging_syncs_note(cluster));
-        notes.extend(failing_disk_note(cluster));
+        let of_disks = [
+            full_disk_note,
+            journal_volume_note,
+            hanging_syncs_note,
+            failing_disk_note,
+        ];
+        let mut notes = Code::Disk.lines(of_disks.into_iter().filter_map(|note| note(cluster)));
         if let Some(shedding) = cluster.shedding() {
-            let line = format!("shedding clients: {}", shedding.fault);
+            let line = Code::Shedding.line(format!("shedding clients: {}", shedding.fault));
             // A load balancer must stop sending clients that the broker refuses.
             match shedding.fault.is_disabling() && reasons.is_empty() {
                 true => reasons.push(line),
                 false => notes.push(line),
             }
         }
-        notes.extend(panic_notes(cluster));
+        notes.extend(Code::TaskPanicked.lines(panic_notes(cluster)));
         notes.extend(
             cluster
                 .is_held()
-                .then(|| crate::cluster::Hold::REASON.to_owned()),
+                .then(|| Code::Held.line(crate::cluster::Hold::REASON)),
         );
-        notes.extend(conflicts::notes(cluster));
+        notes.extend(Code::Conflict.lines(conflicts::notes(cluster)));
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
-        reasons.extend(stalled_start_reason(cluster, !pending.is_empty()));
+        reasons.extend(Code::Disk.lines(stalled_start_reason(cluster, !pending.is_empty())));
         if !pending.is_empty() {
-            let line = format!(
+            let line = Code::CatchingUp.line(format!(
                 "replicas are catching up: {}",
                 format_names(&pending, detail)
-            );
+            ));
             // Replicas cannot catch up on a full disk, and freeing space may need this broker in
             // service.
             match cluster.node.disk_has_free_space() {
@@ -134,25 +138,26 @@ impl Health {
             }
         }
         if let Some(recovery) = image.recoveries.running() {
-            let line = "a forced recovery is in progress; see `tidelog cluster status`".to_owned();
+            let text = "a forced recovery is in progress; see `tidelog cluster status`";
+            let line = Code::ForcedRecovery.line(text);
             // Other partitions keep serving while only some are recovered.
             match recovery.metadata() {
                 MetadataOutcome::Intact => notes.push(line),
                 _ => reasons.push(line),
             }
         }
-        notes.extend(partitions.notes(detail));
+        notes.extend(Code::PartitionsUnavailable.lines(partitions.notes(detail)));
         let lost = image.replacements.lost_count(cluster.id);
         notes.extend((lost > 0).then(|| {
-            format!(
+            Code::ReplicasLost.line(format!(
                 "replicas that were lost with an earlier data directory or journal and had no other \
                  copy: {lost}; see `tidelog cluster status`"
-            )
+            ))
         }));
-        notes.extend(trust_store::notes(cluster));
-        notes.extend(signing_keys::problems(cluster, detail));
+        notes.extend(Code::Credentials.lines(trust_store::notes(cluster)));
+        notes.extend(Code::Credentials.lines(signing_keys::problems(cluster, detail)));
         notes.extend(remote_storage_notes(cluster, &image, detail));
-        notes.extend(relay_notes(cluster, detail));
+        notes.extend(Code::RemoteStorageUnused.lines(relay_notes(cluster, detail)));
         Health {
             status,
             reasons,
@@ -182,7 +187,11 @@ impl Health {
     }
 
     pub fn json(&self) -> String {
-        let (reasons, notes, status) = (&self.reasons, &self.notes, self.status.name());
+        let (reasons, notes) = (
+            HealthLine::texts(&self.reasons),
+            HealthLine::texts(&self.notes),
+        );
+        let status = self.status.name();
         let object =
             json!({"ready": self.is_ready(), "reasons": reasons, "notes": notes, "status": status});
         format!("{object}\n")
@@ -191,7 +200,7 @@ impl Health {
 
 /// Explains why this broker knows no metadata leader that is backed by a majority, one line per
 /// reason. Empty if it knows one.
-pub fn metadata_problems(cluster: &Cluster) -> Vec<String> {
+pub fn metadata_problems(cluster: &Cluster) -> Vec<HealthLine> {
     let node = &cluster.node;
     let seeds: Vec<_> = cluster.config.seeds().iter().map(|s| s.broker).collect();
     let group = MetadataGroup {
@@ -225,7 +234,7 @@ impl MetadataGroup {
     fn unavailability(
         &self,
         is_reachable: impl Fn(BrokerId) -> bool,
-    ) -> Option<(String, Vec<BrokerId>)> {
+    ) -> Option<(HealthLine, Vec<BrokerId>)> {
         let unreachable = |brokers: Vec<BrokerId>| -> Vec<BrokerId> {
             let unreachable = brokers.into_iter().filter(|b| !is_reachable(*b));
             unreachable.collect()
@@ -239,7 +248,7 @@ impl MetadataGroup {
                      change: waiting for {}",
                     format_brokers(&unreachable)
                 );
-                return Some((message, unreachable));
+                return Some((Code::NoMetadataMajority.line(message), unreachable));
             }
         }
         if self.has_leader {
@@ -247,7 +256,7 @@ impl MetadataGroup {
         }
         if formed {
             let election = "the metadata group has no leader yet: one is being elected";
-            return Some((election.to_owned(), Vec::new()));
+            return Some((Code::Other.line(election), Vec::new()));
         }
         let phase = if self.joins {
             "this broker has not joined the cluster yet"
@@ -256,20 +265,29 @@ impl MetadataGroup {
         };
         let unreachable = unreachable(self.seeds.clone());
         if unreachable.is_empty() {
-            return Some((format!("{phase}: in progress"), unreachable));
+            return Some((
+                Code::Other.line(format!("{phase}: in progress")),
+                unreachable,
+            ));
         }
         Some((
-            format!("{phase}: waiting for {}", format_brokers(&unreachable)),
+            Code::Other.line(format!(
+                "{phase}: waiting for {}",
+                format_brokers(&unreachable)
+            )),
             unreachable,
         ))
     }
 }
 
 /// Returns the connection error of each unreachable broker in `others`.
-fn connection_errors(cluster: &Cluster, others: &[BrokerId]) -> Vec<String> {
+fn connection_errors(cluster: &Cluster, others: &[BrokerId]) -> Vec<HealthLine> {
     let error = |other: &BrokerId| {
         let error = cluster.node.peer_error(*other)?;
-        Some(format!("broker {other}: {}", printable(&error)))
+        Some(HealthLine {
+            peer: Some(other.0),
+            ..Code::PeerUnreachable.line(format!("broker {other}: {}", printable(&error)))
+        })
     };
     others.iter().filter_map(error).collect()
 }
@@ -331,21 +349,26 @@ fn relay_notes(cluster: &Cluster, detail: Detail) -> Vec<String> {
 }
 
 /// The recent failures of remote storage. Local records are served regardless.
-fn remote_storage_notes(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> Vec<String> {
+fn remote_storage_notes(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    detail: Detail,
+) -> Vec<HealthLine> {
     let settings = cluster.settings();
     let tiered = image.topics.values().filter(|topic| topic.remote.is_some());
     let tiered = tiered.filter(|topic| settings.topic(topic).tiering.is_enabled);
     if let Some(remote) = &cluster.remote {
-        let mut notes = remote.status().notes(detail == Detail::Names);
+        let failures = remote.status().notes(detail == Detail::Names);
+        let mut notes = Code::RemoteStorageFailing.lines(failures);
         // A configuration file can cause this, because a broker reads it before it knows the topics.
         let compacted = tiered.filter(|topic| settings.topic(topic).compact);
         let names: Vec<String> = compacted.map(|topic| topic.name.clone()).collect();
         if !names.is_empty() {
-            notes.push(format!(
+            notes.push(Code::RemoteStorageUnused.line(format!(
                 "log.cleanup.policy includes compact, so tiered topics are not uploaded until they \
                  get cleanup.policy=delete: {}",
                 format_names(&names, detail)
-            ));
+            )));
         }
         return notes;
     }
@@ -355,7 +378,7 @@ fn remote_storage_notes(cluster: &Cluster, image: &MetadataImage, detail: Detail
          remote records of tiered topics: {}",
         format_names(&names, detail)
     );
-    (!names.is_empty()).then_some(note).into_iter().collect()
+    Code::RemoteStorageFailing.lines((!names.is_empty()).then_some(note))
 }
 
 /// Without space for the journal, replicas can neither elect leaders nor catch up.
@@ -474,7 +497,7 @@ mod tests {
             has_leader,
         };
         let unavailability = group.unavailability(|b| reachable.contains(&b.0));
-        unavailability.map(|(reason, _)| reason)
+        unavailability.map(|(reason, _)| reason.text)
     }
 
     #[test]
@@ -520,12 +543,12 @@ mod tests {
         let mut health = Health {
             status: BrokerStatus::Serving,
             reasons: Vec::new(),
-            notes: vec!["the disk".to_owned()],
+            notes: vec![Code::Disk.line("the disk")],
             partitions: Partitions::default(),
         };
         assert_eq!(health.text(), "ready\nnote: the disk\n");
         assert!(health.json().contains(r#""ready":true"#));
-        health.reasons.push("alone".to_owned());
+        health.reasons.push(Code::Other.line("alone"));
         assert_eq!(health.text(), "not ready\nalone\nnote: the disk\n");
         assert!(health.json().contains(r#""ready":false"#));
         health.status = BrokerStatus::Registering;

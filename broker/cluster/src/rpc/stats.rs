@@ -58,11 +58,11 @@ pub struct StatsResponse {
     pub disk_total_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub disk_free_bytes: u64,
-    /// From [`crate::health::Health`].
+    /// The texts of `reasons` and `notes`, which are all that a broker of `metadata.version` 10 knows.
     #[prost(string, repeated, tag = "6")]
-    pub reasons: Vec<String>,
+    pub reason_texts: Vec<String>,
     #[prost(string, repeated, tag = "7")]
-    pub notes: Vec<String>,
+    pub note_texts: Vec<String>,
     /// The number of under-replicated partitions that the broker leads.
     #[prost(uint32, tag = "8")]
     pub under_replicated: u32,
@@ -91,6 +91,11 @@ pub struct StatsResponse {
     /// Absent if the build does not support [`StatsQuery::Copies`].
     #[prost(message, optional, tag = "18")]
     pub copies: Option<tidelog_broker_api::stats::CopyReport>,
+    /// From [`crate::health::Health`].
+    #[prost(message, repeated, tag = "19")]
+    pub reasons: Vec<tidelog_broker_api::health::HealthLine>,
+    #[prost(message, repeated, tag = "20")]
+    pub notes: Vec<tidelog_broker_api::health::HealthLine>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,6 +1,7 @@
 //! Converts the statistics that brokers send each other to the types of `tidelog-broker-api`.
 
 use super::{StatSeries, StatsResponse, TopicIndex};
+use tidelog_broker_api::health::{HealthCode, HealthLine};
 use tidelog_broker_api::stats::{
     BlockedDeadLetters, BrokerReport, BusyTopic, LaggingGroup, Metric, Series,
 };
@@ -35,8 +36,8 @@ impl From<StatsResponse> for BrokerReport {
             stored_bytes: signed(report.stored_bytes),
             disk_total_bytes: signed(report.disk_total_bytes),
             disk_free_bytes: signed(report.disk_free_bytes),
-            reasons: report.reasons,
-            notes: report.notes,
+            reasons: with_codes(report.reasons, report.reason_texts),
+            notes: with_codes(report.notes, report.note_texts),
             under_replicated: (report.under_replicated as usize, first_behind.collect()),
             sole_in_sync: report.single_in_sync as usize,
             series: report.series.into_iter().filter_map(known).collect(),
@@ -63,6 +64,13 @@ impl From<StatSeries> for Series {
 impl From<TopicIndex> for TopicPartition {
     fn from(index: TopicIndex) -> TopicPartition {
         TopicPartition::new(index.topic, index.partition)
+    }
+}
+
+fn with_codes(lines: Vec<HealthLine>, texts: Vec<String>) -> Vec<HealthLine> {
+    match lines.is_empty() {
+        true => HealthCode::Other.lines(texts),
+        false => lines,
     }
 }
 

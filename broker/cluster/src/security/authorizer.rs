@@ -34,6 +34,8 @@ pub enum Reason {
     NoAcls,
     /// The resource has ACLs, but none allows the operation.
     NotAllowed,
+    /// The topic is a default dead-letter queue, and no ACL allows the operation on its source.
+    NotAllowedOnSource,
     /// The broker has not loaded the cluster's ACLs yet.
     NotLoaded,
     /// Only an ACL for all users allows the operation, which grants just the user's subtree in MQTT.
@@ -100,6 +102,10 @@ impl Authorizer {
 
     pub fn is_super_user(&self, principal: &Principal) -> bool {
         principal.is_broker() || self.super_users.contains(principal)
+    }
+
+    pub fn super_users(&self) -> impl Iterator<Item = &Principal> {
+        self.super_users.iter()
     }
 
     /// Applies a new metadata image.
@@ -187,7 +193,7 @@ impl Authorizer {
                 return of_source;
             }
             if decision.is_allowed && !of_source.is_allowed {
-                decision = Decision::denied(Reason::NotAllowed);
+                decision = Decision::denied(Reason::NotAllowedOnSource);
             }
             name = source;
         }
@@ -274,7 +280,11 @@ impl Authorizer {
         (principal, operation): (&Principal, Operation),
         entry: impl FnOnce() -> Option<(N, N)>,
     ) -> Decision {
-        if decision.is_allowed || !matches!(decision.reason, Reason::NoAcls | Reason::NotAllowed) {
+        let lacks_acl = matches!(
+            decision.reason,
+            Reason::NoAcls | Reason::NotAllowed | Reason::NotAllowedOnSource
+        );
+        if decision.is_allowed || !lacks_acl {
             return decision;
         }
         let Some((namespace, name)) = entry() else {

@@ -7,8 +7,10 @@
 //!
 //! A [`Gate`] decides for one user, on plain data. Only `write` can create the [`WritePermit`] that
 //! every append takes, and only `delivery` the [`DeliveryPermit`] that every delivery takes.
+//! `explanation` asks a gate what it would decide.
 
 mod delivery;
+mod explanation;
 mod gate;
 mod subject;
 #[cfg(test)]
@@ -16,6 +18,7 @@ mod tests;
 mod write;
 
 pub(super) use delivery::DeliveryPermit;
+pub(super) use explanation::explain;
 pub(super) use gate::{Gate, forbidden, not_found};
 pub(super) use subject::{Subject, is_kafka_topic};
 pub(super) use write::{WritePermit, outbox_owner};

@@ -163,7 +163,7 @@ impl Gate<'_> {
 
     /// A record that is written directly to the log of a delayed exchange can claim any publisher.
     /// Where that matters, the writer must be one who may change the ACLs anyway.
-    fn authorize_direct_write(&self, topic: &str) -> Result<()> {
+    pub(super) fn authorize_direct_write(&self, topic: &str) -> Result<()> {
         self.authorize_topic(Operation::Write, topic)?;
         if self.authorizer.is_enabled()
             && self.image.catalog.is_log_with_way_to_default(topic)

@@ -15,7 +15,7 @@ mod rules;
 pub(super) use queues::bind_virtual_topic;
 
 use super::Core;
-use super::access::Subject;
+use super::access::{Subject, explain};
 use exchanges::Bound;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -30,6 +30,7 @@ use tidelog_broker_cluster::controller::catalog::wait_for_live_brokers;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_messaging::access::{AccessRequest, Explanation};
 use tidelog_messaging::catalog::{
     Binding, ConnectionId, DEFAULT_NAMESPACE, Destination, Exchange, Parent, Policy, Queue,
     QueueDefinition, QueueSettings, namespace_prefix,
@@ -83,6 +84,14 @@ impl Core {
 impl Definitions for Core {
     fn dry_run(&self) -> BoxFuture<'_, Result<Box<dyn DryRun>>> {
         dry_run::begin(self).boxed()
+    }
+
+    fn explain_access<'a>(
+        &'a self,
+        viewer: &'a User,
+        request: &'a AccessRequest,
+    ) -> BoxFuture<'a, Result<Vec<Explanation>>> {
+        explain(self, viewer, request).boxed()
     }
 
     fn has_namespace<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool>> {

@@ -2,6 +2,7 @@
 
 use crate::broker::Broker;
 use serde_json::{Value, json};
+use tidelog_broker_api::health::HealthLine;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::health::Health;
 use tidelog_broker_metadata::config::table::Kind;
@@ -59,8 +60,8 @@ pub fn status(broker: &Broker) -> String {
         "started_ms": broker.stats.history.started_ms,
         "clock_ms": now_ms(),
         "ready": health.is_ready(),
-        "reasons": health.reasons,
-        "notes": health.notes,
+        "reasons": HealthLine::texts(&health.reasons),
+        "notes": HealthLine::texts(&health.notes),
         "disk_total_bytes": disk_total_bytes,
         "disk_free_bytes": disk_free_bytes,
         "features": image.features,

@@ -2,6 +2,7 @@
 
 use super::{Collector, copies, self_check};
 use std::collections::BTreeMap;
+use tidelog_broker_api::health::HealthLine;
 use tidelog_broker_api::stats::{ClientMemory, MemoryUse};
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::health::{Detail, Health};
@@ -70,6 +71,8 @@ fn broker_report(collector: &Collector, query: ReportQuery) -> StatsResponse {
             .sum(),
         disk_total_bytes,
         disk_free_bytes,
+        reason_texts: HealthLine::texts(&health.reasons),
+        note_texts: HealthLine::texts(&health.notes),
         reasons: health.reasons,
         notes: health.notes,
         under_replicated: partitions.under_replicated,

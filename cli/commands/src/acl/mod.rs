@@ -1,6 +1,7 @@
 //! `tidelog acl`: manages and tests ACLs, which are specified with the flags in [`options`].
 
 mod denied_hints;
+mod explain;
 mod options;
 
 pub use denied_hints::{current_principal, remedy, set_topic_operation, set_user};
@@ -16,10 +17,12 @@ use options::{OperationSets, Operations, Resources, permissions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::net::IpAddr;
-use tidelog_client::{AclBinding, AclBindingFilter, Admin, NameFilter, NamePattern};
+use tidelog_client::{
+    AclBinding, AclBindingFilter, Admin, NameFilter, NamePattern, Operation, ResourceType,
+};
+use tidelog_ops::acl::explain::{Question, explain};
 use tidelog_ops::acl::format::{self, host, names, option, sentence, user, word};
-use tidelog_ops::acl::{evaluate, warnings};
+use tidelog_ops::acl::warnings;
 
 #[derive(Debug, Args)]
 #[command(
@@ -62,7 +65,13 @@ enum Command {
     #[command(
         after_help = "Example:\n  tidelog acl test --user ann --topic orders --write --host 10.0.0.7"
     )]
-    Test(Box<Test>),
+    Test(Box<explain::Test>),
+    /// List the users who are authorized for an operation, by any protocol
+    ///
+    /// The user '*' stands for all users who are not listed. If those have the access, the users who
+    /// lack it are listed too.
+    #[command(after_help = "Example:\n  tidelog acl who --topic orders --read")]
+    Who(Box<explain::Access>),
 }
 
 #[derive(Debug, Args)]
@@ -118,22 +127,6 @@ struct Remove {
     sets: OperationSets,
 }
 
-#[derive(Debug, Args)]
-struct Test {
-    /// User to test
-    #[arg(long, value_name = "NAME")]
-    user: String,
-    /// Client IP address; without it, host-specific ACLs are ignored
-    #[arg(long, value_name = "IP")]
-    host: Option<IpAddr>,
-    #[command(flatten)]
-    resources: Resources,
-    #[command(flatten)]
-    actions: Operations,
-    #[command(flatten)]
-    sets: OperationSets,
-}
-
 impl Acl {
     /// # Errors
     /// Fails if the cluster rejects the request or the tested operation is denied.
@@ -144,6 +137,7 @@ impl Acl {
                 Command::Add(add) => add.run(admin, json).await,
                 Command::Remove(remove) => remove.run(admin, json).await,
                 Command::Test(test) => test.run(admin, json).await,
+                Command::Who(access) => access.list_users(admin, json).await,
             })
     }
 }
@@ -153,13 +147,38 @@ fn principal(name: &str) -> String {
     format!("User:{}", user(name))
 }
 
+/// Refuses a name that was probably meant as a principal of another type.
+fn check_user_name(name: &str) -> Result<()> {
+    let kind = name.split_once(':').map_or("", |(kind, _)| kind);
+    if kind != "User" && ["user", "group"].contains(&&*kind.to_lowercase()) {
+        bail!(
+            "brokers match only principals of the form User:NAME, so an ACL for {name:?} would have \
+             no effect; for a user with that whole name, write {}",
+            quoted(&format!("User:{name}"))
+        );
+    }
+    Ok(())
+}
+
+/// The principals that `--user NAME` selects: the user's, and one of another type with that text.
+fn selected_principals(name: &str) -> impl Iterator<Item = String> {
+    let is_other = name.contains(':') && !name.starts_with("User:");
+    [principal(name)]
+        .into_iter()
+        .chain(is_other.then(|| name.to_owned()))
+}
+
 /// An ACL as JSON.
 fn to_json(acl: &AclBinding) -> Value {
-    json!({
+    let mut line = json!({
         "user": user(&acl.principal), "host": acl.host, "allows": !acl.denies,
         "operation": option(acl.operation), "kind": format::resource_option(acl.kind),
         "name": acl.names.name(), "prefix": matches!(acl.names, NamePattern::Prefixed(_)),
-    })
+    });
+    if !acl.principal.starts_with("User:") {
+        line["principal"] = json!(acl.principal);
+    }
+    line
 }
 
 /// Prints ACLs with the action taken, each as a sentence or a JSON object.
@@ -178,6 +197,26 @@ fn print_changes(acls: &[AclBinding], action: &str, json: bool) -> Result<()> {
 }
 
 impl List {
+    /// The ACLs of other names that grant access to the topic through a queue or an exchange.
+    async fn indirect_acls(&self, admin: &Admin, topic: &str) -> Vec<AclBinding> {
+        let question = Question {
+            user: self.user.as_deref().map(user),
+            host: None,
+            operation: Operation::All,
+            kind: ResourceType::Topic,
+            name: topic,
+        };
+        let verdicts = match explain(admin, question).await {
+            Ok(answer) => answer.verdicts.into_iter().flatten(),
+            Err(error) => {
+                eprintln!("tidelog: the list omits the ACLs of queues and exchanges: {error}");
+                return Vec::new();
+            }
+        };
+        let indirect = verdicts.filter(|verdict| verdict.through.is_some());
+        indirect.filter_map(|verdict| verdict.acl).collect()
+    }
+
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let mut filter = AclBindingFilter::default();
         filter.principal = self.user.as_deref().map(principal);
@@ -190,6 +229,9 @@ impl List {
                 pattern => NameFilter::Is(pattern.clone()),
             };
             acls.extend(admin.describe_acls(&filter).await?);
+            if let (ResourceType::Topic, NameFilter::Covers(name)) = (kind, &filter.names) {
+                acls.extend(self.indirect_acls(admin, name).await);
+            }
         }
         if resources.is_empty() {
             acls = admin.describe_acls(&filter).await?;
@@ -231,7 +273,10 @@ fn print(acls: &[AclBinding], json: bool) -> Result<()> {
     ]);
     for (((principal, kind, pattern, host), denies), operations) in rows {
         table.row([
-            plain(user(principal)),
+            plain(&match principal.strip_prefix("User:") {
+                Some(name) => name.to_owned(),
+                None => format!("{principal} (not a user)"),
+            }),
             if denies { "deny" } else { "allow" }.to_owned(),
             operations.join(","),
             word(kind).trim_start_matches("the ").to_owned(),
@@ -247,6 +292,7 @@ impl Add {
         let permissions = permissions(&self.resources.for_new_acls()?, &self.actions, &self.sets)?;
         let mut acls = Vec::new();
         for name in &self.user {
+            check_user_name(name)?;
             for ((kind, pattern), operation) in &permissions {
                 let mut acl = AclBinding::allow(user(name), *operation, *kind, pattern.clone());
                 if self.deny {
@@ -289,7 +335,8 @@ impl Remove {
             }
             targets.push((None, None));
         }
-        let users: Vec<_> = self.user.iter().map(|name| Some(principal(name))).collect();
+        let users = self.user.iter().flat_map(|name| selected_principals(name));
+        let users: Vec<_> = users.map(Some).collect();
         let users = if users.is_empty() { vec![None] } else { users };
         let mut filters = Vec::new();
         for user in users {
@@ -315,7 +362,7 @@ impl Remove {
     fn unmatched(&self, matching: &[AclBinding]) -> Result<Vec<String>> {
         let mut gaps = Vec::new();
         for name in &self.user {
-            if !matching.iter().any(|acl| acl.principal == principal(name)) {
+            if !selected_principals(name).any(|it| matching.iter().any(|acl| acl.principal == it)) {
                 gaps.push(format!("user {name:?} has no matching ACL"));
             }
         }
@@ -346,63 +393,6 @@ impl Remove {
                 .try_for_each(|acl| would(json, &format!("remove: {}", sentence(acl))));
         }
         print_changes(&admin.delete_acls(&filters).await?, "removed", json)
-    }
-}
-
-impl Test {
-    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        let resources = self.resources.all()?;
-        if let Some((kind, pattern)) = resources.iter().find(|(_, p)| names(p).ends_with('*')) {
-            bail!(
-                "{} matches more than one name; specify a single name to test",
-                format::resource_text(*kind, pattern)
-            );
-        }
-        let evaluator = evaluate::AclEvaluator::load(admin).await?;
-        let mut remedies = Vec::new();
-        for ((kind, pattern), operation) in permissions(&resources, &self.actions, &self.sets)? {
-            let name = pattern.name();
-            let request = evaluate::AccessRequest {
-                principal: &principal(&self.user),
-                host: self.host,
-                operation,
-                kind,
-                name,
-            };
-            let verdict = evaluator.decide(&request);
-            let reason = evaluator.reason(&verdict, &request);
-            let mut acl = AclBinding::allow(user(&self.user), operation, kind, pattern.clone());
-            if let Some(host) = self.host {
-                acl = acl.from_host(host.to_string());
-            }
-            let is_allowed = evaluator.allows(&verdict);
-            if !is_allowed {
-                acl = acl.denied();
-                let remedy = match verdict.acl() {
-                    Some(acl) => format::remove_command(acl),
-                    None => format::grant_command(user(&self.user), operation, kind, name),
-                };
-                remedies.push(format!("`{remedy}`"));
-            }
-            let mut out = std::io::stdout().lock();
-            if json {
-                let mut line = to_json(&acl);
-                line["because"] = json!(reason);
-                line["rule"] = json!(verdict.acl().map(to_json));
-                writeln!(out, "{line}")?;
-            } else {
-                let answer = if is_allowed { "yes" } else { "no" };
-                let message = format!("{answer}: {}, because {reason}", sentence(&acl));
-                writeln!(out, "{}", plain(&message))?;
-            }
-        }
-        if let Some(caveat) = evaluator.caveat() {
-            eprintln!("tidelog: {caveat}");
-        }
-        if !remedies.is_empty() {
-            bail!("not allowed; to allow it, run {}", remedies.join(", "));
-        }
-        Ok(())
     }
 }
 

@@ -2,13 +2,14 @@
 
 use super::names;
 use crate::color::plain;
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, consequence, would};
 use crate::queue::targets;
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{Admin, DeclaredQueue, Error};
+use tidelog_ops::plan::dependants;
 use tidelog_ops::queue::declarations;
 
 #[derive(Debug, Args)]
@@ -67,6 +68,7 @@ async fn preview(
                 &format!("delete queue {} with topic {topic}", queue.name),
             )?;
         }
+        dependants(topic).map_or(Ok(()), |loss| consequence(json, loss))?;
     }
     if declared.is_none() {
         eprintln!("tidelog: the queues and subscriptions of these topics could not be listed");

@@ -1,14 +1,16 @@
 //! `tidelog topic delete-records`: advances the start offsets of partitions.
 
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, consequence, would};
 use crate::output::Table;
 use crate::partitions::position::{Position, find_uncommitted, position};
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write;
 use tidelog_client::{Admin, StartPosition, TopicPartition};
+use tidelog_ops::plan::dependants;
+use tidelog_ops::plan::record_deletion::plan;
 use tidelog_values::cold::CollectMap as _;
 
 #[derive(Debug, Args)]
@@ -64,24 +66,14 @@ impl DeleteRecords {
     }
 
     async fn preview(&self, admin: &Admin, partitions: Vec<i32>, json: bool) -> Result<()> {
-        let kept = self.first_kept_offsets(admin, partitions).await?;
-        let keys = Vec::from_iter(kept.keys().cloned());
-        let starts = find_uncommitted(admin, &keys, Position::At(StartPosition::Earliest)).await?;
-        let ends = find_uncommitted(admin, &keys, Position::At(StartPosition::Latest)).await?;
-        for (partition, first) in kept {
-            let (start, end) = (starts[&partition], ends[&partition]);
-            let first = first.unwrap_or(end).max(start);
-            ensure!(
-                first <= end,
-                "offset {first} is beyond the end of {partition}, which is at {end}"
-            );
-            let count = first - start;
+        for (partition, lost) in plan(admin, &self.name, &partitions, self.before).await? {
+            let (count, first) = (lost.end - lost.start, lost.end);
             would(
                 json,
                 &format!("delete up to {count} records of {partition}, before offset {first}"),
             )?;
         }
-        Ok(())
+        dependants(&self.name).map_or(Ok(()), |loss| consequence(json, loss))
     }
 
     /// The first offset to keep in each partition. `None` means the end, which the broker resolves.

@@ -14,6 +14,7 @@ mod two_replicas;
 
 pub use reassign::ongoing_reassignments;
 
+use crate::dry_run::consequence;
 use crate::output::Target;
 use crate::settings::{self, Assignment, assignment};
 use anyhow::Result;
@@ -21,6 +22,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, TopicInfo};
+use tidelog_ops::plan::topic_settings;
 
 #[derive(Debug, Args)]
 #[command(
@@ -97,7 +99,7 @@ struct Alter {
     /// Reset a setting to its default. Can be repeated
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
-    /// Validate the changes to settings without applying them
+    /// Only validate the changes to settings, and show which records they would delete
     #[arg(long, conflicts_with = "partitions")]
     dry_run: bool,
 }
@@ -152,21 +154,34 @@ impl Alter {
             }
             admin.add_partitions(&self.name, total).await?;
         }
-        if !changes.is_empty() {
-            admin
-                .alter_configs(&resource, &changes, self.dry_run)
-                .await?;
-        }
-        let action = if self.dry_run {
-            "could alter"
+        if self.dry_run {
+            preview_settings(admin, &self.name, &changes, json).await?;
         } else {
-            "altered"
-        };
-        print_result(json, &self.name, action)?;
+            if !changes.is_empty() {
+                admin.alter_configs(&resource, &changes, false).await?;
+            }
+            print_result(json, &self.name, "altered")?;
+        }
         settings::print_conversions(&self.config);
         warn_if_too_few_replicas(admin, &self.name, &self.config).await;
         Ok(())
     }
+}
+
+async fn preview_settings(
+    admin: &Admin,
+    name: &str,
+    changes: &[ConfigChange],
+    json: bool,
+) -> Result<()> {
+    let topic = admin.describe_topic(name).await?;
+    let losses = topic_settings::plan(admin, &topic, changes).await?.losses;
+    if json && !losses.is_empty() {
+        let line = json!({"topic": name, "done": "could alter", "losses": losses});
+        return Ok(writeln!(std::io::stdout().lock(), "{line}")?);
+    }
+    print_result(json, name, "could alter")?;
+    losses.iter().try_for_each(|loss| consequence(json, loss))
 }
 
 /// Warns on standard error if `min.insync.replicas` exceeds the replication factor. The change is

@@ -9,6 +9,7 @@ mod consumers;
 mod controls;
 mod dead_letters;
 mod delays;
+mod explanations;
 mod failover;
 mod limits;
 pub mod management;

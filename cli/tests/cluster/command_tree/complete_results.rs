@@ -17,7 +17,7 @@ use tidelog_client::{Admin, ClientConfig};
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
 /// These only show what their user may see.
-const LISTINGS: &str = "acl list, broker describe, broker disk, broker list, broker versions, \
+const LISTINGS: &str = "acl list, acl who, broker describe, broker disk, broker list, broker versions, \
     cluster balance, cluster feature list, cluster quorum, config show, connection list, \
     group describe, group lag, group list, group settings, link describe, link list, log dump, \
     log journal, log list, mqtt list-sessions, profile list, profile show, queue describe, \

@@ -9,7 +9,7 @@ const HARMLESS: &str = "add admit backup bench broker bundle ca check client com
     consume create decommission describe dev disk dump export form get health journal lag list \
     list-sessions maintenance man mode move password pause peek produce producers quorum register \
     reinstate renew resume rotate scrub search send set settings show snapshot start status take test \
-    transactions use verify version versions";
+    transactions use verify version versions who";
 
 #[slow("run by .ci/full slow")]
 #[test]

@@ -105,7 +105,7 @@ fn explain(
     if version < FIRST_WITH_NODES || reasons.is_empty() {
         return response;
     }
-    let message = text(reasons.join("; "));
+    let message = text(Vec::from_iter(reasons.into_iter().map(|it| it.text)).join("; "));
     for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             partition.error_message = Some(message.clone());

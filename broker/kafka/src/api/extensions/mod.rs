@@ -4,6 +4,7 @@
 //! To add an extension, create a file with a `respond` function, add a line to the table below, and
 //! name the type of its response in `response.rs`.
 
+mod access;
 mod catalog_backup;
 mod catalog_queues;
 mod cluster_balance;
@@ -83,6 +84,7 @@ extensions! {
     Describe, kafka::cluster_balance::TAG, cluster_balance, Some(Operation::Describe), None;
     Describe, kafka::cluster_check::TAG, cluster_check, None, None;
     Describe, tidelog_proto_inspection::TAG, inspection, None, None;
+    Describe, tidelog_proto_inspection::access::TAG, access, Some(Operation::Describe), Some(tidelog_proto_inspection::access::REQUEST_BYTES_MAX);
     Describe, tidelog_proto_inspection::validation::TAG, validation, None, None;
     Describe, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Describe, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);

@@ -3,6 +3,7 @@
 
 use super::catalog_queues::{client_in, invalid, rejection, settings};
 use crate::api::context::RequestContext;
+use crate::api::records::delete_records::check_record_deletion;
 use crate::wire::text::text;
 use bytes::Bytes;
 use prost::Message as _;
@@ -103,6 +104,7 @@ fn authorize(context: &RequestContext, kind: StepKind, step: &Step) -> Result<()
         StepKind::DeleteTopic => {
             on_cluster(Operation::Delete).or_else(|_| on_topic(Operation::Delete))
         }
+        StepKind::DeleteRecords => on_topic(Operation::Delete),
         StepKind::CreateNamespace => on_cluster(Operation::Create),
         StepKind::SetPolicy if step.entry_type == "operator" => on_cluster(Operation::Alter),
         StepKind::SetPolicy => on_cluster(Operation::AlterConfigs),
@@ -131,6 +133,7 @@ fn validate(
         | StepKind::TopicPermission
         | StepKind::SchemaPermission
         | StepKind::DeleteTopic => Ok(()),
+        StepKind::DeleteRecords => return check_record_deletion(context, name),
         StepKind::CreateTopic => {
             let options = TopicOptions {
                 partitions: step.partitions,

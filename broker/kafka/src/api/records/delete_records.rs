@@ -10,6 +10,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use std::time::Duration;
 use tidelog_broker_cluster::partitions::find::{find_leader, find_topic};
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
+use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::topic_name::is_internal;
 use tidelog_replication::ProposeError;
 
@@ -60,6 +61,29 @@ pub async fn handle(
     DeleteRecordsResponse::default().with_topics(topics)
 }
 
+/// Checks that records can be deleted from the topic. The caller must have authorized that.
+pub fn check_record_deletion(context: &RequestContext, name: &str) -> Result<(), ApiError> {
+    let refused = |reason: &str| Err(ApiError::new(ResponseError::PolicyViolation, reason));
+    if is_internal(name) {
+        let reason = "the records of an internal topic cannot be deleted";
+        return Err(ApiError::new(ResponseError::InvalidTopicException, reason));
+    }
+    let image = context.broker.cluster.metadata.load();
+    let topic = find_topic(&image, name, None);
+    let topic = topic.map_err(|error| ApiError::new(error.into(), error.to_string()))?;
+    if image.following_mirror(name).is_some() {
+        return refused("the topic is a mirror, which deletes records only when its source does");
+    }
+    // A topic that is only compacted keeps the last record of each key.
+    let config = context.broker.cluster.settings().topic(&topic);
+    if !config.delete && config.retention_consumed_ms.is_none() {
+        return refused(
+            "records can be deleted only from a topic whose cleanup.policy has delete or consumed",
+        );
+    }
+    Ok(())
+}
+
 async fn delete(
     context: &RequestContext,
     topic: &str,
@@ -73,17 +97,9 @@ async fn delete(
     let partition = {
         let image = context.broker.cluster.metadata.load();
         let topic = find_topic(&image, topic, None)?;
-        let partition = find_leader(&context.broker.cluster, &topic, index, -1)?.partition;
-        if image.following_mirror(&topic.name).is_some() {
-            return Err(ResponseError::PolicyViolation);
-        }
-        // A topic that is only compacted keeps the last record of each key.
-        let config = context.broker.cluster.settings().topic(&topic);
-        if !config.delete && config.retention_consumed_ms.is_none() {
-            return Err(ResponseError::PolicyViolation);
-        }
-        partition
+        find_leader(&context.broker.cluster, &topic, index, -1)?.partition
     };
+    check_record_deletion(context, topic).map_err(|refusal| refusal.error)?;
     let log = partition.log();
     let offset = if offset == HIGH_WATERMARK {
         log.log_end_offset()

@@ -1,6 +1,6 @@
 //! APIs for reading and writing records.
 
-mod delete_records;
+pub(super) mod delete_records;
 mod fetch;
 mod fetch_authorization;
 pub mod fetch_encode;

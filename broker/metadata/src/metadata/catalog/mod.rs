@@ -40,6 +40,7 @@ pub use usage::Usage;
 use commands::NamespaceRecord;
 use namespace::Namespace;
 use records::BindingRecord;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_messaging::Message;
 use tidelog_messaging::catalog::{
@@ -249,6 +250,38 @@ impl Catalog {
             key.record((name, entry), &self.queues)
         });
         records.collect()
+    }
+
+    /// Returns the exchanges from which bindings and alternate exchanges lead to the queue, apart from
+    /// the default exchange.
+    pub fn exchanges_leading_to(&self, queue: &Queue) -> BTreeSet<Arc<str>> {
+        let mut found = BTreeSet::new();
+        let Some(namespace) = self.namespaces.get(&*queue.definition.namespace) else {
+            return found;
+        };
+        let mut alternate_of = BTreeMap::<&str, Vec<Arc<str>>>::new();
+        for (name, entry) in namespace.exchanges.iter() {
+            if let Some(alternate) = entry.alternate.as_deref() {
+                alternate_of
+                    .entry(alternate)
+                    .or_default()
+                    .push(name.clone());
+            }
+        }
+        let mut pending = vec![Target::Queue(queue.id)];
+        while let Some(target) = pending.pop() {
+            let bound = namespace.bindings_to(&target).map(|key| key.source.clone());
+            let falling_back = match &target {
+                Target::Exchange(name) => alternate_of.remove(&**name),
+                Target::Queue(_) => None,
+            };
+            for source in bound.chain(falling_back.unwrap_or_default()) {
+                if found.insert(source.clone()) {
+                    pending.push(Target::Exchange(source));
+                }
+            }
+        }
+        found
     }
 
     /// Returns the bindings of a namespace, by source.

@@ -108,8 +108,8 @@ fn acls(entry: &Entry) -> Result<Vec<Entry>> {
         "the name of the resource is missing"
     );
     ensure!(
-        entry.word("principal").contains(':'),
-        "a principal has the form User:NAME"
+        entry.word("principal").starts_with("User:"),
+        "a principal has the form User:NAME, and brokers match no other"
     );
     ensure!(
         resource != "cluster" || matches!(entry.name(), "" | "kafka-cluster"),

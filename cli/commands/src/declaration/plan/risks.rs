@@ -4,9 +4,7 @@ use super::{Action, Change};
 use crate::declaration::entry::{Entries, Entry};
 use crate::declaration::kind::Kind;
 use tidelog_client::{AclBinding, Operation, ResourceType};
-use tidelog_ops::data_loss::{limit, of_queue_setting};
-
-const TOPIC_LIMITS: [&str; 3] = ["retention.ms", "retention.bytes", "retention.consumed.ms"];
+use tidelog_ops::data_loss::{of_queue_setting, of_topic_setting};
 
 /// Explains how a change can discard messages. For a policy, only the broker can tell.
 pub fn data_loss(change: &Change<'_>) -> Option<String> {
@@ -33,21 +31,7 @@ fn topic_loss(change: &Change<'_>, table: &str) -> Option<String> {
         let old = current
             .text(&format!("{table}.{name}"))
             .or(current.effective.get(&name).map(String::as_str));
-        // The default that replaces a removed setting may be stricter.
-        let is_stricter = match name.as_str() {
-            "cleanup.policy" => new.is_none_or(|new| {
-                new.split(',')
-                    .any(|policy| !old.unwrap_or_default().contains(policy.trim()))
-            }),
-            "remote.storage.enable" => {
-                old.is_some_and(|old| old.trim().eq_ignore_ascii_case("true"))
-            }
-            name => {
-                TOPIC_LIMITS.contains(&name)
-                    && (new.is_none() || limit(new.as_deref()) < limit(old))
-            }
-        };
-        is_stricter.then(|| format!("the new {name} can delete records"))
+        of_topic_setting(&name, old, new.as_deref())
     })
 }
 

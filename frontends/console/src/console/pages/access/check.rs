@@ -1,7 +1,7 @@
 //! Shows how the cluster is secured, and tests a user's permissions.
 
 use super::acl_form::{AclForm, Choice, choices, permission};
-use super::{Tab, denied_page, may_change};
+use super::{Tab, denied_page, find_acls, may_change};
 use crate::CLUSTER;
 use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
@@ -12,8 +12,8 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tidelog_client::{AclBinding, NamePattern, ResourceType};
-use tidelog_ops::acl::evaluate::{AccessRequest, AclEvaluator};
+use tidelog_client::{AclBinding, AclBindingFilter, Admin, ResourceType};
+use tidelog_ops::acl::explain::{Question, Verdict, explain};
 use tidelog_ops::acl::format::{self, plain_sentence};
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -31,12 +31,18 @@ struct TestForm {
 
 struct Decision {
     is_allowed: bool,
+    /// Whether the decision is for hosts that are an exception to the preceding one.
+    is_exception: bool,
     sentence: String,
     reason: String,
-    /// A caveat about settings that the cluster does not report.
-    caveat: Option<String>,
     /// The URL and label of the page that changes the outcome.
     remedy: Option<(String, &'static str)>,
+}
+
+struct TestResult {
+    decisions: Vec<Decision>,
+    /// What the decisions could not take into account.
+    caveat: Option<String>,
 }
 
 #[derive(Template)]
@@ -49,16 +55,21 @@ struct Page {
     authorization_enabled: bool,
     choices: Vec<(String, Vec<Choice>)>,
     form: TestForm,
-    decision: Option<Result<Decision, String>>,
+    result: Option<Result<TestResult, String>>,
 }
 
 async fn show(request: PageRequest, Query(form): Query<TestForm>) -> Result<Response> {
     if let Some(denied) = denied_page(&request) {
         return denied;
     }
-    let evaluator = AclEvaluator::load(&*request.admin().await?).await?;
-    let may_change = may_change(&request);
-    let decision = (!form.user.is_empty()).then(|| decision(&evaluator, &form, may_change));
+    let admin = request.admin().await?;
+    let mut filter = AclBindingFilter::default();
+    filter.kind = Some(ResourceType::Cluster);
+    let authorization_enabled = find_acls(&admin, &filter).await?.is_some();
+    let result = match form.user.is_empty() {
+        true => None,
+        false => Some(test(&admin, &form, may_change(&request)).await),
+    };
     let page = Page {
         frame: request.frame(Section::Access, "Access"),
         tab: Tab::Overview,
@@ -66,21 +77,17 @@ async fn show(request: PageRequest, Query(form): Query<TestForm>) -> Result<Resp
             .console
             .broker
             .needs_login(request.user.address.ip()),
-        authorization_enabled: evaluator.is_enabled(),
+        authorization_enabled,
         choices: choices(),
         form,
-        decision,
+        result,
     };
     render(&request, &page)
 }
 
 /// # Errors
-/// Returns a message if the form is invalid.
-fn decision(
-    evaluator: &AclEvaluator,
-    form: &TestForm,
-    may_change: bool,
-) -> Result<Decision, String> {
+/// Returns a message if the form is invalid, or if the broker gives no explanation.
+async fn test(admin: &Admin, form: &TestForm, may_change: bool) -> Result<TestResult, String> {
     let (kind, operation) = permission(&form.right).ok_or("Select an operation.")?;
     let name = match (kind, form.name.trim()) {
         (ResourceType::Cluster, _) => CLUSTER,
@@ -93,37 +100,39 @@ fn decision(
     };
     let host = host.transpose();
     let host = host.map_err(|_| format!("Host: {:?} is not an IP address.", form.host))?;
-    let user_name = format::user(form.user.trim());
-    let access = AccessRequest {
-        principal: &format!("User:{user_name}"),
+    let question = Question {
+        user: Some(format::user(form.user.trim())),
         host,
         operation,
         kind,
         name,
     };
-    let verdict = evaluator.decide(&access);
-    let is_allowed = evaluator.allows(&verdict);
-    let names = NamePattern::Literal(name.to_owned());
-    let mut acl = AclBinding::allow(user_name, operation, kind, names);
-    if let Some(host) = host {
-        acl = acl.from_host(host.to_string());
-    }
-    let remedy = may_change.then(|| match verdict.acl() {
-        Some(acl) => {
-            let url = format!("/ui/access/rules/remove?{}", AclForm::of(acl).query());
-            (url, "Delete that ACL")
-        }
-        None => {
-            let url = format!("/ui/access/rules/new?{}", AclForm::of(&acl).query());
-            (url, "Add an allow ACL")
-        }
+    let answer = explain(admin, question).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    let verdicts = answer.verdicts.iter().flat_map(|it| it.iter().enumerate());
+    let decisions = verdicts.map(|(index, verdict)| Decision {
+        is_allowed: verdict.is_allowed(),
+        is_exception: index > 0,
+        sentence: plain_sentence(&verdict.effect) + &verdict.restriction(),
+        reason: verdict.because.clone(),
+        remedy: remedy(verdict).filter(|_| may_change),
     });
-    let effective = if is_allowed { acl } else { acl.denied() };
-    Ok(Decision {
-        is_allowed,
-        sentence: plain_sentence(&effective),
-        reason: evaluator.reason(&verdict, &access),
-        caveat: evaluator.caveat(),
-        remedy: remedy.filter(|_| !is_allowed),
+    Ok(TestResult {
+        decisions: decisions.collect(),
+        caveat: answer.caveat,
     })
+}
+
+fn remedy(verdict: &Verdict) -> Option<(String, &'static str)> {
+    let url = |action: &str, acl: &AclBinding| {
+        format!("/ui/access/rules/{action}?{}", AclForm::of(acl).query())
+    };
+    match (&verdict.missing, &verdict.acl) {
+        (Some(acl), _) => {
+            let acl = acl.clone().from_host(&verdict.effect.host);
+            Some((url("new", &acl), "Add an allow ACL"))
+        }
+        (None, Some(acl)) if acl.denies => Some((url("remove", acl), "Delete that ACL")),
+        _ => None,
+    }
 }

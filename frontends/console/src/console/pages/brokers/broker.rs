@@ -13,6 +13,9 @@ use axum::routing::get;
 use std::sync::Arc;
 use tidelog_client::Operation;
 
+const UNKNOWN_IMPACT: &str =
+    "the cluster did not respond in time, so it is unknown which partitions depend on it";
+
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/brokers/{broker}", get(show))
 }
@@ -42,8 +45,11 @@ async fn show(request: PageRequest, Path(id): Path<i32>) -> Result<Response> {
         frame: request.frame(Section::Brokers, format!("Broker {id}")),
         charts: charts.unwrap_or_default(),
         may_change: may(&request, Operation::AlterConfigs),
-        outage: impact.outage(),
-        warning: impact.warning(),
+        outage: match &impact {
+            Some(impact) => impact.outage(),
+            None => Some(UNKNOWN_IMPACT.to_owned()),
+        },
+        warning: impact.and_then(|impact| impact.warning()),
         header,
     };
     render(&request, &page)

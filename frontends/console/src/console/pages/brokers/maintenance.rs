@@ -17,15 +17,15 @@ const SETTING: &str = "broker.maintenance";
 /// A broker's page must load during an outage, too.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What stopping the broker would interrupt; nothing if the cluster does not respond in time.
-pub async fn preview(request: &PageRequest, id: i32) -> Impact {
+/// What stopping the broker would interrupt; `None` if the cluster does not respond in time.
+pub async fn preview(request: &PageRequest, id: i32) -> Option<Impact> {
     let found = timeout(PREVIEW_TIMEOUT, async {
         let admin = request.admin().await.ok()?;
         Impact::of(&admin, id, Minimums::OfUnderReplicated)
             .await
             .ok()
     });
-    found.await.ok().flatten().unwrap_or_default()
+    found.await.ok().flatten()
 }
 
 pub fn routes() -> Router<Arc<Console>> {

@@ -46,18 +46,23 @@ struct BrokerHeader {
     tab: Tab,
     /// Whether the broker is the controller.
     is_controller: bool,
+    /// Whether another broker is up and may lead partitions.
+    has_successors: bool,
 }
 
 impl BrokerHeader {
     async fn of(request: &PageRequest, id: i32, tab: Tab) -> Result<BrokerHeader> {
         let cluster = cluster(request).await?;
         let is_controller = cluster.controller == Some(id);
+        let may_lead = |it: &Broker| it.id != id && it.error.is_none() && !it.in_maintenance;
+        let has_successors = cluster.brokers.iter().any(may_lead);
         let mut brokers = cluster.brokers.into_iter();
         let broker = brokers.find(|broker| broker.id == id);
         Ok(BrokerHeader {
             broker: broker.ok_or_else(|| PageError::NotFound(format!("broker {id}")))?,
             tab,
             is_controller,
+            has_successors,
         })
     }
 
@@ -116,7 +121,7 @@ mod tests {
         let mut broker = Broker::default();
         assert_eq!(words(&broker), ["up"]);
         broker.report = Some(BrokerReport {
-            reasons: vec!["waits".to_owned()],
+            reasons: vec![tidelog_broker_api::health::HealthCode::Other.line("waits")],
             ..BrokerReport::default()
         });
         assert_eq!(words(&broker), ["not ready"]);

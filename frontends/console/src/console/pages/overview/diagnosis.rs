@@ -4,17 +4,10 @@
 use crate::console::format::{self, counted};
 use crate::stats::Cluster;
 use std::collections::BTreeMap;
+pub use tidelog_broker_api::health::Severity;
+use tidelog_broker_api::health::{HealthCode, HealthLine};
 use tidelog_client::TopicPartition;
 use tidelog_values::cold::ColdSort as _;
-
-/// Severity, in ascending order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// Everything is available, but with reduced redundancy.
-    Warning,
-    /// Some data or service is unavailable.
-    Failure,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -47,28 +40,13 @@ fn is_total_outage(cluster: &Cluster) -> bool {
 }
 
 /// Whether a line of a broker's report only repeats the summary, or the list of unreachable brokers.
-fn is_repetition(cluster: &Cluster, line: &str) -> bool {
+fn is_repetition(cluster: &Cluster, line: &HealthLine) -> bool {
     let mut unreachable = cluster.brokers.iter().filter(|b| b.error.is_some());
-    unreachable.any(|broker| line.starts_with(&format!("broker {}: ", broker.id)))
-        || cluster.has_lost_majority && line.starts_with("no majority of the metadata")
-        || is_total_outage(cluster) && line.starts_with("partitions ")
-}
-
-/// Some notes describe no outage. If their cause stops a partition, another note says so.
-fn severity_of(note: &str) -> Severity {
-    const BEGINNINGS: [&str; 7] = [
-        "the data disk is nearly full",
-        "the journal volume is",
-        "syncs of this broker hang",
-        "the disk keeps failing",
-        "replicas are catching up",
-        "the cluster was restored from copies",
-        "data.dir holds",
-    ];
-    let is_rejected_process = note.ends_with("copies.md");
-    match is_rejected_process || BEGINNINGS.iter().any(|text| note.starts_with(text)) {
-        true => Severity::Warning,
-        false => Severity::Failure,
+    match line.code() {
+        HealthCode::PeerUnreachable => unreachable.any(|broker| line.peer == Some(broker.id)),
+        HealthCode::NoMetadataMajority => cluster.has_lost_majority,
+        HealthCode::PartitionsUnavailable => is_total_outage(cluster),
+        _ => false,
     }
 }
 
@@ -88,13 +66,19 @@ fn reported(cluster: &Cluster) -> Vec<Problem> {
         } else {
             Severity::Failure
         };
-        let reasons = report.reasons.iter().map(|reason| (of_broker, &**reason));
-        let notes = report.notes.iter().map(|note| (severity_of(note), &**note));
-        for one in reasons
+        let reasons = report.reasons.iter().map(|reason| (of_broker, reason));
+        let notes = report
+            .notes
+            .iter()
+            .map(|note| (note.code().severity(), note));
+        for (severity, line) in reasons
             .chain(notes)
             .filter(|(_, line)| !is_repetition(cluster, line))
         {
-            reported.entry(one).or_default().push(broker.id);
+            reported
+                .entry((severity, &line.text))
+                .or_default()
+                .push(broker.id);
         }
     }
     let problem = reported
@@ -276,7 +260,9 @@ mod tests {
     #[test]
     fn a_problem_reported_by_several_brokers_appears_once() {
         let note = || BrokerReport {
-            notes: vec!["partitions without a leader: 1 (a-0)".to_owned()],
+            notes: vec![
+                HealthCode::PartitionsUnavailable.line("partitions without a leader: 1 (a-0)"),
+            ],
             ..BrokerReport::default()
         };
         let cluster = cluster(vec![Some(note()), None, Some(note())]);
@@ -295,32 +281,25 @@ mod tests {
 
     #[test]
     fn a_note_is_a_failure_only_if_it_may_describe_an_outage() {
-        let severity = |note: &str| {
+        let severity = |code: HealthCode| {
             let report = BrokerReport {
-                notes: vec![note.to_owned()],
+                notes: vec![code.line("partitions or any other words")],
                 ..BrokerReport::default()
             };
             find(&cluster(vec![Some(report)]))[0].severity
         };
-        for note in [
-            "the data disk is nearly full, so produce requests are rejected",
-            "the cluster was restored from copies, and is held",
-            "two processes have broker.id = 3; see docs/runbooks/conflicting-copies.md",
-        ] {
-            assert_eq!(severity(note), Severity::Warning, "{note}");
+        for code in [HealthCode::Disk, HealthCode::Held, HealthCode::TaskPanicked] {
+            assert_eq!(severity(code), Severity::Warning, "{code:?}");
         }
-        for note in [
-            "partitions led by this broker that reject writes",
-            "unknown",
-        ] {
-            assert_eq!(severity(note), Severity::Failure, "{note}");
+        for code in [HealthCode::PartitionsUnavailable, HealthCode::Other] {
+            assert_eq!(severity(code), Severity::Failure, "{code:?}");
         }
     }
 
     #[test]
     fn one_unready_broker_is_only_a_warning() {
         let waits = || BrokerReport {
-            reasons: vec!["waits".to_owned()],
+            reasons: vec![HealthCode::Other.line("waits")],
             ..BrokerReport::default()
         };
         let one = cluster(vec![Some(waits()), Some(BrokerReport::default())]);

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::TopicReader;
+use tidelog_ops::plan::{dependants, incarnation};
 use tidelog_ops::queue::QueueDescription;
 use tidelog_ops::{SHARE, listing};
 use tokio::time::Instant;
@@ -94,7 +95,7 @@ async fn delete(
         return Ok(request.redirect_failure(&confirm_url, reason));
     }
     let topic = super::find(&request, &name).await?;
-    if id(&topic.id) != form.id {
+    if incarnation(&topic) != form.id {
         let reason = "Nothing was changed: the topic was recreated after this page was loaded.";
         return Ok(request.redirect_failure(&confirm_url, reason));
     }
@@ -103,8 +104,4 @@ async fn delete(
         Ok(()) => request.redirect_success("/ui/topics", format!("Deleted topic {name}.")),
         Err(error) => request.redirect_failure(&confirm_url, error_message(&error)),
     })
-}
-
-fn id(id: &[u8; 16]) -> String {
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
 }

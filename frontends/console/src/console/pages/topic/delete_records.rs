@@ -11,8 +11,9 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::{Error, ErrorCode, PartitionContents, TopicPartition};
-use tidelog_ops::position::{find_uncommitted, position};
+use tidelog_client::TopicPartition;
+use tidelog_ops::plan::{dependants, incarnation, record_deletion};
+use tidelog_ops::position::position;
 
 /// Partitions beyond this number are counted but not listed.
 const ROWS: usize = 50;
@@ -53,7 +54,7 @@ struct Page {
 }
 
 impl Page {
-    /// The number of records that would be deleted.
+    /// The most records that would be deleted.
     fn records(&self) -> i64 {
         self.losses
             .iter()
@@ -116,28 +117,24 @@ async fn plan(
              another partition.";
         return Ok(Err(failure.to_owned()));
     }
-    let partitions: Vec<TopicPartition> = contents.keys().cloned().collect();
-    let offsets = find_uncommitted(&*request.admin().await?, &partitions, before).await?;
-    let losses = offsets.iter().filter_map(|(target, &offset)| {
-        let contents = contents.get(target)?;
-        Some(Loss {
-            partition: target.partition,
-            start: contents.start_offset,
-            new_start: new_start(contents, offset)?,
-        })
-    });
+    let partitions = Vec::from_iter(contents.keys().map(|key| key.partition));
+    let admin = request.admin().await?;
+    let planned = match record_deletion::plan(&admin, topic.name(), &partitions, before).await {
+        Ok(planned) => planned.into_iter(),
+        Err(error) => return Ok(Err(format!("Not possible: {}.", error_message(&error)))),
+    };
+    let losses = planned
+        .filter(|(_, lost)| !lost.is_empty())
+        .map(|(key, lost)| Loss {
+            partition: key.partition,
+            start: lost.start,
+            new_start: lost.end,
+        });
     let losses: Vec<Loss> = losses.collect();
     Ok(match losses.is_empty() {
         true => Err("There are no records before that position.".to_owned()),
         false => Ok(losses),
     })
-}
-
-/// The start offset after deleting the records before `offset`; `None` if there are none.
-fn new_start(contents: &PartitionContents, offset: i64) -> Option<i64> {
-    // Records written since the preview are kept.
-    let offset = offset.min(contents.end_offset);
-    (offset > contents.start_offset).then_some(offset)
 }
 
 #[derive(Deserialize)]
@@ -146,6 +143,9 @@ struct ConfirmForm {
     offsets: String,
     #[serde(default)]
     name: String,
+    /// The incarnation of the topic that was shown.
+    #[serde(default)]
+    plan: String,
 }
 
 async fn delete(
@@ -161,6 +161,10 @@ async fn delete(
         let failure = "Nothing was deleted: the request has no offsets.";
         return Ok(request.redirect_failure(&target, failure));
     };
+    if incarnation(&*super::find(&request, &name).await?) != form.plan {
+        let failure = "Nothing was deleted: the topic was recreated after the preview.";
+        return Ok(request.redirect_failure(&format!("{target}/delete-records"), failure));
+    }
     let deleted = request.admin().await?.delete_records(&before).await;
     Ok(match deleted {
         Ok(starts) => {
@@ -170,19 +174,8 @@ async fn delete(
                 format!("Deleted records from {partitions} of {name}."),
             )
         }
-        Err(error) => request.redirect_failure(&target, explain(&error)),
+        Err(error) => request.redirect_failure(&target, error_message(&error)),
     })
-}
-
-fn explain(error: &Error) -> String {
-    match error.code() {
-        Some(ErrorCode::POLICY_VIOLATION) => {
-            "Nothing was deleted: records cannot be deleted from a compacted topic \
-             (cleanup.policy=compact)."
-                .to_owned()
-        }
-        _ => error_message(error),
-    }
 }
 
 fn read(topic: &str, offsets: &str) -> Option<BTreeMap<TopicPartition, Option<i64>>> {
@@ -198,18 +191,6 @@ fn read(topic: &str, offsets: &str) -> Option<BTreeMap<TopicPartition, Option<i6
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_partition_keeps_records_from_the_position_on() {
-        let contents = PartitionContents {
-            start_offset: 10,
-            end_offset: 30,
-            bytes: None,
-        };
-        for (offset, expected) in [(3, None), (10, None), (20, Some(20)), (99, Some(30))] {
-            assert_eq!(new_start(&contents, offset), expected, "{offset}");
-        }
-    }
 
     #[test]
     fn the_form_holds_the_exact_offsets() {

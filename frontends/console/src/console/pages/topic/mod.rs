@@ -10,7 +10,6 @@ mod messages;
 mod more_partitions;
 mod partitions;
 mod produce;
-mod retention;
 mod search;
 mod setting;
 mod settings;

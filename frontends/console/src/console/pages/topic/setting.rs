@@ -1,7 +1,6 @@
 //! Changes or resets one setting of a topic, after previewing the effect.
 
-use super::retention::{Retention, remote_losses};
-use super::settings::{find, retention};
+use super::settings::find;
 use super::{Tab, TopicHeader, check_confirmation, error_message, url};
 use crate::console::format::setting_value;
 use crate::console::pages::settings::{display_value, read_change, source_label};
@@ -14,6 +13,10 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource};
+use tidelog_ops::plan::topic_settings::{self, SettingsPlan};
+
+const OUTDATED: &str = "Nothing was changed: the topic was recreated, or the change now deletes more than \
+                        its preview said. This is the new preview.";
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -30,6 +33,8 @@ struct SettingForm {
     reset: String,
     /// The topic name, typed as confirmation if records will be deleted.
     name: String,
+    /// The token of the plan that the user has seen.
+    plan: String,
 }
 
 /// A planned change of a setting.
@@ -39,8 +44,7 @@ struct Plan {
     value: String,
     /// A description of the new retention, if the setting affects it.
     retention: Option<String>,
-    /// A description of the records that will be deleted.
-    losses: Option<String>,
+    effects: SettingsPlan,
 }
 
 #[derive(Template)]
@@ -98,38 +102,23 @@ async fn plan(
     settings: &[ConfigDescription],
     (setting, form): (&ConfigDescription, &SettingForm),
 ) -> Result<Result<Plan, String>> {
-    let name = &setting.entry.name;
     let (change, value) = match read(setting, form) {
         Ok(read) => read,
         Err(failure) => return Ok(Err(failure)),
     };
-    let resource = ConfigResource::Topic(topic.name().to_owned());
-    let admin = request.admin().await?;
-    let checked = admin.alter_configs(&resource, std::slice::from_ref(&change), true);
-    if let Err(error) = checked.await {
-        return Ok(Err(error_message(&error)));
-    }
-    let mut plan = Plan {
+    let (admin, changes) = (request.admin().await?, std::slice::from_ref(&change));
+    let effects = match topic_settings::plan(&admin, &topic.info, changes).await {
+        Ok(effects) => effects,
+        Err(error) => return Ok(Err(error_message(&error))),
+    };
+    let before = topic_settings::describe(&topic_settings::values(settings));
+    let after = topic_settings::describe(&effects.after);
+    Ok(Ok(Plan {
         change,
         value,
-        retention: None,
-        losses: None,
-    };
-    if Retention::is_retention_setting(name) {
-        let before = retention(settings);
-        let mut changed = settings.to_vec();
-        let changing = changed.iter_mut().filter(|other| other.entry.name == *name);
-        changing.for_each(|other| other.entry.value = Some(plan.value.clone()));
-        let after = retention(&changed);
-        plan.losses = after.losses(&before, request, topic).await?;
-        plan.retention = Some(after.describe());
-    }
-    let was_tiered =
-        name == "remote.storage.enable" && setting.entry.value.as_deref() == Some("true");
-    if was_tiered && !plan.value.trim().eq_ignore_ascii_case("true") {
-        plan.losses = remote_losses(topic);
-    }
-    Ok(Ok(plan))
+        retention: (after != before).then_some(after),
+        effects,
+    }))
 }
 
 /// The change and the resulting value.
@@ -156,9 +145,11 @@ async fn change(
         Ok(plan) => plan,
         Err(failure) => return Ok(request.redirect_failure(&setting_url, failure)),
     };
-    // Check again, because the change may now delete records that the preview did not show.
-    if plan.losses.is_some()
-        && let Err(failure) = check_confirmation(&name, &form.name)
+    if !plan.effects.losses.is_empty()
+        && let Err(failure) = check_confirmation(&name, &form.name).and_then(|()| {
+            let is_covered = plan.effects.is_covered_by(&form.plan);
+            is_covered.then_some(()).ok_or(OUTDATED.to_owned())
+        })
     {
         let form = match (&*form.reset, &form.value) {
             ("yes", _) => "reset=yes".to_owned(),

@@ -1,6 +1,5 @@
 //! A topic's settings and their effect on retention.
 
-use super::retention::Retention;
 use super::{Tab, TopicHeader};
 use crate::console::pages::settings::SettingsTable;
 use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use tidelog_client::{
     ConfigDescription, ConfigResource, ConfigSource, ErrorCode, Operation, ResourceType,
 };
+use tidelog_ops::plan::topic_settings;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics/{topic}/settings", get(show))
@@ -51,7 +51,7 @@ async fn show(
     let only_changed = query.only == "changed";
     let page = Page {
         frame: request.frame(Section::Topics, &name),
-        retention: retention(&rows).describe(),
+        retention: topic_settings::describe(&topic_settings::values(&rows)),
         changed: rows.iter().filter(|row| is_changed(row)).count(),
         all: rows.len(),
         may_delete: !topic.info.internal
@@ -83,12 +83,5 @@ pub async fn find(request: &PageRequest, topic: &str) -> Result<Vec<ConfigDescri
             "You are not authorized to view the settings of topic {topic}."
         )),
         _ => error.into(),
-    })
-}
-
-pub fn retention(settings: &[ConfigDescription]) -> Retention {
-    Retention::of(|name| {
-        let setting = settings.iter().find(|setting| setting.entry.name == name)?;
-        setting.entry.value.as_deref()
     })
 }

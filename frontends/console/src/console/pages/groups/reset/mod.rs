@@ -4,7 +4,7 @@
 mod form;
 
 use super::TargetGroup;
-use crate::console::format::{count, counted};
+use crate::console::format::counted;
 use crate::console::{Console, Frame, Notice, PageError, PageRequest, Result, render};
 use askama::Template;
 use axum::Router;
@@ -43,55 +43,50 @@ impl Change {
         self.plan.len().saturating_sub(ROWS_MAX)
     }
 
-    /// Describes the effect on the records of one partition.
-    fn effect(&self, step: &OffsetChange) -> String {
+    /// Such as `up to 5 records skipped`, or `None` if both bounds are 0.
+    fn bounds(&self, repeated: i64, skipped: i64) -> Option<String> {
         let again = if self.is_queue {
             "redelivered"
         } else {
             "read again"
         };
-        match step.from.map(|from| step.to - from) {
-            None => "starts here".to_owned(),
-            Some(0) => "unchanged".to_owned(),
-            Some(by @ 1..) => format!("{} skipped", count(by)),
-            Some(by) => format!("{} {again}", count(-by)),
+        let parts = [(repeated, again), (skipped, "skipped")].into_iter();
+        let parts = parts.filter(|(records, _)| *records > 0);
+        let parts = parts.map(|(records, label)| format!("{} {label}", counted(records, "record")));
+        let parts: Vec<String> = parts.collect();
+        (!parts.is_empty()).then(|| parts.join(" and up to "))
+    }
+
+    /// Describes the effect on the records of one partition.
+    fn effect(&self, step: &OffsetChange) -> String {
+        match self.bounds(step.repeated_max(), step.skipped_max()) {
+            Some(bounds) => format!("up to {bounds}"),
+            None if step.from.is_none() => "starts here".to_owned(),
+            None => "unchanged".to_owned(),
         }
     }
 
     /// Describes the effect on all partitions.
     fn summary(&self) -> String {
-        let moves = self
-            .plan
-            .values()
-            .filter_map(|step| Some(step.to - step.from?));
-        let (mut back, mut forward) = (0, 0);
-        for by in moves {
-            match by {
-                ..0 => back -= by,
-                _ => forward += by,
-            }
-        }
-        let again = if self.is_queue {
-            "redelivered"
-        } else {
-            "read again"
-        };
-        let parts = [(back, again), (forward, "skipped")];
-        let parts = parts.iter().filter(|(records, _)| *records > 0);
-        let parts = parts.map(|(records, label)| format!("{} {label}", counted(records, "record")));
-        let parts: Vec<String> = parts.collect();
+        let sum = |bound: fn(&OffsetChange) -> i64| self.plan.values().map(bound).sum();
+        let bounds = self.bounds(
+            sum(OffsetChange::repeated_max),
+            sum(OffsetChange::skipped_max),
+        );
         let changed = self.plan.values().filter(|step| step.from != Some(step.to));
-        match changed.count() {
-            0 => "No change: the group is already at these offsets.".to_owned(),
-            changed if parts.is_empty() => {
-                format!("Initial offsets for {}.", counted(changed, "partition"))
+        match (changed.count(), bounds) {
+            (0, _) => "No change: the group is already at these offsets.".to_owned(),
+            (changed, None) => format!("Initial offsets for {}.", counted(changed, "partition")),
+            (changed, Some(bounds)) => {
+                format!("Up to {bounds}, in {}.", counted(changed, "partition"))
             }
-            changed => format!(
-                "{}, in {}.",
-                parts.join(" and "),
-                counted(changed, "partition")
-            ),
         }
+    }
+
+    /// The number of partitions in which the members decide where the group would continue.
+    fn unknown_positions(&self) -> usize {
+        let steps = self.plan.values();
+        steps.filter(|step| step.position().is_none()).count()
     }
 
     fn is_noop(&self) -> bool {
@@ -105,27 +100,33 @@ impl Change {
             .fold(String::new(), |mut text, (topic_partition, step)| {
                 let _ = writeln!(
                     text,
-                    "{} {} {}",
-                    topic_partition.topic, topic_partition.partition, step.to
+                    "{} {} {} {}",
+                    topic_partition.topic,
+                    topic_partition.partition,
+                    step.to,
+                    step.from.unwrap_or(-1)
                 );
                 text
             })
     }
 }
 
-/// Parses the output of [`Change::text`].
-fn read(text: &str) -> Option<Offsets> {
-    let lines = text.lines().map(|line| {
-        let mut words = line.split_whitespace();
-        let topic_partition = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
-        let offset = words
-            .next()?
-            .parse()
-            .ok()
-            .filter(|&offset: &i64| offset >= 0)?;
-        words.next().is_none().then_some((topic_partition, offset))
-    });
-    lines.collect()
+/// Parses the output of [`Change::text`] into the new offsets, and those that the group had.
+fn read(text: &str) -> Option<(Offsets, Offsets)> {
+    let (mut to, mut from) = (Offsets::new(), Offsets::new());
+    for line in text.lines() {
+        let [topic, partition, new, old] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let key = TopicPartition::new(topic, partition.parse().ok()?);
+        from.extend(
+            Some(old.parse().ok()?)
+                .filter(|it| *it >= 0)
+                .map(|it| (key.clone(), it)),
+        );
+        to.insert(key, new.parse().ok().filter(|it| *it >= 0)?);
+    }
+    (!to.is_empty()).then_some((to, from))
 }
 
 #[derive(Template)]
@@ -259,11 +260,42 @@ async fn change(
     Path(name): Path<String>,
     Form(submitted): Form<PlanForm>,
 ) -> Result<Response> {
-    let offsets = read(&submitted.plan).filter(|offsets| !offsets.is_empty());
-    let offsets =
-        offsets.ok_or_else(|| PageError::Rejected("No offsets were submitted.".to_owned()))?;
+    let rejected = || PageError::Rejected("No offsets were submitted.".to_owned());
+    let (offsets, shown_from) = read(&submitted.plan).ok_or_else(rejected)?;
     let group = TargetGroup::find(&request, &name).await?;
     let admin = request.admin().await?;
+    let (partitions, goal) = (
+        offsets.keys().cloned().collect(),
+        ResetTarget::SameAs(offsets.clone()),
+    );
+    let (plan, is_queue) = (
+        reset::plan(&admin, &partitions, &group.offsets, &goal).await?,
+        group.is_queue(),
+    );
+    let is_outdated = offsets.iter().any(|(key, to)| {
+        let shown_from = shown_from.get(key).copied();
+        (plan.get(key)).is_none_or(|step| step.to < *to || step.exceeds(shown_from, is_queue))
+    });
+    if is_outdated {
+        let mut frame = request.frame(group.section(), format!("Reset {name}"));
+        frame.notice = Some(Notice {
+            is_success: false,
+            text:
+                "Nothing was changed: the group or its topics have changed since the preview. This \
+                   is the new preview."
+                    .to_owned(),
+        });
+        let (form, change) = (ResetForm::read(&[]), Some(Change { plan, is_queue }));
+        return render(
+            &request,
+            &Page {
+                frame,
+                group,
+                form,
+                change,
+            },
+        );
+    }
     let done = reset::execute(&admin, &name, &group.description.kind, &offsets).await;
     let partitions = counted(offsets.len(), "partition");
     let text = format!("Reset the offsets of {name} in {partitions}.");
@@ -282,7 +314,8 @@ mod tests {
                 OffsetChange {
                     from,
                     to,
-                    end: 9_000,
+                    first: 0,
+                    end: 2_010,
                 },
             )
         });
@@ -294,11 +327,22 @@ mod tests {
 
     #[test]
     fn a_change_describes_its_effect_on_records() {
-        let change = change(&[(Some(2_000), 500), (Some(5), 7), (Some(4), 4), (None, 0)]);
+        let change = change(&[
+            (Some(2_000), 500),
+            (Some(5), 7),
+            (Some(4), 4),
+            (None, 2_000),
+        ]);
         let effects = change.rows().map(|(_, step)| change.effect(step));
-        let expected = ["1,500 read again", "2 skipped", "unchanged", "starts here"];
+        let expected = [
+            "up to 1,500 records read again",
+            "up to 2 records skipped",
+            "unchanged",
+            "up to 10 records read again and up to 2,000 records skipped",
+        ];
         assert_eq!(effects.collect::<Vec<_>>(), expected);
-        let summary = "1,500 records read again and 2 records skipped, in 3 partitions.";
+        let summary =
+            "Up to 1,510 records read again and up to 2,002 records skipped, in 3 partitions.";
         assert_eq!(change.summary(), summary);
     }
 
@@ -309,13 +353,14 @@ mod tests {
             .plan
             .iter()
             .map(|(topic_partition, step)| (topic_partition.clone(), step.to));
-        assert_eq!(read(&change.text()), Some(offsets.collect()));
+        let from = Offsets::from([(TopicPartition::new("orders", 0), 2_000)]);
+        assert_eq!(read(&change.text()), Some((offsets.collect(), from)));
         for wrong in [
             "orders",
             "orders 0",
-            "orders x 1",
-            "orders 0 -1",
-            "orders 0 1 2",
+            "orders x 1 1",
+            "orders 0 -1 1",
+            "orders 0 1 2 3",
         ] {
             assert_eq!(read(wrong), None, "{wrong}");
         }

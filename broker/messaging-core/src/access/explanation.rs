@@ -1,0 +1,259 @@
+//! Explains who has an access, by asking a [`Gate`] for each way that a client has to it.
+
+use super::gate::Gate;
+use super::subject::Subject;
+use crate::Core;
+use parking_lot::Mutex;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_broker_cluster::security::{Decision, Reason};
+use tidelog_broker_metadata::acl::permissions::UserRule;
+use tidelog_broker_metadata::acl::{
+    ANY, AclBinding, CLUSTER, Operation, Pattern, Permission, ResourceType,
+};
+use tidelog_broker_metadata::blocking::blocking;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::catalog::Catalog;
+use tidelog_broker_metadata::topic_name::is_internal;
+use tidelog_messaging::access::{self, Access, AccessRequest, Entry, Explanation, Way};
+use tidelog_messaging::catalog::{Protocol, Queue, QueueKind, Use};
+use tidelog_messaging::{Error, Result, User};
+use tokio::time::Instant;
+
+/// A client gives up a little later.
+const TIME_MAX: Duration = Duration::from_secs(20);
+
+/// One way to an access.
+enum Path<'a> {
+    /// The request names the resource.
+    Direct,
+    /// As in Kafka, Create and Delete on the cluster apply to every topic.
+    Cluster,
+    Queue(&'a Queue),
+    /// A publish to the default exchange, with the queue's name as its key.
+    DefaultExchange(&'a Queue),
+    Exchange(&'a str, Arc<str>),
+}
+
+struct Question<'a> {
+    core: &'a Core,
+    image: &'a MetadataImage,
+    viewer: &'a User,
+    operation: Operation,
+    resource: (ResourceType, &'a str),
+    /// The ways that count if the direct one is closed.
+    detours: Vec<Path<'a>>,
+}
+
+/// # Errors
+/// Fails for an invalid request, without current metadata, and after [`TIME_MAX`].
+pub async fn explain(
+    core: &Core,
+    viewer: &User,
+    request: &AccessRequest,
+) -> Result<Vec<Explanation>> {
+    let invalid = |what: &str| Error::Invalid(format!("the {what} is invalid"));
+    let Access { name, .. } = &request.access;
+    let number = |number: i32| i8::try_from(number).ok();
+    let kind = number(request.access.resource_type).and_then(ResourceType::known);
+    let kind = kind.ok_or_else(|| invalid("resource type"))?;
+    let operation = number(request.access.operation).and_then(Operation::known);
+    let operation = operation.filter(|it| kind.operations().contains(it));
+    let operation = operation.ok_or_else(|| invalid("operation"))?;
+    let host = request.host.as_deref().map(str::parse).transpose();
+    let host = host.map_err(|_| invalid("host"))?;
+
+    let image = core.image().await?;
+    let began = Instant::now();
+    blocking(|| {
+        let question = Question {
+            core,
+            image: &image,
+            viewer,
+            operation,
+            resource: (kind, name),
+            detours: detours(&image.catalog, operation, (kind, name)),
+        };
+        let named = image.access.acls.iter();
+        let named = named.map(|acl| (&*acl.principal, &*acl.host));
+        let super_users = core.broker.access.super_users();
+        let named = named.chain(super_users.map(|user| (user.as_text(), ANY)));
+        access::survey(
+            (request.user.as_deref(), host),
+            named,
+            |user, address| match began.elapsed() > TIME_MAX {
+                true => Err(Error::Invalid(
+                    "the explanation takes too long; name a user or a host".to_owned(),
+                )),
+                false => Ok(question.answer(user, address)),
+            },
+        )
+    })
+}
+
+fn detours<'a>(
+    catalog: &'a Catalog,
+    operation: Operation,
+    (kind, name): (ResourceType, &str),
+) -> Vec<Path<'a>> {
+    let own = catalog.queue_of_group(name).map(|queue| &**queue);
+    match (kind, operation) {
+        (ResourceType::Topic, Operation::Read) => {
+            let readers = catalog.queues().filter(|queue| queue.topic() == name);
+            readers.map(|queue| Path::Queue(queue)).collect()
+        }
+        (ResourceType::Topic, Operation::Write) => {
+            let Some(queue) = own.filter(|queue| queue.topic() == name) else {
+                return Vec::new();
+            };
+            let exchanges = catalog.exchanges_leading_to(queue).into_iter();
+            let exchanges = exchanges.map(|it| Path::Exchange(&queue.definition.namespace, it));
+            let as_stream = is_stream(queue).then_some(Path::Queue(queue));
+            let by_name = as_stream.into_iter().chain([Path::DefaultExchange(queue)]);
+            by_name.chain(exchanges).collect()
+        }
+        (ResourceType::Topic, Operation::Create | Operation::Delete) => {
+            let cluster = [Path::Cluster].into_iter();
+            cluster.chain(own.map(Path::Queue)).collect()
+        }
+        (ResourceType::Topic, _) | (ResourceType::Group, Operation::Read) => {
+            Vec::from_iter(own.map(Path::Queue))
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn is_stream(queue: &Queue) -> bool {
+    matches!(queue.definition.kind, QueueKind::Stream { .. })
+}
+
+impl Question<'_> {
+    /// Explains the first way that is open to the user, or else why the direct one is closed.
+    fn answer(&self, name: &str, address: IpAddr) -> Explanation {
+        let user = User {
+            name: name.to_owned(),
+            address: SocketAddr::new(address, 0),
+        };
+        let direct = self.follow(&user, &Path::Direct);
+        if direct.is_allowed {
+            return direct;
+        }
+        let mut detours = self.detours.iter().map(|path| self.follow(&user, path));
+        detours.find(|it| it.is_allowed).unwrap_or(direct)
+    }
+
+    fn follow(&self, user: &User, path: &Path) -> Explanation {
+        // The first decision grants the access, unless a later one refuses it.
+        let deciding = Mutex::new(None);
+        let record = |(permission, name): (Permission, &str), decision: &Decision| {
+            let mut deciding = deciding.lock();
+            if deciding.is_none() || !decision.is_allowed {
+                *deciding = Some((permission, name.to_owned(), decision.reason.clone()));
+            }
+        };
+        let gate = Gate {
+            audit: Some(&record),
+            ..self.core.gate(self.image, user)
+        };
+        let mut explanation = Explanation {
+            is_allowed: self.is_open(&gate, path),
+            ..Explanation::default()
+        };
+        if let Some((permission, name, reason)) = deciding.lock().take() {
+            explanation.set_reason(reason_of(&reason, path));
+            if let Reason::Acl(acl) = &reason {
+                explanation.acl = Some(acl_of(acl));
+            }
+            if !explanation.is_allowed && permission.resource != self.resource.0 {
+                explanation.lacking = Some(access_of(permission, &name));
+            }
+        }
+        if explanation.is_allowed {
+            self.describe_way(path, &mut explanation);
+        }
+        explanation
+    }
+
+    /// Makes the calls with which a request on this path is authorized.
+    fn is_open(&self, gate: &Gate, path: &Path) -> bool {
+        let (operation, (kind, name)) = (self.operation, self.resource);
+        let is_on_topic = kind == ResourceType::Topic;
+        match (path, operation) {
+            (Path::Direct, Operation::Write) if is_on_topic && !is_internal(name) => {
+                gate.authorize_direct_write(name).is_ok()
+            }
+            (Path::Direct, _) => gate.allows(operation, self.resource, None),
+            (Path::Cluster, _) => gate.allows(operation, (ResourceType::Cluster, CLUSTER), None),
+            (Path::Queue(stream), Operation::Read) if is_on_topic && is_stream(stream) => {
+                gate.permit_stream_read(&Subject::of(stream)).is_ok()
+            }
+            (Path::Queue(queue), Operation::Read) => gate
+                .permit_delivery(queue, Protocol::Amqp, Use::Browse)
+                .is_ok(),
+            (Path::Queue(queue), _) => gate.authorize(operation, &Subject::of(queue)).is_ok(),
+            (Path::DefaultExchange(queue), _) => {
+                let (namespace, key) = (&*queue.definition.namespace, &*queue.definition.name);
+                gate.enter((namespace, ""), &[key]).is_ok()
+            }
+            (Path::Exchange(namespace, exchange), _) => {
+                gate.enter((namespace, exchange), &[]).is_ok()
+            }
+        }
+    }
+
+    fn describe_way(&self, path: &Path, explanation: &mut Explanation) {
+        let (way, subject) = match path {
+            Path::Direct | Path::Cluster => return,
+            Path::Queue(queue) | Path::DefaultExchange(queue) => (Way::Queue, Subject::of(queue)),
+            Path::Exchange(namespace, name) => (
+                Way::Exchange,
+                Subject::exchange(&self.image.catalog, namespace, name),
+            ),
+        };
+        explanation.set_way(way);
+        let is_visible = self.core.may(self.viewer, Operation::Describe, &subject);
+        explanation.entry = is_visible.then(|| Entry {
+            namespace: subject.namespace.unwrap_or_default().to_owned(),
+            name: subject.name.to_owned(),
+        });
+    }
+}
+
+fn reason_of(reason: &Reason, path: &Path) -> access::Reason {
+    match reason {
+        Reason::Disabled => access::Reason::Disabled,
+        Reason::SuperUser => access::Reason::SuperUser,
+        Reason::Acl(acl) if !matches!(path, Path::Direct) && UserRule::of(acl).is_some() => {
+            access::Reason::Permission
+        }
+        Reason::Acl(_) => access::Reason::Acl,
+        Reason::NoAcls => access::Reason::NoAcls,
+        // The metadata is current, so the ACLs are loaded.
+        Reason::NotAllowed | Reason::NotLoaded => access::Reason::NotAllowed,
+        Reason::NotAllowedOnSource => access::Reason::NotAllowedOnSource,
+        Reason::OnlySubtree => access::Reason::OnlySubtree,
+    }
+}
+
+fn access_of(permission: Permission, name: &str) -> Access {
+    Access {
+        operation: permission.operation.number().into(),
+        resource_type: permission.resource.number().into(),
+        name: name.to_owned(),
+    }
+}
+
+fn acl_of(acl: &AclBinding) -> access::Acl {
+    let permission = Permission {
+        operation: acl.operation,
+        resource: acl.resource,
+    };
+    access::Acl {
+        access: access_of(permission, acl.pattern.name()),
+        is_prefix: matches!(acl.pattern, Pattern::Prefixed(_)),
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        denies: acl.denies,
+    }
+}

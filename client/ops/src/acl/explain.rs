@@ -1,0 +1,223 @@
+//! Asks a broker who has an access and why, and puts its response into words.
+
+use crate::acl::evaluate::{ALLOW_EVERYONE, AclEvaluator, SUPER_USERS};
+use crate::acl::format::{resource_text, sentence};
+use crate::boxed;
+use prost::Message as _;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use tidelog_client::{
+    AclBinding, Admin, Destination, Error, ErrorCode, NamePattern, Operation, ResourceType, Result,
+};
+use tidelog_proto_inspection::access::{
+    self, Access, AccessRequest, AccessResponse, Acl, Explanation, Reason, TAG, Way,
+};
+
+/// An operation on one resource.
+#[derive(Debug, Clone, Copy)]
+pub struct Question<'a> {
+    /// `None` asks for all users who have the access.
+    pub user: Option<&'a str>,
+    /// `None` asks for all hosts.
+    pub host: Option<IpAddr>,
+    pub operation: Operation,
+    pub kind: ResourceType,
+    pub name: &'a str,
+}
+
+/// The decision for one user at one host.
+#[derive(Debug, Clone)]
+pub struct Verdict {
+    /// The decision in the form of an ACL. A `*` stands for the users or hosts without a verdict of
+    /// their own.
+    pub effect: AclBinding,
+    /// The queue or exchange that is the only way to the access, such as `the queue jobs`.
+    pub through: Option<String>,
+    /// The reason, as a subordinate clause.
+    pub because: String,
+    /// The ACL that decides, if one does.
+    pub acl: Option<AclBinding>,
+    /// The ACL that would grant the access, if the user lacks only that.
+    pub missing: Option<AclBinding>,
+}
+
+#[derive(Debug, Default)]
+pub struct Answer {
+    /// By operation, and then by user. A user's first verdict is for the requested host or for `*`, and
+    /// the further ones are its exceptions.
+    pub verdicts: Vec<Vec<Verdict>>,
+    /// What the decisions could not take into account, if anything.
+    pub caveat: Option<String>,
+}
+
+impl Verdict {
+    pub fn is_allowed(&self) -> bool {
+        !self.effect.denies
+    }
+
+    /// The words that follow a sentence about the effect, if the access has only one way.
+    pub fn restriction(&self) -> String {
+        let words = |way| format!(" through {way}, but not with a Kafka client");
+        self.through.as_ref().map(words).unwrap_or_default()
+    }
+}
+
+/// Explains the access, and each of its operations for [`Operation::All`].
+///
+/// # Errors
+/// Fails without Describe and DescribeConfigs on the cluster, and if the broker's metadata is not
+/// current.
+#[boxed]
+pub async fn explain<'a>(admin: &'a Admin, question: Question<'a>) -> Result<Answer> {
+    let operations = match question.operation {
+        Operation::All => question.kind.operations().to_vec(),
+        operation => vec![operation],
+    };
+    let mut answer = Answer::default();
+    for operation in operations {
+        let question = Question {
+            operation,
+            ..question
+        };
+        let explanations = match ask_broker(admin, question).await? {
+            Some(explanations) => explanations,
+            None => {
+                let evaluator = AclEvaluator::load(admin).await?;
+                answer.caveat = evaluator.caveat();
+                evaluate(&evaluator, question)
+            }
+        };
+        for of_user in explanations.chunk_by(|one, next| one.user == next.user) {
+            let verdicts = of_user.iter().map(|it| verdict(it, question));
+            answer.verdicts.push(verdicts.collect());
+        }
+    }
+    Ok(answer)
+}
+
+/// Returns `None` if the broker lacks the extension.
+async fn ask_broker(admin: &Admin, question: Question<'_>) -> Result<Option<Vec<Explanation>>> {
+    let request = AccessRequest {
+        user: question.user.map(str::to_owned),
+        host: question.host.map(|host| host.to_string()),
+        access: requested(question),
+    };
+    let field = request.encode_to_vec().into();
+    let Some(field) = (admin.send_tagged(Destination::Any, true, TAG, field)).await? else {
+        return Ok(None);
+    };
+    let response = AccessResponse::decode(field).map_err(|error| Error::Malformed {
+        address: "the broker".into(),
+        reason: format!("the explanation of an access: {error}"),
+    })?;
+    match response.error_code {
+        0 => Ok(Some(response.explanations)),
+        code => Err(Error::Broker {
+            what: "explain the access".to_owned(),
+            code: ErrorCode(code as i16),
+            message: Some(response.error_message),
+        }),
+    }
+}
+
+fn evaluate(evaluator: &AclEvaluator, question: Question<'_>) -> Vec<Explanation> {
+    let resource = (question.kind, question.name);
+    let decide = |user: &str, address| {
+        Ok::<_, Infallible>(evaluator.decide((user, address), question.operation, resource))
+    };
+    let Ok(found) = access::survey((question.user, question.host), evaluator.named(), decide);
+    found
+}
+
+fn requested(question: Question<'_>) -> Access {
+    Access {
+        operation: question.operation.number().into(),
+        resource_type: question.kind.number().into(),
+        name: question.name.to_owned(),
+    }
+}
+
+fn allowing(user: &str, access: &Access) -> AclBinding {
+    AclBinding::allow(
+        user,
+        Operation::of(access.operation as i8),
+        ResourceType::of(access.resource_type as i8),
+        NamePattern::Literal(access.name.clone()),
+    )
+}
+
+fn decoded(acl: &Acl) -> AclBinding {
+    let mut decoded = allowing("", &acl.access).from_host(&acl.host);
+    decoded.principal.clone_from(&acl.principal);
+    decoded.denies = acl.denies;
+    if acl.is_prefix {
+        decoded.names = NamePattern::Prefixed(acl.access.name.clone());
+    }
+    decoded
+}
+
+fn verdict(explanation: &Explanation, question: Question<'_>) -> Verdict {
+    let Explanation { user, host, .. } = explanation;
+    let mut effect = allowing(user, &requested(question));
+    let needed = explanation.lacking.as_ref().map(|it| allowing(user, it));
+    let needed = needed.unwrap_or_else(|| effect.clone());
+    effect.host.clone_from(host);
+    effect.denies = !explanation.is_allowed;
+    let acl = explanation.acl.as_ref().map(decoded);
+    Verdict {
+        through: way(explanation),
+        because: because(explanation, acl.as_ref(), &needed),
+        missing: (effect.denies && acl.is_none()).then_some(needed),
+        effect,
+        acl,
+    }
+}
+
+fn way(explanation: &Explanation) -> Option<String> {
+    let (article, kind) = match explanation.way() {
+        Way::Direct => return None,
+        Way::Queue => ("a", "queue"),
+        Way::Exchange => ("an", "exchange"),
+    };
+    Some(match &explanation.entry {
+        None => format!("{article} {kind} that you may not see"),
+        Some(entry) if entry.namespace == "/" => format!("the {kind} {}", entry.name),
+        Some(entry) => format!(
+            "the {kind} {} of the virtual host {}",
+            entry.name, entry.namespace
+        ),
+    })
+}
+
+fn because(explanation: &Explanation, acl: Option<&AclBinding>, needed: &AclBinding) -> String {
+    let resource = resource_text(needed.kind, &needed.names);
+    let acl = acl.map(sentence).unwrap_or_default();
+    match explanation.reason() {
+        Reason::Disabled => {
+            "authorization is disabled: authorizer.class.name is not set".to_owned()
+        }
+        Reason::SuperUser => format!("{} is a super user ({SUPER_USERS})", explanation.user),
+        Reason::Acl => format!("an ACL says that {acl}"),
+        Reason::Permission => {
+            format!(
+                "the user has a RabbitMQ permission or tag, which is stored as the ACL \"{acl}\""
+            )
+        }
+        Reason::NoAcls if explanation.way() != Way::Direct => {
+            format!("no ACL matches its name and {ALLOW_EVERYONE}=true")
+        }
+        Reason::NoAcls => {
+            let is_allowed = explanation.is_allowed;
+            format!("no ACL matches {resource} and {ALLOW_EVERYONE}={is_allowed}")
+        }
+        Reason::NotAllowed => format!("no ACL for {resource} allows it"),
+        Reason::NotAllowedOnSource => format!(
+            "{resource} has the dead letters of another topic, so it needs the same permission on \
+             that topic, or an ACL with exactly its own name"
+        ),
+        Reason::OnlySubtree => format!(
+            "{resource} has a route with {{user}} in mqtt.routes, so an ACL for all users grants \
+             only the user's subtree in MQTT"
+        ),
+    }
+}
