@@ -86,12 +86,10 @@ interop() {
   TIDELOG_BIN=$TIDELOG tests/interop/run "$@"
 }
 
-# upgrades "VERSION..." PATTERN ARGUMENT...: builds these older releases, and runs the tests that match. The
-# current build comes first, because tests/previous reuses its dependencies.
+# upgrades "VERSION..." PATTERN ARGUMENT...: builds these older releases, and runs the tests that match.
 upgrades() {
   local version versions=$1
   shift
-  cargo test --workspace --test cluster --no-run || return 1
   for version in $versions; do
     tests/previous "$version" || return 1
   done

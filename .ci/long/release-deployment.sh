@@ -25,7 +25,7 @@ part_readme() {
   CARGO_TARGET_DIR=$README_TARGET step "the README's commands, with their release build" readme
   step "packages of that build" tests/package.py --binary "$TIDELOG"
   count_checks
-  git diff --quiet HEAD || rm -rf "$README_TARGET"/release/.fingerprint/tidelog*
+  git diff --quiet HEAD || rm -rf "$README_TARGET"/release/build/tidelog*/*/fingerprint
   RELEASE_BUILD=${RELEASE_BUILD:+outdated}
 }
 

@@ -36,7 +36,7 @@ jobs:
     timeout-minutes: 90
     # The tests install Debian packages and create network namespaces and loop devices, so they need root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     strategy:
       fail-fast: false

@@ -15,7 +15,6 @@ use tidelog_test_certificates::{CertifiedKeyPem, TestCa};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -67,7 +66,7 @@ fn unused_address() -> String {
 /// A TLS server that demands a certificate from `client_ca`, if there is one.
 async fn tls_server(own: &CertifiedKeyPem, client_ca: Option<&TestCa>) -> String {
     let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(tidelog_tls::provider());
     let verifier = client_ca.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| {
         let mut roots = RootCertStore::empty();
         roots.add(parse(&ca.pem())).unwrap();

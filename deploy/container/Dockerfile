@@ -9,7 +9,7 @@ ARG FILES=source
 FROM scratch AS prebuilt
 COPY . /image/
 
-FROM docker.io/library/rust:1.95-alpine AS source
+FROM docker.io/library/rust:1.100-alpine AS source
 # jemalloc, zstd and ring are compiled from C and assembly.
 RUN apk add --no-cache musl-dev gcc make bash ca-certificates
 WORKDIR /src

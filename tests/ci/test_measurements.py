@@ -49,6 +49,7 @@ class PreviousRelease(unittest.TestCase):
         root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         programs = {
             "git": '[ "$1" != archive ] || tar -c -T /dev/null',
+            "rustup": "echo 1.100.1",
             "cargo": 'mkdir -p ../build/release && echo "$@" > ../build/release/tidelog',
         }
         for name, script in programs.items():

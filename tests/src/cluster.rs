@@ -442,7 +442,9 @@ pub fn binary() -> Result<&'static Path> {
         Some(path) => PathBuf::from(path),
         None => {
             let exe = std::env::current_exe()?;
-            let profile = exe.ancestors().nth(2);
+            // Cargo puts a test into `PROFILE/build/PACKAGE/HASH/out`, and a program into `PROFILE`.
+            let build = exe.ancestors().nth(4).filter(|dir| dir.ends_with("build"));
+            let profile = build.unwrap_or(&exe).parent();
             profile.context("the profile directory")?.join("tidelog")
         }
     };

@@ -4,7 +4,7 @@
 use super::sasl::ScramHash;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
 /// The client sends no proof to a broker that requests fewer iterations (RFC 7677).

@@ -31,11 +31,7 @@ pub(super) struct PendingAck {
 impl PendingAck {
     /// Sends the result to the waiting caller. Returns the error if the caller has stopped waiting.
     pub(super) fn reply(self, with: Result<()>) -> Option<Error> {
-        let unreported = match self.reply {
-            Some(reply) => reply.send(with).err()?,
-            None => return None,
-        };
-        unreported.err()
+        self.reply?.send(with).err()?.err()
     }
 }
 

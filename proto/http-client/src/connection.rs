@@ -27,7 +27,7 @@ pub async fn connect(url: &str, trust_roots: &TrustRoots) -> Result<Box<dyn Stre
     let url = Url::parse(url)?;
     let proxies = match url.is_encrypted() {
         true => Matcher::from_env(),
-        false => Matcher::builder().build(),
+        false => Matcher::builder().build_lossy(),
     };
     let route = Route::to(&url, &proxies);
     let stream = route.connect().await?;

@@ -7,7 +7,6 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -43,7 +42,7 @@ async fn serve(end: &'static str, response: String) -> (u16, JoinHandle<String>)
 fn acceptor(server: &CertifiedKeyPem) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ServerConfig::builder_with_provider(Arc::new(tidelog_tls::provider()));
     let config = config.with_safe_default_protocol_versions().unwrap();
     let config = config.with_no_client_auth().with_single_cert(chain, key);
     TlsAcceptor::from(Arc::new(config.unwrap()))
@@ -246,7 +245,7 @@ async fn get_through(
     url: &str,
 ) -> Result<HttpResponse, FetchError> {
     let proxy = format!("http://ann:secret@127.0.0.1:{proxy_port}");
-    let proxies = Matcher::builder().all(proxy).build();
+    let proxies = Matcher::builder().all(proxy).build_lossy();
     let response = fetcher.request_with_redirects(&proxies, Method::GET, url, &[], Bytes::new());
     response.await
 }

@@ -7,7 +7,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
@@ -36,7 +35,7 @@ impl TrustRoots {
         let trust_roots = self.clone();
         let read = tokio::task::spawn_blocking(move || trust_roots.read()).await;
         let roots = read.map_err(|error| error.to_string())??;
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(tidelog_tls::provider());
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?;

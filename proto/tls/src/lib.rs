@@ -10,3 +10,14 @@
 pub mod keystore;
 #[warn(missing_docs)]
 pub mod trust;
+
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+
+/// The cryptography of every TLS connection.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but `deny.toml` bans the alternative, aws-lc"
+)]
+pub fn provider() -> CryptoProvider {
+    ring::default_provider()
+}

@@ -137,7 +137,7 @@ impl PartitionLog {
     ) -> LogState {
         let end = self.log_end_offset();
         let remote_file = self.remote.read().file.position();
-        let segments = self.segments.read_recursive();
+        let segments = self.segments.read();
         let closed = segments.iter().rev().skip(1);
         let longer = closed.filter(|s| s.written_end() > s.bytes());
         let segment_lengths = longer.map(|s| SegmentLength {

@@ -41,7 +41,7 @@ impl ReadActivity {
         let decrement = |ticks| (1..=RECENT_TICKS).contains(&ticks).then(|| ticks - 1);
         let _ = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
     }
 }
 

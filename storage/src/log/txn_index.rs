@@ -148,8 +148,8 @@ impl TxnIndex {
             other => other.map_err(|e| StorageError::io(&index.path, e))?,
         };
         let mut entries: Vec<AbortedTransaction> = Vec::new();
-        let chunks = bytes.chunks_exact(ENTRY_BYTES);
-        let complete = chunks.remainder().is_empty();
+        let (chunks, rest) = bytes.as_chunks::<ENTRY_BYTES>();
+        let complete = rest.is_empty();
         for chunk in chunks {
             let entry = AbortedTransaction::parse(chunk);
             let after = entries.last().map_or(base_offset - 1, |e| e.last_offset);
@@ -252,8 +252,10 @@ impl TxnIndex {
     /// Whether `bytes` are the first entries, or all of them if they are not in memory.
     pub fn begins_with(&self, bytes: &[u8]) -> bool {
         let parsed = bytes
-            .chunks_exact(ENTRY_BYTES)
-            .map(AbortedTransaction::parse);
+            .as_chunks::<ENTRY_BYTES>()
+            .0
+            .iter()
+            .map(|entry| AbortedTransaction::parse(entry));
         let parsed: Option<Vec<_>> = parsed.collect();
         parsed.is_some_and(|parsed| match &self.entries {
             Some(entries) => entries.starts_with(&parsed),
@@ -323,8 +325,10 @@ impl TxnIndex {
         let read = bad_block::checked(&self.path, position, read);
         let entries: Option<Vec<AbortedTransaction>> = match read {
             Ok(()) => bytes
-                .chunks_exact(ENTRY_BYTES)
-                .map(AbortedTransaction::parse)
+                .as_chunks::<ENTRY_BYTES>()
+                .0
+                .iter()
+                .map(|entry| AbortedTransaction::parse(entry))
                 .collect(),
             Err(e) if matches!(e.kind(), ErrorKind::UnexpectedEof | ErrorKind::NotFound) => None,
             Err(e) => return Err(StorageError::io(&self.path, e)),

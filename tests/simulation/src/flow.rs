@@ -70,7 +70,7 @@ impl Flow {
             }
             let vanishes = impairment.is_black_hole && segments > 1;
             self.delayed
-                .push_back((self.written, Some(arrival).filter(|_| !vanishes)));
+                .push_back((self.written, (!vanishes).then_some(arrival)));
         }
         self.written += bytes.len() as u64;
     }

@@ -26,7 +26,9 @@ impl Members {
         else {
             return None;
         };
-        let members = bytes.chunks_exact(MEMBER_BYTES).map(|mut bytes| {
+        let (members, _) = bytes.as_chunks::<MEMBER_BYTES>();
+        let members = members.iter().map(|member| {
+            let mut bytes = &member[..];
             let (session, broker_session, number) = (
                 bytes.get_u64(),
                 BrokerSessionId(bytes.get_u64()),

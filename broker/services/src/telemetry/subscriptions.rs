@@ -107,7 +107,7 @@ impl Subscriptions {
 
 /// An FNV-1a hash. It is the same on every broker, so that a client can switch brokers.
 fn subscription_id(id: Uuid, metrics: &BTreeSet<String>, interval_ms: i32) -> i32 {
-    let names = metrics.iter().flat_map(|name| name.bytes().chain([b',']));
+    let names = metrics.iter().flat_map(|name| name.bytes().chain(*b","));
     let bytes = names.chain(interval_ms.to_be_bytes()).chain(*id.as_bytes());
     let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)

@@ -19,7 +19,7 @@ pub async fn drop_segments(
     replica: &Replica,
     offset: i64,
     is_disk_nearly_full: bool,
-) -> Result<(), NotDropped> {
+) -> Result<(), Box<NotDropped>> {
     let log = replica.log();
     let (mut end, mut failure) = (offset, None);
     for range in log.remote_ranges(log.local_start_offset(), offset) {
@@ -53,5 +53,5 @@ pub async fn drop_segments(
         );
     }
     let error = error.into();
-    Err(NotDropped { error, lost })
+    Err(Box::new(NotDropped { error, lost }))
 }

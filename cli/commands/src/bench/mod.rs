@@ -64,7 +64,7 @@ impl Bench {
 /// Generates a partly compressible value: half of its bytes are pseudo-random.
 fn value(bytes: u32, noise: &mut u64) -> Vec<u8> {
     let mut value = vec![b'x'; bytes as usize];
-    for word in value.chunks_exact_mut(16) {
+    for word in value.as_chunks_mut::<16>().0 {
         word[..8].copy_from_slice(&next_noise(noise).to_le_bytes());
     }
     value

@@ -105,7 +105,8 @@ impl LinkHistory {
 
     /// Only the active site accepts writes. A lost site stays active until its link is reversed.
     fn check_fences(&self, found: &mut Findings) {
-        let mut active = [vec![0..=u64::MAX], Vec::new()];
+        let mut active = [Vec::new(), Vec::new()];
+        active[0].push(0..=u64::MAX);
         for switch in &self.switches {
             if let Some(last) = active[1 - switch.site].last_mut() {
                 *last = *last.start()..=switch.fenced_ms;

@@ -77,7 +77,7 @@ impl Observer {
     }
 
     async fn follow(self: Arc<Self>, source: Source) {
-        for turn in 0.. {
+        for turn in 0..usize::MAX {
             let began_ms = self.recorder.now_ms();
             let said = match source {
                 Source::ClusterStatus => self.cluster_status().await,

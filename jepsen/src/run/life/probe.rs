@@ -89,7 +89,7 @@ pub struct Write {
 pub async fn run(observer: Arc<Observer>) {
     let mut admin = None;
     // A write that has timed out may be appended after a later one, so each round is a process.
-    for process in FIRST_PROCESS.. {
+    for process in FIRST_PROCESS..ProcessId::MAX {
         let began_ms = observer.recorder.now_ms();
         let keys = |topic| (0..PARTITIONS).map(move |partition| key_of(topic, partition));
         let mut failed: BTreeSet<String> = TOPICS.into_iter().flat_map(keys).collect();

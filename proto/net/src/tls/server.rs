@@ -116,7 +116,7 @@ fn standard_name(suite: &SupportedCipherSuite) -> String {
 }
 
 pub(super) fn provider(cipher_suites: &[String]) -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
+    let mut provider = tidelog_tls::provider();
     if !cipher_suites.is_empty() {
         let is_enabled = |s: &SupportedCipherSuite| cipher_suites.contains(&standard_name(s));
         provider.cipher_suites.retain(is_enabled);

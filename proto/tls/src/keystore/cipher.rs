@@ -5,7 +5,7 @@ use super::ber;
 use super::der::{OBJECT_ID, OCTET_STRING, Reader, SEQUENCE};
 use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
 use des::TdesEde3;
 use md5::{Digest as _, Md5};
 use rc2::Rc2;
@@ -158,7 +158,7 @@ fn decrypt_pbes2(
 }
 
 /// Decrypts in CBC mode and removes the padding.
-fn cbc<C: BlockDecryptMut + BlockCipher + KeyInit>(
+fn cbc<C: BlockCipherDecrypt + KeyInit>(
     key: &[u8],
     iv: &[u8],
     data: &[u8],
@@ -166,7 +166,7 @@ fn cbc<C: BlockDecryptMut + BlockCipher + KeyInit>(
     let cipher = C::new_from_slice(key).map_err(|_| CORRUPT)?;
     let cipher = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| CORRUPT)?;
     let mut data = data.to_vec();
-    let plain = cipher.decrypt_padded_mut::<Pkcs7>(&mut data);
+    let plain = cipher.decrypt_padded::<Pkcs7>(&mut data);
     let length = plain.map_err(|_| WRONG_PASSWORD)?.len();
     data.truncate(length);
     Ok(data)

@@ -3,7 +3,7 @@
 use super::{Role, TrustStore, check_usable, handshake_signatures};
 use std::sync::Arc;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -18,7 +18,7 @@ const HINT_BYTES_MAX: usize = 24 * 1024;
 impl TrustStore {
     /// Accepts clients with a trusted certificate and, unless one `is_required`, those without any.
     pub fn client_verifier(self, is_required: bool) -> Arc<dyn ClientCertVerifier> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::provider());
         let algorithms = provider.signature_verification_algorithms;
         let roots = Arc::new(self.authorities.clone());
         // Without revocation lists, this fails only if there is no CA.

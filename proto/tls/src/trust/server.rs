@@ -6,7 +6,7 @@ use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{DigitallySignedStruct, Error, SignatureScheme};
@@ -26,7 +26,7 @@ impl TrustStore {
         Arc::new(ServerVerifier {
             store: self,
             checks_host,
-            algorithms: ring::default_provider().signature_verification_algorithms,
+            algorithms: crate::provider().signature_verification_algorithms,
         })
     }
 }

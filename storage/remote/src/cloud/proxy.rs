@@ -30,7 +30,7 @@ pub fn origin_of(uri: &Uri) -> String {
 impl Proxy {
     pub fn new(url: &ProxyUrl, origins: Vec<String>, roots: TrustRoots) -> Result<Proxy, String> {
         // The matcher separates the address from the password, and applies to every server.
-        let matcher = Matcher::builder().all(url.0.as_str()).build();
+        let matcher = Matcher::builder().all(url.0.as_str()).build_lossy();
         let parsed = matcher.intercept(&Uri::from_static("http://server"));
         let parsed = parsed.ok_or_else(|| format!("{PROXY} is not a valid URL"))?;
         Ok(Proxy {

@@ -235,7 +235,7 @@ fn last_header(written: &Written) -> JournalBatchHeader {
 fn blocks_of_batches(written: &Written, key: u64, first_batch: u64, records: &[Record]) -> Vec<u8> {
     let payload = super::super::record_bytes_of(records);
     let mut bytes = vec![0; written.bytes.len()];
-    for (i, block) in bytes.chunks_exact_mut(BLOCK).enumerate() {
+    for (i, block) in bytes.as_chunks_mut::<BLOCK>().0.iter_mut().enumerate() {
         let head = JournalBatchHeader {
             key,
             batch: first_batch + i as u64,

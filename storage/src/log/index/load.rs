@@ -162,8 +162,8 @@ impl SegmentIndex {
     }
 
     fn parse_offsets(&mut self, file: &[u8], bytes: u64, closed: bool) -> bool {
-        let entries = file.chunks_exact(OFFSET_ENTRY_BYTES);
-        let complete = entries.remainder().is_empty();
+        let (entries, rest) = file.as_chunks::<OFFSET_ENTRY_BYTES>();
+        let complete = rest.is_empty();
         for entry in entries {
             let entry = OffsetEntry {
                 relative: be_u32(&entry[..4]),
@@ -189,8 +189,8 @@ impl SegmentIndex {
 
     fn parse_times(&mut self, file: &[u8], closed: bool) -> bool {
         let last = self.offsets.last().map_or(0, |l| l.relative);
-        let entries = file.chunks_exact(TIME_ENTRY_BYTES);
-        let complete = entries.remainder().is_empty();
+        let (entries, rest) = file.as_chunks::<TIME_ENTRY_BYTES>();
+        let complete = rest.is_empty();
         for entry in entries {
             let mut timestamp = [0; 8];
             timestamp.copy_from_slice(&entry[..8]);

@@ -48,9 +48,9 @@ impl Indexes {
         let files = read_all(segment)?;
         let is_suspect = files.is_none();
         let files = files.unwrap_or_default();
-        let offsets = files[0].chunks_exact(OFFSET_ENTRY_BYTES);
+        let offsets = files[0].as_chunks::<OFFSET_ENTRY_BYTES>().0.iter();
         let offsets = offsets.take_while(|entry| u64::from(be_u32(&entry[4..])) < position);
-        let times = files[1].chunks_exact(TIME_ENTRY_BYTES);
+        let times = files[1].as_chunks::<TIME_ENTRY_BYTES>().0.iter();
         let times = times.take_while(|entry| be_u32(&entry[8..]) < relative);
         Ok(Indexes {
             passed: [offsets.flatten().count(), times.flatten().count()],

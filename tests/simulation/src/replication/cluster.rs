@@ -371,8 +371,11 @@ impl MetadataMachine for Metadata {
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
         let commands = snapshot
-            .chunks_exact(8)
-            .map(|c| c.try_into().map_or(0, u64::from_be_bytes));
+            .as_chunks()
+            .0
+            .iter()
+            .copied()
+            .map(u64::from_be_bytes);
         *self.0.lock() = commands.collect();
         Ok(())
     }

@@ -41,7 +41,7 @@ pub async fn handle(
     version: i16,
 ) -> DescribeQuorumResponse {
     if let Err(rejection) = context.authorize_cluster(Operation::Describe) {
-        let message = Some(text(rejection.message)).filter(|_| version >= FIRST_WITH_NODES);
+        let message = (version >= FIRST_WITH_NODES).then(|| text(rejection.message));
         return DescribeQuorumResponse::default()
             .with_error_code(rejection.error.code())
             .with_error_message(message);

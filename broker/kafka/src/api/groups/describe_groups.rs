@@ -50,7 +50,7 @@ async fn describe(context: &RequestContext, id: &GroupId, version: i16) -> Descr
             .with_error_code(error.code())
     };
     if let Err(rejection) = context.authorize(Operation::Describe, ResourceType::Group, id) {
-        let message = Some(text(rejection.message)).filter(|_| version >= FIRST_WITH_NOT_FOUND);
+        let message = (version >= FIRST_WITH_NOT_FOUND).then(|| text(rejection.message));
         return failed(rejection.error).with_error_message(message);
     }
     let broker = &context.broker;

@@ -144,7 +144,7 @@ fn apply(image: &mut MetadataImage, change: &Definition) -> Result<(), String> {
             lost_tails::copy(
                 image,
                 &change.name,
-                Some(decode(change)?).filter(|_| !is_removed),
+                (!is_removed).then_some(decode(change)?),
             )?;
         }
         DefinitionKind::User => copy_user(image, decode(change)?, is_removed),

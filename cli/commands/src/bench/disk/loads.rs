@@ -234,7 +234,7 @@ impl Noise {
     fn new() -> Noise {
         let mut bytes = vec![0_u8; (LARGE_WRITE_BYTES + BLOCK_BYTES) as usize];
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-        for word in bytes.chunks_exact_mut(8) {
+        for word in bytes.as_chunks_mut::<8>().0 {
             word.copy_from_slice(&crate::bench::next_noise(&mut state).to_le_bytes());
         }
         let start = bytes.as_ptr().align_offset(BLOCK_BYTES as usize);

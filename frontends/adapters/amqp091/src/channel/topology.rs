@@ -38,7 +38,7 @@ impl Channel {
                 .declare_exchange(client, declaration.definition(&client.namespace)?)
                 .await;
             let declared = declared.map_err(|error| context.exception(error))?;
-            Some(declared.entry).filter(|_| !declared.is_new)
+            (!declared.is_new).then_some(declared.entry)
         };
         if let Some(existing) = existing.filter(|_| !method.passive) {
             declaration.check_equivalent(&existing)?;

@@ -228,7 +228,7 @@ impl Connection {
         let Some((delivery, payload)) = complete else {
             return Ok(());
         };
-        let id = Some(delivery.id).filter(|_| !delivery.is_settled);
+        let id = (!delivery.is_settled).then_some(delivery.id);
         let state = match sink {
             Sink::Coordinator => self.transactions.control(serial, &payload).boxed().await,
             Sink::Service(service) => {

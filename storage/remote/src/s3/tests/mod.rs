@@ -19,7 +19,6 @@ use tidelog_test_certificates::TestCa;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -199,7 +198,7 @@ async fn start_with_tls(ca: &TestCa) -> Server {
     let leaf = ca.certify("s3").unwrap();
     let chain = vec![CertificateDer::from_pem_slice(leaf.certificate.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(leaf.key.as_bytes()).unwrap();
-    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = ServerConfig::builder_with_provider(Arc::new(tidelog_tls::provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap();
     let tls = tls.with_no_client_auth().with_single_cert(chain, key);
     Server::start(Some(TlsAcceptor::from(Arc::new(tls.unwrap())))).await

@@ -100,7 +100,7 @@ fn declare(image: &mut MetadataImage, definition: QueueDefinition, storage: Stor
         storage,
     };
     let create = CatalogChange::CreateQueue(Box::new(QueueRecord::of(&queue)));
-    change_with(image, create, Some(new).filter(|_| storage == Storage::Own))
+    change_with(image, create, (storage == Storage::Own).then_some(new))
 }
 
 fn exchange(namespace: &str, name: &str, auto_delete: bool, is_logged: bool) -> CatalogChange {

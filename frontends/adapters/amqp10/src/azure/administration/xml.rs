@@ -36,7 +36,7 @@ impl Element {
     }
 
     fn open(tag: &BytesStart<'_>) -> Result<Element, Box<dyn Error>> {
-        let name = str::from_utf8(tag.local_name().into_inner())?.to_owned();
+        let name = tag.local_name().into_inner().to_owned();
         let mut element = Element {
             name,
             ..Element::default()
@@ -44,14 +44,14 @@ impl Element {
         // The check for repeated attributes is turned off, because it takes quadratic time.
         for attribute in tag.attributes().with_checks(false) {
             let attribute = attribute?;
-            let value = str::from_utf8(&attribute.value)?;
+            let value = &*attribute.value;
             match attribute.key.local_name().into_inner() {
-                b"type" => value
+                "type" => value
                     .rsplit(':')
                     .next()
                     .unwrap_or_default()
                     .clone_into(&mut element.type_name),
-                b"nil" => element.is_nil = value == "true",
+                "nil" => element.is_nil = value == "true",
                 _ => {}
             }
         }
@@ -97,11 +97,11 @@ fn read(xml: &[u8]) -> Result<Element, Box<dyn Error>> {
                 }
                 continue;
             }
-            Event::Text(text) => text.xml10_content()?,
-            Event::CData(text) => text.xml10_content()?,
+            Event::Text(text) => text.xml10_content(),
+            Event::CData(text) => text.xml10_content(),
             Event::GeneralRef(reference) => match reference.resolve_char_ref()? {
                 Some(character) => character.to_string().into(),
-                None => resolve_predefined_entity(&reference.decode()?)
+                None => resolve_predefined_entity(&reference)
                     .ok_or("it uses an unknown entity")?
                     .into(),
             },
