@@ -21,7 +21,7 @@ License: Apache-2.0
 Keywords: kafka,broker,testing
 Classifier: Operating System :: POSIX :: Linux
 Classifier: Typing :: Typed
-Requires-Python: >=3.10
+Requires-Python: >=3.15
 Description-Content-Type: text/markdown
 
 {readme}"""

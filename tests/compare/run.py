@@ -12,7 +12,7 @@ every difference that differences.md does not explain, and on every entry there 
 matches nothing any more. A difference is printed as the line that such an entry has.
 COMPARE_SHOW=1 prints all responses.
 
-TIDELOG_BIN names the binary (target/release/tidelog). Needs Java 17 and Maven, which
+TIDELOG_BIN names the binary (target/release/tidelog). Needs Java 25 and Maven, which
 fetches Kafka into target/compare. Each server is one broker on free ports of 127.0.0.1.
 """
 

@@ -9,14 +9,21 @@ runs:
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update
-        apt-get install --yes --no-install-recommends e2fsprogs iproute2 kcat maven openjdk-17-jdk-headless python3-dev python3-venv
+        apt-get install --yes --no-install-recommends e2fsprogs iproute2 kcat maven
+    - uses: actions/setup-java@v4
+      with:
+        distribution: temurin
+        java-version: 25
+    - uses: actions/setup-python@v5
+      with:
+        python-version-file: .python-version
     - uses: actions/setup-go@v5
       with:
         go-version-file: tests/interop/go/go.mod
         cache: false
     - uses: actions/setup-node@v4
       with:
-        node-version: 20
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none

@@ -23,7 +23,7 @@ def maven(name, dependencies):
         return lib
     for program in ("java", "mvn"):
         if not shutil.which(program):
-            sys.exit(f"{name} needs {program}: install Java 17 and Maven")
+            sys.exit(f"{name} needs {program}: install Java 25 and Maven")
     folder.mkdir(parents=True, exist_ok=True)
     lines = "".join(DEPENDENCY.format(*dependency) for dependency in dependencies)
     (folder / "pom.xml").write_text(POM.format(name=name, dependencies=lines))

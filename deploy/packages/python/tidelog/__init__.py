@@ -14,12 +14,9 @@ from dataclasses import dataclass
 from importlib.metadata import distribution
 from pathlib import Path
 from types import TracebackType
-from typing import TypeVar, final
+from typing import Self, final
 
 __all__ = ["Broker", "Cluster", "Node", "command"]
-
-# Python 3.10 has no `typing.Self`.
-_Self = TypeVar("_Self", bound="Cluster")
 
 
 def command() -> str:
@@ -114,7 +111,7 @@ class Cluster:
         self._process.terminate()
         self._process.wait()
 
-    def __enter__(self: _Self) -> _Self:  # noqa: PYI019
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(

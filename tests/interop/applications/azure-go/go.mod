@@ -1,6 +1,6 @@
 module tidelog.test/azure-go
 
-go 1.26.8
+go 1.27.0
 
 require (
 	github.com/Azure/azure-sdk-for-go/sdk/azcore v1.23.0
