@@ -113,6 +113,8 @@ impl CertificateAuthority {
         let mut params = params(hosts, name, self.expires.min(now()? + DAY * days))?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = uses;
+        // RFC 5280 requires it, and Python's default context rejects a certificate without it.
+        params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(key.serialize_pem() + &certificate.pem())
