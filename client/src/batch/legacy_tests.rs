@@ -56,7 +56,9 @@ fn wrapped(magic: u8, attributes: u8, codec: Compression, last: (i64, i64), set:
     let mut compressed = codec.compress(set, Vec::new()).unwrap();
     if magic == 0 && codec == Compression::Lz4 {
         // Reproduce the wrong header checksum of old clients.
-        compressed[6] = (xxh32(&compressed[..6]) >> 8) as u8;
+        let has_content_size = compressed[4] & 1 << 3 != 0;
+        let checksum_at = if has_content_size { 14 } else { 6 };
+        compressed[checksum_at] = (xxh32(&compressed[..checksum_at]) >> 8) as u8;
     }
     let attributes = attributes | codec.id() as u8;
     message(magic, attributes, &(last.0, last.1, None, Some(compressed)))

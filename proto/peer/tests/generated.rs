@@ -23,7 +23,7 @@ fn generated_code_matches_the_proto_file() -> Result<(), Box<dyn std::error::Err
     assert!(
         generated == std::fs::read_to_string(committed)?,
         "src/peer.rs does not match peer.proto: run UPDATE_PROTO=1 cargo test -p \
-         tidelog-proto"
+         tidelog-proto-peer"
     );
     Ok(())
 }

@@ -109,10 +109,10 @@ async fn every_api_responds_in_every_version() -> Result<()> {
                 continue;
             }
             let result = match ApiKey::try_from(key) {
-                Ok(api) => sample.call(&mut wire, api, version).await,
-                Err(()) if streams_groups::is_streams_api(key) => {
+                _ if streams_groups::is_streams_api(key) => {
                     streams_groups::call(&mut wire, key, version).await
                 }
+                Ok(api) => sample.call(&mut wire, api, version).await,
                 Err(()) => bail!("key {key} is advertised"),
             };
             if let Err(error) = result {

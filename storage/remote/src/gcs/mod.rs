@@ -34,6 +34,8 @@ fn open_with(config: &GcsConfig, metadata_origin: &str) -> Result<CloudStore, St
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&config.bucket)
         .with_base_url(&endpoint)
+        // The batch endpoint is in another API, and the broker deletes one object at a time.
+        .with_disable_bulk_delete(true)
         .with_retry(RETRY)
         .with_http_connector(transport.clone());
     let builder = match &config.credentials {
