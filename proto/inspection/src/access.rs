@@ -69,6 +69,8 @@ pub enum Reason {
     OnlySubtree = 6,
     /// The topic is a default dead-letter queue, and the user lacks the access to its source.
     NotAllowedOnSource = 7,
+    /// Only brokers write to the topic.
+    Internal = 8,
 }
 
 /// How a client gets the access.
@@ -81,6 +83,8 @@ pub enum Way {
     Queue = 1,
     /// Only through an exchange that has a route to the queue.
     Exchange = 2,
+    /// Only by deleting the whole topic, which an ACL for the cluster allows.
+    WholeTopic = 3,
 }
 
 /// The decision for one user at one host.

@@ -135,8 +135,15 @@ impl Question<'_> {
             name: name.to_owned(),
             address: SocketAddr::new(address, 0),
         };
-        let direct = self.follow(&user, &Path::Direct);
+        let mut direct = self.follow(&user, &Path::Direct);
         if direct.is_allowed {
+            return direct;
+        }
+        if let (Operation::Write, (ResourceType::Topic, topic)) = (self.operation, self.resource)
+            && is_internal(topic)
+        {
+            direct.set_reason(access::Reason::Internal);
+            direct.acl = None;
             return direct;
         }
         let mut detours = self.detours.iter().map(|path| self.follow(&user, path));
@@ -180,7 +187,7 @@ impl Question<'_> {
         let (operation, (kind, name)) = (self.operation, self.resource);
         let is_on_topic = kind == ResourceType::Topic;
         match (path, operation) {
-            (Path::Direct, Operation::Write) if is_on_topic && !is_internal(name) => {
+            (Path::Direct, Operation::Write) if is_on_topic => {
                 gate.authorize_direct_write(name).is_ok()
             }
             (Path::Direct, _) => gate.allows(operation, self.resource, None),
@@ -204,6 +211,9 @@ impl Question<'_> {
 
     fn describe_way(&self, path: &Path, explanation: &mut Explanation) {
         let (way, subject) = match path {
+            Path::Cluster if self.operation == Operation::Delete => {
+                return explanation.set_way(Way::WholeTopic);
+            }
             Path::Direct | Path::Cluster => return,
             Path::Queue(queue) | Path::DefaultExchange(queue) => (Way::Queue, Subject::of(queue)),
             Path::Exchange(namespace, name) => (

@@ -213,7 +213,9 @@ impl List {
                 return Vec::new();
             }
         };
-        let indirect = verdicts.filter(|verdict| verdict.through.is_some());
+        // Every permission in a virtual host lets its user see all of its queues.
+        let grants = verdicts.filter(|verdict| verdict.effect.operation != Operation::Describe);
+        let indirect = grants.filter(|verdict| verdict.through.is_some());
         indirect.filter_map(|verdict| verdict.acl).collect()
     }
 

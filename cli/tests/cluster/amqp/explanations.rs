@@ -221,6 +221,14 @@ async fn an_auditor_sees_permissions_hosts_and_foreign_principals() -> Result<()
     let refusal = site.run("acl add --user Group:search --topic wages --read --deny");
     ensure!(refusal.is_err_and(|error| error.to_string().contains("would have no effect")));
 
+    site.run(
+        "acl add --user bob --cluster --all; acl add --user bob --topic __consumer_offsets --write",
+    )?;
+    let printed = site.run("acl test --user bob --topic wages --delete")?;
+    ensure!(printed.contains("but not its records"), "{printed}");
+    let internal = site.run("acl who --topic __consumer_offsets --write")?;
+    ensure!(!internal.contains("bob"), "{internal}");
+
     let who = ["acl", "who", "--topic", "wages", "--write"];
     let audit = || site.broker.user("stranger", "pencil", &who, "");
     site.run("acl add --user stranger --cluster --describe")?;

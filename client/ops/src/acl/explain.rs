@@ -33,6 +33,7 @@ pub struct Verdict {
     pub effect: AclBinding,
     /// The queue or exchange that is the only way to the access, such as `the queue jobs`.
     pub through: Option<String>,
+    way: Way,
     /// The reason, as a subordinate clause.
     pub because: String,
     /// The ACL that decides, if one does.
@@ -57,8 +58,11 @@ impl Verdict {
 
     /// The words that follow a sentence about the effect, if the access has only one way.
     pub fn restriction(&self) -> String {
-        let words = |way| format!(" through {way}, but not with a Kafka client");
-        self.through.as_ref().map(words).unwrap_or_default()
+        match (self.way, &self.through) {
+            (Way::WholeTopic, _) => " as a whole, but not its records".to_owned(),
+            (_, Some(way)) => format!(" through {way}, but not with a Kafka client"),
+            (_, None) => String::new(),
+        }
     }
 }
 
@@ -166,8 +170,10 @@ fn verdict(explanation: &Explanation, question: Question<'_>) -> Verdict {
     let acl = explanation.acl.as_ref().map(decoded);
     Verdict {
         through: way(explanation),
+        way: explanation.way(),
         because: because(explanation, acl.as_ref(), &needed),
-        missing: (effect.denies && acl.is_none()).then_some(needed),
+        missing: (effect.denies && acl.is_none() && explanation.reason() != Reason::Internal)
+            .then_some(needed),
         effect,
         acl,
     }
@@ -176,6 +182,7 @@ fn verdict(explanation: &Explanation, question: Question<'_>) -> Verdict {
 fn way(explanation: &Explanation) -> Option<String> {
     let (article, kind) = match explanation.way() {
         Way::Direct => return None,
+        Way::WholeTopic => return Some("the deletion of the whole topic".to_owned()),
         Way::Queue => ("a", "queue"),
         Way::Exchange => ("an", "exchange"),
     };
@@ -203,13 +210,14 @@ fn because(explanation: &Explanation, acl: Option<&AclBinding>, needed: &AclBind
                 "the user has a RabbitMQ permission or tag, which is stored as the ACL \"{acl}\""
             )
         }
-        Reason::NoAcls if explanation.way() != Way::Direct => {
+        Reason::NoAcls if matches!(explanation.way(), Way::Queue | Way::Exchange) => {
             format!("no ACL matches its name and {ALLOW_EVERYONE}=true")
         }
         Reason::NoAcls => {
             let is_allowed = explanation.is_allowed;
             format!("no ACL matches {resource} and {ALLOW_EVERYONE}={is_allowed}")
         }
+        Reason::Internal => format!("{resource} is internal, so only brokers write to it"),
         Reason::NotAllowed => format!("no ACL for {resource} allows it"),
         Reason::NotAllowedOnSource => format!(
             "{resource} has the dead letters of another topic, so it needs the same permission on \
