@@ -321,19 +321,7 @@ impl Model {
                 let source = fs::read(storage.below(other))?;
                 let mut wrong = source[self.index_below(source.len()) / BLOCK * BLOCK..].to_vec();
                 wrong.resize(block.len(), 0);
-                // Only a batch that crosses an edge of a block binds that block to its file.
-                let is_crossed = |edge| {
-                    batches
-                        .iter()
-                        .any(|(it, _)| it.start < edge && edge < it.end)
-                };
-                let own = files::batches(&wrong);
-                let is_whole = own.last().is_some_and(|(it, _)| it.end == block.len());
-                if kind == Kind::Segment
-                    && is_whole
-                    && !is_crossed(block.start)
-                    && !is_crossed(block.end)
-                {
+                if is_unnoticed(&batches, &block, &wrong) {
                     return Ok(None);
                 }
                 (block, Some(wrong))
@@ -367,6 +355,22 @@ impl Model {
     fn index_below(&mut self, bound: usize) -> usize {
         self.random.between(0, bound.max(1) as u64) as usize
     }
+}
+
+/// Whether a read that starts within `block` can find only whole batches in these `wrong` bytes.
+/// Only a batch that crosses an edge of a block binds that block to its file (invariant 9).
+fn is_unnoticed(
+    batches: &[(Range<usize>, Range<i64>)],
+    block: &Range<usize>,
+    wrong: &[u8],
+) -> bool {
+    let positions = || batches.iter().map(|(positions, _)| positions);
+    let is_end_crossed = positions().any(|it| it.start < block.end && block.end < it.end);
+    let first = positions().find(|it| block.contains(&it.start));
+    first.filter(|_| !is_end_crossed).is_some_and(|first| {
+        let rest = &wrong[first.start - block.start..];
+        (files::batches(rest).last()).is_some_and(|(it, _)| it.end == rest.len())
+    })
 }
 
 fn overlap<T: Ord>(one: &Range<T>, other: &Range<T>) -> bool {

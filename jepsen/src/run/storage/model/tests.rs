@@ -102,3 +102,15 @@ fn the_last_file_of_a_directory_is_not_closed() {
             .any(|name| name.ends_with("12.log") || name.ends_with(".journal"))
     );
 }
+
+#[test]
+fn a_foreign_block_is_unnoticed_only_if_it_ends_with_whole_batches() {
+    let own = segment(0..4);
+    let batches = files::batches(&own);
+    let is_left_out = |block: Range<usize>| is_unnoticed(&batches, &block, &own[block.clone()]);
+    assert!(is_left_out(1_000..3_000));
+    assert!(is_left_out(500..3_000));
+    assert!(!is_left_out(1_000..2_500));
+    assert!(!is_left_out(1_500..2_000));
+    assert!(!is_unnoticed(&batches, &(500..3_000), &own[..2_500]));
+}
