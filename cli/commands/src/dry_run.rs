@@ -5,6 +5,7 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use std::io::Write;
+use tidelog_ops::plan::Plan;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub struct DryRun {
@@ -35,4 +36,20 @@ pub fn consequence(json: bool, clause: &str) -> Result<()> {
         false => format!("then {}", plain(clause)),
     };
     Ok(writeln!(std::io::stdout().lock(), "{line}")?)
+}
+
+/// Prints the effects of the steps.
+pub fn effects(json: bool, plan: &Plan) -> Result<()> {
+    for effect in &plan.effects {
+        let line = json!({
+            "dry_run": true, "consequence": effect.text, "code": effect.code,
+            "harmful": effect.is_harm(),
+        });
+        let line = match json {
+            true => plain_json(line.to_string()),
+            false => format!("then {}", plain(&effect.text)),
+        };
+        writeln!(std::io::stdout().lock(), "{line}")?;
+    }
+    Ok(())
 }

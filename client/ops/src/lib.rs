@@ -23,6 +23,7 @@ pub mod link;
 pub mod listing;
 pub mod numbers;
 pub mod open_transactions;
+pub mod outcome;
 pub mod pattern;
 pub mod peek;
 pub mod plan;

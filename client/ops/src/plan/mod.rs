@@ -3,8 +3,11 @@
 //! A plan fails with the broker's refusal of the change. Its counts are upper bounds, because the
 //! offsets between two records may belong to transaction markers or to compacted records.
 
+mod effects;
 pub mod record_deletion;
 pub mod topic_settings;
+
+pub use effects::{Effect, Plan, Severity};
 
 /// What else depends on the records of the topic, as a clause.
 pub fn dependants(topic: &str) -> Option<&'static str> {

@@ -53,6 +53,19 @@ impl PageRequest {
         self.redirect_with(url, false, text.into())
     }
 
+    /// Responds to the error of one change, and says whether the change may have happened.
+    #[must_use]
+    pub fn redirect_error(&self, url: &str, error: &tidelog_client::Error) -> Response {
+        let text = match tidelog_ops::outcome::is_unknown(error) {
+            true => format!(
+                "The outcome is unknown, and the change may still take effect. Check before you \
+                 repeat it. The cause: {error}."
+            ),
+            false => format!("Nothing was changed: {error}."),
+        };
+        self.redirect_failure(url, text)
+    }
+
     fn redirect_with(&self, url: &str, is_success: bool, text: String) -> Response {
         let pending = self.console.flash.insert(Notice { is_success, text });
         let sign = if url.contains('?') { '&' } else { '?' };

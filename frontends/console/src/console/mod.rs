@@ -7,6 +7,7 @@
 
 mod assets;
 mod chart;
+mod confirmation;
 mod cookie;
 mod csrf;
 mod error;
@@ -22,6 +23,7 @@ mod revocation;
 mod sessions;
 mod time;
 
+pub use confirmation::Confirmation;
 pub use error::{PageError, Result};
 pub use page::{Frame, Notice, Section, encoded, render};
 pub use pagination::Pagination;

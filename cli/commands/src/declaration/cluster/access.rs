@@ -4,7 +4,7 @@ use super::{Cluster, Snapshot};
 use crate::color::plain;
 use crate::declaration::entry::{Entries, Entry};
 use crate::declaration::kind::Kind;
-use crate::declaration::plan::risks::Caller;
+use crate::declaration::plan::lockout::Caller;
 use crate::declaration::plan::{Action, Change};
 use crate::paused_forwarders;
 use crate::user::dead_letters::{self, Owners};

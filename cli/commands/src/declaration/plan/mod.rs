@@ -1,6 +1,7 @@
 //! Compares a declaration with a cluster, without I/O. `references` checks the cluster that would
-//! result, and `risks` finds the changes that need a further flag.
+//! result, and `risks` and `lockout` find the changes that need a further flag.
 
+pub mod lockout;
 mod references;
 pub mod risks;
 #[cfg(test)]
@@ -9,7 +10,7 @@ mod tests;
 use super::entry::{Entries, Entry, Key};
 use super::file::Declaration;
 use super::kind::{Kind, Rule, Type};
-use risks::Caller;
+use lockout::Caller;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Tests plans between two declarations, of which one stands for the cluster.
 
-use super::risks::{Caller, data_loss};
+use super::lockout::Caller;
+use super::risks::data_loss;
 use super::*;
 use proptest::prelude::*;
 use std::path::Path;
