@@ -821,13 +821,17 @@ components:
     WebhookWithProgress:
       description: The counts are `null` if the broker could not get them from all partitions within five seconds.
       $ref: "#/components/schemas/Webhook"
-      required: [queue, waiting, in_flight, retrying, last_failure]
+      required: [queue, waiting, in_flight, retrying, dead_letters, health, last_failure]
       unevaluatedProperties: false
       properties:
         queue: { type: string, description: The name of the webhook's subscription in the `tidelog queue` commands. }
         waiting: { type: [integer, "null"], description: The number of records that wait for delivery. }
         in_flight: { type: [integer, "null"], description: The number of records that are being delivered. }
         retrying: { type: [integer, "null"], description: The number of records that wait for a retry. }
+        dead_letters: { type: [integer, "null"], description: The number of dead letters that the webhook has written. }
+        health:
+          enum: [ok, slow, failing, unknown]
+          description: "`failing` if the latest attempt in a partition has failed, and `slow` if one has lasted three seconds."
         last_failure:
           type: [object, "null"]
           required: [time_ms, reason]

@@ -52,6 +52,35 @@ impl Browser {
         self.follow_redirects(format!("POST {path}"), form).await
     }
 
+    /// Submits the last form of a preview, with its hidden fields and the `typed` ones.
+    ///
+    /// # Errors
+    /// Fails if the page has no such form, or the broker is unreachable.
+    pub async fn confirm(&mut self, preview: &Page, typed: &str) -> Result<Page> {
+        let form = preview.text.rsplit_once(r#"<form method="post""#);
+        let (_, form) =
+            form.with_context(|| format!("{} has no form:\n{}", preview.path, preview.text))?;
+        let action = form
+            .strip_prefix(r#" action=""#)
+            .and_then(|it| it.split('"').next());
+        let form = form.split("</form>").next().unwrap_or_default();
+        let mut fields = typed.to_owned();
+        for field in form.split(r#"<input type="hidden" name=""#).skip(1) {
+            let pieces = Vec::from_iter(field.splitn(4, '"'));
+            fields += &format!("&{}={}", pieces[0], pieces[2].replace('\n', "%0A"));
+        }
+        self.post(action.unwrap_or(&preview.path), &fields).await
+    }
+
+    /// Opens a preview, and confirms it.
+    ///
+    /// # Errors
+    /// See [`Browser::confirm`].
+    pub async fn change(&mut self, preview: &str, typed: &str) -> Result<Page> {
+        let preview = self.get(preview).await?;
+        self.confirm(&preview, typed).await
+    }
+
     async fn follow_redirects(&mut self, mut request_line: String, mut form: &str) -> Result<Page> {
         for _ in 0..REDIRECTS_MAX {
             let (head, text) = self.round_trip(&request_line, form).await?;

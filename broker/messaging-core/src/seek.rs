@@ -2,15 +2,20 @@
 
 use super::Core;
 use futures_util::future::try_join_all;
+use std::sync::Arc;
 use tidelog_broker_cluster::rpc::{QueueCall, SeekCall, StreamRead};
 use tidelog_broker_queues::partitions_of;
 use tidelog_messaging::catalog::{Kind, Queue, Use};
 use tidelog_messaging::{Client, Error, Result, SeekTarget};
 
-/// Moves the partitions of a queue one by one. After a failure, repeating the seek moves the
-/// remaining ones.
-pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget) -> Result<()> {
-    let queue = &*core.consumable_queue(client, name, Use::Purge).await?.0;
+/// Validates and authorizes a seek. Returns the queue, and the one whose state it would get.
+pub async fn check(
+    core: &Core,
+    client: &Client,
+    name: &str,
+    target: &SeekTarget,
+) -> Result<(Arc<Queue>, Option<Arc<Queue>>)> {
+    let queue = core.consumable_queue(client, name, Use::Purge).await?.0;
     if queue.definition.is_temporary {
         // The borrowed partition may still have the messages of an earlier queue.
         let reason = format!("queue '{name}' is temporary, and keeps no finished messages");
@@ -31,6 +36,14 @@ pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget)
         let reason = format!("the queues '{name}' and '{other}' are on different topics");
         return Err(Error::Invalid(reason));
     }
+    Ok((queue, other))
+}
+
+/// Moves the partitions of a queue one by one. After a failure, repeating the seek moves the
+/// remaining ones.
+pub async fn seek(core: &Core, client: &Client, name: &str, target: &SeekTarget) -> Result<()> {
+    let (queue, other) = check(core, client, name, target).await?;
+    let queue = &*queue;
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
     let seeks = partitions.map(|partition| {
         let other = other.as_deref();

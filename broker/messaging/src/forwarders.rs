@@ -87,6 +87,19 @@ pub struct ForwardingFailure {
     pub reason: String,
 }
 
+/// The annotation of a dead letter that says why its forwarder has rejected it.
+pub const FORWARD_ERROR: &str = "webhook.error";
+
+/// How a queue's forwarder fares under the current leaders.
+#[derive(Debug, Default)]
+pub struct ForwardingHealth {
+    pub last_failure: Option<ForwardingFailure>,
+    /// Whether the latest attempt in some partition has failed.
+    pub is_failing: bool,
+    /// The time at which the oldest attempt in flight began, in milliseconds since the Unix epoch.
+    pub attempt_began_ms: Option<i64>,
+}
+
 pub trait Forwarders: Send + Sync + 'static {
     /// Registers the forwarder for a handler's name. Every broker must register it, because
     /// messages wait while their leader lacks the handler.
@@ -113,10 +126,7 @@ pub trait Forwarders: Send + Sync + 'static {
     /// queue must come from [`Definitions`](crate::Definitions), which has authorized the user.
     fn obstacles<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<Vec<String>>>;
 
-    /// Returns the queue's latest forwarding failure under the current leaders. The queue must come
-    /// from [`Definitions`](crate::Definitions), which has authorized the user.
-    fn last_failure<'a>(
-        &'a self,
-        queue: &'a Arc<Queue>,
-    ) -> BoxFuture<'a, Result<Option<ForwardingFailure>>>;
+    /// The queue must come from [`Definitions`](crate::Definitions), which has authorized the user.
+    fn forwarding_health<'a>(&'a self, queue: &'a Queue)
+    -> BoxFuture<'a, Result<ForwardingHealth>>;
 }

@@ -90,7 +90,7 @@ pub use sessions::*;
 pub use stream_filter::StreamFilter;
 pub use streams::*;
 pub use throttle::*;
-pub use tidelog_broker_api::{User, access};
+pub use tidelog_broker_api::{User, access, plans};
 pub use tidelog_budget as budget;
 pub use topics::*;
 pub use transactions::*;

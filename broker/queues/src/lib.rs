@@ -49,7 +49,7 @@ pub mod windows;
 pub use actor::proposal_reply;
 pub use engine::{
     Holder, OutboxMessage, Receive, RepublishBatch, RepublishOutcome, RepublishReport,
-    TIMED_HOLDER_PREFIX, needs_admission, session_holder_prefix,
+    TIMED_HOLDER_PREFIX, is_dead_lettered, needs_admission, session_holder_prefix,
 };
 pub use inboxes::{Inboxes, Notice};
 pub use named::named_backlog;
@@ -69,7 +69,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::partitions::find::{LocalReplica, find_leader};
-use tidelog_broker_cluster::rpc::{QueueCall, QueueReply, QueueStatus};
+use tidelog_broker_cluster::rpc::{ForwarderStatus, QueueCall, QueueReply, QueueStatus};
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_budget::Account;
 use tidelog_messaging::Discards;
@@ -109,6 +109,9 @@ pub struct QueueManager {
     /// The number of messages that all engines keep in memory.
     indexed: Arc<AtomicUsize>,
     pub inboxes: Inboxes,
+    /// What the running forwarders report. It outlasts an engine, which ends with each change of its
+    /// queue's settings.
+    pub forwarders: Mutex<BTreeMap<QueuePartition, ForwarderStatus>>,
 }
 
 impl QueueManager {
@@ -128,6 +131,7 @@ impl QueueManager {
             republish_jobs,
             indexed: Arc::default(),
             inboxes: Inboxes::default(),
+            forwarders: Mutex::default(),
         };
         (Arc::new(queues), jobs)
     }

@@ -29,20 +29,11 @@ pub fn would(json: bool, step: &str) -> Result<()> {
     Ok(writeln!(std::io::stdout().lock(), "{line}")?)
 }
 
-/// Prints a clause that says what the steps would bring about.
-pub fn consequence(json: bool, clause: &str) -> Result<()> {
-    let line = match json {
-        true => plain_json(json!({"dry_run": true, "consequence": clause}).to_string()),
-        false => format!("then {}", plain(clause)),
-    };
-    Ok(writeln!(std::io::stdout().lock(), "{line}")?)
-}
-
 /// Prints the effects of the steps.
 pub fn effects(json: bool, plan: &Plan) -> Result<()> {
     for effect in &plan.effects {
         let line = json!({
-            "dry_run": true, "consequence": effect.text, "code": effect.code,
+            "dry_run": true, "consequence": effect.text, "code": &*effect.code,
             "harmful": effect.is_harm(),
         });
         let line = match json {

@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use std::io::Write;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
+use tidelog_ops::plan::group_settings;
 use tidelog_values::units::plain_number;
 
 /// A setting with its new value, from `NAME=VALUE`.
@@ -85,6 +86,11 @@ impl Changes {
         admin
             .alter_configs(resource, &changes, self.dry_run)
             .await?;
+        if let (ConfigResource::Group(group), true) = (resource, self.dry_run) {
+            for effect in group_settings::plan(admin, group, &changes).await?.effects {
+                eprintln!("tidelog: {}", crate::color::plain(&effect.text));
+            }
+        }
         print_conversions(&self.config);
         Ok(if self.dry_run {
             "could alter"

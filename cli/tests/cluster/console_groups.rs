@@ -43,21 +43,24 @@ async fn offsets_are_reset_once_the_members_have_stopped() -> Result<()> {
 
     let reset = "/ui/groups/billing/reset";
     let preview = browser.get(&format!("{reset}?to=earliest")).await?;
-    preview.has(&["It has 1 member", "4 records read again"])?;
+    preview.has(&["It has 1 member", "4 records will be read again"])?;
     ensure!(!preview.text.contains("name=\"plan\""), "{}", preview.text);
-    let rejected = browser.post(reset, &format!("plan={topic}+0+0+4")).await?;
-    rejected.has(&["has members. Stop them first."])?;
+    let rejected = browser.post(reset, &format!("offsets={topic}+0+0")).await?;
+    rejected.has(&["Nothing was changed"])?;
 
     consumer.close().await?;
     let preview = browser.get(&format!("{reset}?to=by&by=-3")).await?;
-    preview.has(&["3 records read again", &format!("value=\"{topic} 0 1")])?;
-    let plan = format!("plan={topic}+0+1+4%0D%0A");
-    let changed = browser.post(reset, &plan).await?;
+    preview.has(&[
+        "3 records will be read again",
+        &format!("value=\"{topic} 0 1"),
+    ])?;
+    let changed = browser.confirm(&preview, "").await?;
     changed.has(&["1 partition"])?;
     wait_for_page(&mut browser, billing, &["<dt>Lag</dt><dd>9</dd>"]).await?;
 
-    let form = format!("topic={topic}");
-    let deleted = browser.post("/ui/groups/billing/forget", &form).await?;
+    let deleted = browser
+        .change(&format!("{billing}/forget?topic={topic}"), "")
+        .await?;
     deleted.has(&["Deleted the offsets of billing in 1 partition"])
 }
 
@@ -100,13 +103,15 @@ async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     let redrive_path = &format!("{path}/back");
     let preview = browser.get(&format!("{redrive_path}?letter=0:1")).await?;
     preview.has(&["Redrive 1 record?", "value=\"0:1\""])?;
-    let redriven = browser.post(redrive_path, "letter=0:1").await?;
+    let redriven = browser.confirm(&preview, "").await?;
     redriven.has(&["Redrove 1 record.", "jobs 0:0"])?;
     ensure!(!redriven.text.contains("jobs 0:1"), "{}", redriven.text);
     let next = browser.get("/ui/queues/workers/next").await?;
     next.has(&["jobs 0:1", "jobs 0:2"])?;
     ensure!(!next.text.contains("jobs 0:0"), "{}", next.text);
-    let redriven = browser.post(redrive_path, "all=yes").await?;
+    let redriven = browser
+        .change(&format!("{redrive_path}?all=yes"), "")
+        .await?;
     redriven.has(&["no dead letters to redrive"])?;
     let next = browser.get("/ui/queues/workers/next").await?;
     next.has(&["jobs 0:0", "&#60;b&#62;one&#60;/b&#62;"])?;
@@ -114,8 +119,8 @@ async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     ensure!(described[0]["depth"] == 3, "{described:?}");
 
     let delete = "/ui/groups/workers/delete";
-    let kept = browser.post(delete, "name=worker").await?;
-    kept.has(&["Nothing was deleted"])?;
-    let deleted = browser.post(delete, "name=workers").await?;
+    let kept = browser.change(delete, "name=worker").await?;
+    kept.has(&["Nothing was changed"])?;
+    let deleted = browser.change(delete, "name=workers").await?;
     deleted.has(&["Deleted queue workers.", "There is no queue yet"])
 }

@@ -3,7 +3,9 @@
 use crate::RECOVERY_TIMEOUT;
 use crate::console_stats::wait_for_page;
 use anyhow::{Result, ensure};
+use tidelog_client::GroupConfig;
 use tidelog_tests::browser::Browser;
+use tidelog_tests::client_suite::ground::member;
 use tidelog_tests::{Cluster, ClusterOptions, wait};
 
 struct Site {
@@ -28,6 +30,14 @@ impl Site {
         })
     }
 
+    /// Checks that the console's preview and the command's dry run both have the clauses.
+    async fn both_say(&mut self, (path, command): (&str, &str), clauses: &[&str]) -> Result<()> {
+        wait_for_page(&mut self.browser, path, clauses).await?;
+        let printed = self.run(&format!("{command} --dry-run"))?;
+        ensure!(clauses.iter().all(|it| printed.contains(it)), "{printed}");
+        Ok(())
+    }
+
     /// Returns the hidden field `plan` of a page that has these texts.
     async fn preview(&mut self, path: &str, texts: &[&str]) -> Result<String> {
         wait_for_page(&mut self.browser, path, texts).await?;
@@ -43,12 +53,12 @@ async fn a_new_cleanup_policy_names_the_records_that_it_deletes() -> Result<()> 
                   produce jobs a; produce jobs b; produce jobs c";
     site.run(create)?;
     let path = "/ui/topics/jobs/settings/cleanup.policy";
-    let keyless = ["up to 3 records will be deleted", "all without a key"];
+    let keyless = ["Up to 3 records will be deleted", "all without a key"];
     site.preview(&format!("{path}?value=compact"), &keyless)
         .await?;
     let (query, finished) = (
         format!("{path}?value=consumed"),
-        ["up to 3 records", "finished"],
+        ["Up to 3 records", "finished"],
     );
     let stale = site.preview(&query, &finished).await?;
     let printed = site.run("topic alter jobs -c cleanup.policy=consumed --dry-run")?;
@@ -57,7 +67,7 @@ async fn a_new_cleanup_policy_names_the_records_that_it_deletes() -> Result<()> 
     site.run(&format!("topic delete jobs; {create}"))?;
     let form = |plan: &str| format!("value=consumed&name=jobs&plan={plan}");
     let refused = site.browser.post(path, &form(&stale)).await?;
-    refused.has(&["Nothing was changed", "up to 3 records"])?;
+    refused.has(&["Nothing was changed", "Up to 3 records"])?;
 
     let plan = site.preview(&query, &finished).await?;
     site.run("produce jobs d")?;
@@ -65,7 +75,7 @@ async fn a_new_cleanup_policy_names_the_records_that_it_deletes() -> Result<()> 
     changed.has(&["cleanup.policy is now consumed", "after all share groups"])?;
 
     site.run("topic create _schemas -p 1 -c cleanup.policy=compact")?;
-    let schemas = ["the schema registry loses its schemas"];
+    let schemas = ["he schema registry loses its schemas"];
     let path = "/ui/topics/_schemas/settings/cleanup.policy?value=delete";
     site.preview(path, &schemas).await?;
     (site.browser.get("/ui/topics/_schemas/delete").await?).has(&schemas)?;
@@ -109,7 +119,7 @@ async fn a_deletion_of_records_is_refused_before_its_confirmation() -> Result<()
     let stale = site.preview(&query, &["Up to 3 records"]).await?;
     site.run(&format!("topic delete log; {create}"))?;
     let form = |plan: &str| format!("offsets=0:3&name=log&plan={plan}");
-    (site.browser.post(path, &form(&stale)).await?).has(&["Nothing was deleted"])?;
+    (site.browser.post(path, &form(&stale)).await?).has(&["log was recreated"])?;
     ensure!(site.run("consume log")? == "a\nb\nc\n");
 
     let plan = site.preview(&query, &["Up to 3 records"]).await?;
@@ -132,13 +142,112 @@ async fn a_reset_counts_partitions_without_commits_and_notices_a_moved_group() -
     )?;
     let path = "/ui/groups/g/reset";
     let query = format!("{path}?to=latest");
-    let plan = site.preview(&query, &["Up to 3 records skipped"]).await?;
-    let form = format!("plan={}", plan.replace(' ', "+").replace('\n', "%0A"));
+    site.preview(&query, &["Up to 3 records will be skipped"])
+        .await?;
+    let preview = site.browser.get(&query).await?;
     site.run("group reset-offsets g --topic log:0 --to 0 --execute")?;
-    let refused = site.browser.post(path, &form).await?;
-    refused.has(&["Nothing was changed", "Up to 5 records skipped"])?;
+    let refused = site.browser.confirm(&preview, "").await?;
+    refused.has(&["Nothing was changed", "Up to 5 records will be skipped"])?;
     site.run("group reset-offsets g --topic log:0 --to 2 --execute; produce log f -p 0")?;
-    (site.browser.post(path, &form).await?).has(&["Reset the offsets"])?;
+    (site.browser.confirm(&preview, "").await?).has(&["Reset the offsets"])?;
     ensure!(site.run("consume log --group g")? == "f\n");
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deletion_of_a_queue_names_everything_that_goes_with_it() -> Result<()> {
+    let mut site = Site::start().await?;
+    site.run(
+        "queue create failed; queue create mail --dead-letter-queue failed; queue send mail a b c;
+         group alter audit -c share.auto.offset.reset=earliest; queue take audit --topic mail;
+         group reset-offsets billing --topic mail --to earliest --execute; queue purge mail",
+    )?;
+    let deletion = ("/ui/queues/mail/delete", "queue delete mail");
+    let readers = [
+        "topic mail, which has up to 3 records, will be permanently deleted",
+        "share group audit, which has up to 2 unread records",
+        "group billing, which has up to 3 unread records",
+    ];
+    site.both_say(deletion, &readers).await?;
+    let target = ["queue mail will lose the target of its dead letters, which will wait"];
+    site.both_say(("/ui/queues/failed/delete", "queue delete failed"), &target)
+        .await?;
+
+    let preview = site.browser.get(deletion.0).await?;
+    site.run("group reset-offsets late --topic mail --to earliest --execute")?;
+    let refused = site.browser.confirm(&preview, "name=mail").await?;
+    refused.has(&["Nothing was changed", "group late"])?;
+    site.run("queue send mail d")?;
+    (site.browser.confirm(&refused, "name=mail").await?).has(&["Deleted queue mail."])
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_queue_says_where_its_failed_records_go() -> Result<()> {
+    let mut site = Site::start().await?;
+    site.run("queue create failed; queue create copy --topic failed")?;
+    for (target, fate) in [
+        ("failed", "will become dead letters"),
+        ("typo", "will wait in the queue until a target exists"),
+        ("copy", "is a subscription"),
+        ("jobs", "will come straight back"),
+    ] {
+        let path = format!("/ui/new/queue?preview=yes&name=jobs&target={target}");
+        let command = format!("queue create jobs --dead-letter-queue {target}");
+        site.both_say((&path, &command), &[fate]).await?;
+    }
+    let path = "/ui/new/queue?preview=yes&name=jobs&partitions=3&settings=max.length=5";
+    (site.browser.get(path).await?).has(&["Not possible", "partition"])?;
+    ensure!(!site.run("queue list")?.contains("jobs"));
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_takes_only_the_dead_letters_of_its_preview() -> Result<()> {
+    let mut site = Site::start().await?;
+    site.run("queue create jobs; queue send jobs a b c d e; queue take jobs -n 2 --reject")?;
+    let path = "/ui/queues/jobs/letters/back?all=yes";
+    site.preview(path, &["Redrive 2 records?"]).await?;
+    let preview = site.browser.get(path).await?;
+    site.run("queue take jobs -n 3 --reject")?;
+    site.preview(path, &["Redrive 5 records?"]).await?;
+    (site.browser.confirm(&preview, "").await?).has(&["Redrove 2 records."])?;
+    site.preview(path, &["Redrive 3 records?"]).await.map(drop)
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn no_offsets_are_deleted_if_a_member_reads_one_of_the_topics() -> Result<()> {
+    let mut site = Site::start().await?;
+    site.run(
+        "topic create a -p 1; topic create b -p 1;
+         group reset-offsets g --topic a --topic b --to earliest --execute",
+    )?;
+    let preview = site
+        .browser
+        .get("/ui/groups/g/forget?topic=a&topic=b")
+        .await?;
+    let mut member = member(&site.cluster.bootstrap(), GroupConfig::new("g")).await?;
+    member.subscribe(["b"]).await?;
+    site.run("produce b x")?;
+    member.next_record().await?;
+    wait_for_page(&mut site.browser, &preview.path, &["its members read b"]).await?;
+    (site.browser.confirm(&preview, "").await?).has(&["Nothing was changed"])?;
+    let command = [
+        "group",
+        "delete-offsets",
+        "g",
+        "--topic",
+        "a",
+        "--topic",
+        "b",
+    ];
+    site.cluster.failing_command(&command)?;
+    ensure!(
+        site.run("group describe g --json")?
+            .contains(r#""topic":"a""#)
+    );
     Ok(())
 }

@@ -52,19 +52,12 @@ async fn a_topic_is_created_altered_and_deleted_in_the_browser() -> Result<()> {
 
     let delete = "/ui/topics/orders/delete";
     let preview = browser.get(delete).await?;
-    preview.has(&["20 records in 4 partitions", "billing"])?;
-    let id = preview.text.split("name=\"id\" value=\"").nth(1);
-    let id = id.and_then(|rest| rest.get(..32)).unwrap_or_default();
-    let rejected = browser.post(delete, &format!("name=order&id={id}")).await?;
+    preview.has(&["which has up to 20 records", "billing"])?;
+    let rejected = browser.confirm(&preview, "name=order").await?;
     rejected.has(&["Nothing was changed"])?;
-    let other = "0".repeat(32);
-    let rejected = browser
-        .post(delete, &format!("name=orders&id={other}"))
-        .await?;
-    rejected.has(&["the topic was recreated"])?;
-    let deleted = browser
-        .post(delete, &format!("name=orders&id={id}"))
-        .await?;
+    let rejected = browser.post(delete, "name=orders&plan=0").await?;
+    rejected.has(&["orders was recreated"])?;
+    let deleted = browser.confirm(&preview, "name=orders").await?;
     deleted.has(&["Deleted topic orders."])?;
     ensure!(browser.get(delete).await?.status == 404);
     Ok(())
@@ -139,9 +132,11 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     let partitions = "/ui/topics/orders/partitions";
     let more = &format!("{partitions}/more");
     let rejected = browser.get(&format!("{more}?total=3")).await?;
-    rejected.has(&["The topic has 3 already"])?;
+    rejected.has(&["Not possible"])?;
+    let rejected = browser.get(&format!("{more}?total=50000")).await?;
+    rejected.has(&["max.topic.partitions"])?;
     let preview = browser.get(&format!("{more}?total=4")).await?;
-    preview.has(&["orders gets 1 more: 4 partitions instead of 3."])?;
+    preview.has(&["orders will have 4 partitions instead of 3"])?;
     let added = browser.post(more, "total=4").await?;
     added.has(&["orders now has 4 partitions."])?;
 

@@ -294,6 +294,38 @@ async fn nothing_changes_until_everything_is_valid_and_allowed() -> Result<()> {
 
 #[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
+async fn only_stricter_limits_need_consent_to_lose_data() -> Result<()> {
+    let receiver = TcpListener::bind("127.0.0.1:0")?;
+    let broker = Broker::start("[[queue]]\nname='failed'", &receiver).await?;
+    let target = "dead.letter.exchange=''\ndead.letter.routing.key='failed'";
+    let (nine, two) = (
+        "share.delivery.count.limit=9",
+        "share.delivery.count.limit=2",
+    );
+    let cases = [
+        ("topic", "retention.ms='2d'", "retention.ms='1d'", true),
+        ("topic", "retention.ms='2d'", "retention.ms=-1", false),
+        ("topic", "retention.ms='2d'", "", false),
+        ("topic", "", "retention.ms='30d'", false),
+        ("topic", "retention.ms=-1", "", true),
+        ("topic", "", "cleanup.policy='compact'", true),
+        ("group", nine, two, true),
+        ("group", two, nine, false),
+        ("queue", "", "max.length=5", true),
+        ("queue", "max.length=5", "", false),
+        ("queue", target, "", true),
+    ];
+    for (index, (kind, old, new, is_risky)) in cases.into_iter().enumerate() {
+        let file = |line| format!("[[{kind}]]\nname='a{index}'\n[{kind}.settings]\n{line}");
+        broker.apply(&file(old), "--execute", 0)?;
+        let error = broker.apply(&file(new), "--execute", is_risky.into())?;
+        assert_eq!(error.contains("--allow-data-loss"), is_risky, "{error}");
+    }
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
 async fn pruning_spares_the_dead_letter_targets_of_policies_and_groups() -> Result<()> {
     let file = "[[queue]]\nname='failed'\n[[policy]]\nname='p'\npattern='^q'\n\
                 definition={dead-letter-exchange='',dead-letter-routing-key='failed'}\n\

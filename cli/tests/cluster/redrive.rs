@@ -114,7 +114,7 @@ async fn a_copy_replaces_no_newer_record_in_a_compacted_topic() -> Result<()> {
     let path = "/ui/queues/workers/letters/back";
     let plan = browser.get(&format!("{path}?all=yes")).await?;
     plan.has(&["Nothing to redrive", "topic jobs is compacted"])?;
-    let result = browser.post(path, "all=yes").await?;
+    let result = browser.confirm(&plan, "").await?;
     result.has(&["Skipped 1 dead letter."])?;
     ensure!(!has_old_price()?);
 

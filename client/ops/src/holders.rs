@@ -73,7 +73,7 @@ pub async fn find(admin: &Admin, topics: &BTreeSet<String>) -> Result<Vec<Holder
     Ok(holders.collect())
 }
 
-async fn deletes_consumed(admin: &Admin, topic: &str) -> Result<bool> {
+pub(crate) async fn deletes_consumed(admin: &Admin, topic: &str) -> Result<bool> {
     let resource = ConfigResource::Topic(topic.to_owned());
     let settings = admin.describe_configs(&resource).await?;
     let policy = settings.into_iter().find(|s| s.name == "cleanup.policy");

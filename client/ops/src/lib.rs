@@ -8,12 +8,11 @@
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
 //! cluster links. [`inspection`] lists connections and MQTT sessions. [`deleted_entries`] reads and
 //! restores what Redis's `XDEL` has removed. [`reserve`] finds what stopping a broker would interrupt.
-//! [`search`] finds records in the topics and queues whose names match a [`pattern`]. [`data_loss`]
-//! finds the changes that can discard messages, and [`open_transactions`] what holds records back.
-//! [`plan`] says what the change of a topic would destroy, with [`numbers`] that people can read.
+//! [`search`] finds records in the topics and queues whose names match a [`pattern`]. [`open_transactions`]
+//! finds what holds records back. [`plan`] says what a change would bring about, and [`outcome`] what a
+//! failed one has.
 
 pub mod acl;
-pub mod data_loss;
 pub mod dead_letters;
 pub mod deleted_entries;
 pub mod holders;
@@ -21,7 +20,6 @@ pub mod inspection;
 pub mod lag;
 pub mod link;
 pub mod listing;
-pub mod numbers;
 pub mod open_transactions;
 pub mod outcome;
 pub mod pattern;
@@ -36,6 +34,8 @@ pub mod reserve;
 pub mod reset;
 pub mod search;
 pub mod validation;
+
+pub use tidelog_values::numbers;
 
 /// Makes an async function return a boxed future, so that its code is compiled once in this crate
 /// instead of in every crate that awaits it.

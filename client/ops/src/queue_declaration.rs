@@ -9,28 +9,48 @@ use tokio::time::timeout;
 /// A queue can be declared while its group's coordinator is unavailable.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Explains why a queue on `topic` would leave the progress of the share group `name` behind. Returns
-/// `None` also if that group cannot be read.
+/// The share group whose name a new queue takes.
+#[derive(Debug)]
+pub enum Predecessor {
+    /// There is no such group, or it cannot be read.
+    None,
+    Continued,
+    /// The queue would leave the group's progress behind, for this reason.
+    Conflict(String),
+}
+
+/// Finds the predecessor of the queue `name`, which would read `topic`.
 #[boxed]
-pub async fn conflict(admin: &Admin, name: &str, topic: &str) -> Option<String> {
-    let other_topic = async {
+pub async fn predecessor(admin: &Admin, name: &str, topic: &str) -> Predecessor {
+    let progress = async {
         // Unlike a request for the group, the listing does not create the topic of the groups.
         let groups = admin.list_groups().await.ok()?;
         groups
             .iter()
             .find(|group| group.group_id == name && group.kind.eq_ignore_ascii_case(SHARE))?;
-        let progress = admin.share_group_progress(name).await.ok()?;
-        progress
-            .into_keys()
-            .map(|partition| partition.topic)
-            .find(|other| **other != *topic)
+        admin.share_group_progress(name).await.ok()
     };
-    let other = timeout(LOOKUP_TIMEOUT, other_topic).await.ok()??;
-    declaration(admin, name).await.is_none().then(|| {
-        format!(
-            "share group {name:?} has progress in topic {other}, which the queue would not read; \
-             let the queue subscribe to that topic, or remove the progress with `tidelog \
-             group delete-offsets`"
-        )
-    })
+    let Ok(Some(progress)) = timeout(LOOKUP_TIMEOUT, progress).await else {
+        return Predecessor::None;
+    };
+    match progress
+        .into_keys()
+        .find(|partition| *partition.topic != *topic)
+    {
+        Some(other) if declaration(admin, name).await.is_none() => Predecessor::Conflict(format!(
+            "share group {name:?} has progress in topic {}, which the queue would not read; let the \
+             queue subscribe to that topic, or remove the progress with `tidelog group \
+             delete-offsets`",
+            other.topic
+        )),
+        _ => Predecessor::Continued,
+    }
+}
+
+/// Explains why a queue on `topic` would leave the progress of the share group `name` behind.
+pub async fn conflict(admin: &Admin, name: &str, topic: &str) -> Option<String> {
+    match predecessor(admin, name, topic).await {
+        Predecessor::Conflict(reason) => Some(reason),
+        Predecessor::None | Predecessor::Continued => None,
+    }
 }

@@ -43,18 +43,6 @@ impl OffsetChange {
     pub fn repeated_max(&self) -> i64 {
         (self.position().unwrap_or(self.end) - self.to).max(0)
     }
-
-    /// Whether this change skips or repeats more than it did when the group was at `shown_from`. The
-    /// workers of a queue may go on meanwhile, because its plan says that all later records are
-    /// delivered again.
-    pub fn exceeds(&self, shown_from: Option<i64>, is_queue: bool) -> bool {
-        let shown = OffsetChange {
-            from: shown_from,
-            ..*self
-        };
-        self.skipped_max() > shown.skipped_max()
-            || (!is_queue && self.repeated_max() > shown.repeated_max())
-    }
 }
 
 pub type Plan = BTreeMap<TopicPartition, OffsetChange>;
@@ -194,10 +182,6 @@ mod tests {
             let change = change(from);
             assert_eq!((change.skipped_max(), change.repeated_max()), bounds);
         }
-        assert!(!change(Some(25)).exceeds(Some(20), false));
-        assert!(change(Some(15)).exceeds(Some(20), true) && change(None).exceeds(Some(20), true));
-        assert!(change(Some(60)).exceeds(Some(50), false));
-        assert!(!change(Some(60)).exceeds(Some(50), true));
     }
 
     #[test]

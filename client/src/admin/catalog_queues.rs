@@ -63,7 +63,8 @@ impl QueueSettings {
         self
     }
 
-    fn encoded(&self) -> Vec<QueueSetting> {
+    #[doc(hidden)]
+    pub fn encoded(&self) -> Vec<QueueSetting> {
         let setting = |(name, value): (&String, &Option<String>)| QueueSetting {
             name: text(name),
             value: value.as_deref().map(text),

@@ -6,6 +6,7 @@
 
 pub mod access;
 mod copies;
+pub mod plans;
 pub mod validation;
 
 pub use copies::{CopyReport, Outlook};

@@ -31,6 +31,7 @@ pub enum StepKind {
     Unbind = 13,
     SetPolicy = 14,
     DeleteRecords = 15,
+    GroupPermission = 30,
 }
 
 /// A change, or a permission that it needs. Each kind ignores the fields that do not apply to it.

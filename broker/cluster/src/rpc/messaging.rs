@@ -168,6 +168,9 @@ pub struct ForwarderStatus {
     /// The reasons for which messages wait in the outbox.
     #[prost(string, repeated, tag = "5")]
     pub obstacles: Vec<String>,
+    /// The time at which the oldest attempt in flight began, or 0.
+    #[prost(int64, tag = "10")]
+    pub attempt_began_ms: i64,
 }
 
 /// Takes timed leases, or returns those that the holder has already.

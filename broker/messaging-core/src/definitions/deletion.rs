@@ -9,10 +9,14 @@ use std::sync::Arc;
 use tidelog_broker_cluster::controller::catalog::{RETRY_BACKOFF, change, delete_queue};
 use tidelog_broker_cluster::rpc::{DeleteCall, QueueCall};
 use tidelog_broker_metadata::acl::Operation;
+use tidelog_broker_metadata::metadata::MetadataImage;
+use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::OwnerRecord;
 use tidelog_broker_queues::partitions_of;
-use tidelog_messaging::catalog::{ConnectionId, Kind, Protocol, Queue, QueueKind, Storage, Use};
+use tidelog_messaging::catalog::{
+    ConnectionId, Kind, Protocol, Queue, QueueId, QueueKind, Storage, Use,
+};
 use tidelog_messaging::{
     Client, Cursor, DeleteConditions, Error, QueueCounts, Queues as _, Result, Streams as _,
 };
@@ -23,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// without a leader does not prevent the deletion, because that may be the only way to repair the
 /// queue. Only the clients of other protocols delete the dead letters without a route, as their own
 /// brokers do.
-async fn flush_dead_letters(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
+pub(super) async fn flush_dead_letters(core: &Core, client: &Client, queue: &Queue) -> Result<()> {
     if !queue.settings.has_dead_letter_target() {
         return Ok(());
     }
@@ -97,9 +101,7 @@ async fn count_for_deletion(
 ) -> Result<QueueCounts> {
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
     if partitions.len() != 1 || queue.definition.kind != QueueKind::Queue {
-        let mut counts = core.count(queue, false).await?;
-        counts.delayed += counts.waiting_dead_letters;
-        return Ok(counts);
+        return core.count(queue, false).await;
     }
     let call = QueueCall::Delete(DeleteCall {
         if_unused,
@@ -118,6 +120,49 @@ async fn count_for_deletion(
     })
 }
 
+/// Validates and authorizes a deletion, and returns the queue if it exists.
+pub(super) fn check(
+    core: &Core,
+    (client, api): (&Client, &str),
+    image: &MetadataImage,
+    name: &str,
+) -> Result<Option<Arc<Queue>>> {
+    let subject = Subject::queue(&image.catalog, &client.namespace, name);
+    core.authorize(client, api, Operation::Delete, &subject)?;
+    let Some(queue) = image.catalog.queue(&client.namespace, name) else {
+        return Ok(None);
+    };
+    check_owner(client, queue)?;
+    core.check_use(client, queue, Use::Delete)?;
+    core.check_topic_deletion(queue)?;
+    Ok(Some(queue.clone()))
+}
+
+pub(super) fn check_conditions(
+    name: &str,
+    conditions: DeleteConditions,
+    counts: &QueueCounts,
+) -> Result<()> {
+    if conditions.if_unused && counts.consumers > 0 {
+        let (kind, name) = (Kind::Queue, name.to_owned());
+        return Err(Error::InUse { kind, name });
+    }
+    if conditions.if_empty && counts.ready + counts.delayed + counts.waiting_dead_letters > 0 {
+        return Err(Error::NotEmpty(name.to_owned()));
+    }
+    Ok(())
+}
+
+/// Returns the consumer groups of Redis that are deleted with the queue. No client could drain them,
+/// so they would keep its topic for good.
+pub(super) fn groups_of_stream(catalog: &Catalog, queue: &Queue) -> Vec<QueueId> {
+    let groups = catalog.subscriptions_of(queue.topic_id).filter(|each| {
+        queue.storage == Storage::Own
+            && Cursor::of_attributes(&each.definition.attributes).is_some()
+    });
+    groups.map(|group| group.id).collect()
+}
+
 pub async fn delete(
     core: &Core,
     client: &Client,
@@ -126,15 +171,10 @@ pub async fn delete(
 ) -> Result<u64> {
     const API: &str = "DeleteQueue";
     let image = core.image().await?;
-    let subject = Subject::queue(&image.catalog, &client.namespace, name);
-    core.authorize(client, API, Operation::Delete, &subject)?;
-    let Some(queue) = image.catalog.queue(&client.namespace, name) else {
+    let Some(queue) = &check(core, (client, API), &image, name)? else {
         core.confirm_unchanged(&image).await;
         return Ok(0);
     };
-    check_owner(client, queue)?;
-    core.check_use(client, queue, Use::Delete)?;
-    core.check_topic_deletion(queue)?;
     match flush_dead_letters(core, client, queue).await {
         Err(Error::Invalid(_)) if conditions.if_empty => {
             return Err(Error::NotEmpty(name.to_owned()));
@@ -150,19 +190,8 @@ pub async fn delete(
         let counts = timeout(LEADER_WAIT, core.count(queue, false)).await;
         counts.ok().and_then(Result::ok).unwrap_or_default()
     };
-    if conditions.if_unused && counts.consumers > 0 {
-        let (kind, name) = (Kind::Queue, name.to_owned());
-        return Err(Error::InUse { kind, name });
-    }
-    if conditions.if_empty && counts.ready + counts.delayed > 0 {
-        return Err(Error::NotEmpty(name.to_owned()));
-    }
-    // No client could drain such subscriptions, so they would keep the topic for good.
-    let has_named_leases = image
-        .catalog
-        .subscriptions_of(queue.topic_id)
-        .any(|each| Cursor::of_attributes(&each.definition.attributes).is_some());
-    if queue.storage == Storage::Own && has_named_leases {
+    check_conditions(name, conditions, &counts)?;
+    if !groups_of_stream(&image.catalog, queue).is_empty() {
         core.delete_stream(client, queue).await?;
         return Ok(counts.ready);
     }

@@ -1,24 +1,32 @@
 //! Implements [`DryRun`] with the checks of the real changes, and with the state machine.
 
-use super::{exchanges, limits, queues, reserved};
+use super::{deletion, effects, exchanges, limits, queues, reserved};
 use crate::Core;
 use crate::access::{Subject, not_found};
+use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_broker_cluster::controller::catalog::{command_as, storage};
 use tidelog_broker_cluster::controller::changes::{NewTopic, plan_partitions, plan_topic};
 use tidelog_broker_metadata::acl::Operation;
-use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, Refusal};
+use tidelog_broker_metadata::metadata::catalog::commands::{
+    CatalogChange, DeleteExchange, Refusal,
+};
 use tidelog_broker_metadata::metadata::catalog::records::{
     BindingRecord, ExchangeRecord, PolicyRecord, QueueRecord,
 };
-use tidelog_broker_metadata::metadata::command::TopicRecord;
+use tidelog_broker_metadata::metadata::command::{
+    Command, DeleteTopic, Envelope, Rejection, Reply, TopicRecord,
+};
 use tidelog_broker_metadata::metadata::placement::PlannedReplicas;
-use tidelog_broker_metadata::metadata::{MetadataImage, catalog};
+use tidelog_broker_metadata::metadata::{MetadataImage, catalog, state_machine};
 use tidelog_messaging::catalog::{
     Binding, Exchange, Kind, Policy, Queue, QueueDefinition, QueueKind, QueueSettings, Storage,
 };
-use tidelog_messaging::{Client, DryRun, Error, Result, TopicOptions};
+use tidelog_messaging::plans::PlanResponse;
+use tidelog_messaging::{
+    Client, DeleteConditions, DryRun, Error, MessageChange, Result, Table, TopicOptions, User,
+};
 use tokio::sync::OwnedMutexGuard;
 
 const API: &str = "ValidateChanges";
@@ -27,35 +35,53 @@ struct PrivateCopy {
     core: Core,
     image: MetadataImage,
     replicas: PlannedReplicas,
-    _turn: OwnedMutexGuard<()>,
+    original: Arc<MetadataImage>,
+    requests: effects::Requests,
+    turn: OwnedMutexGuard<()>,
 }
 
 pub async fn begin(core: &Core) -> Result<Box<dyn DryRun>> {
     let turn = core.definitions.dry_run.clone().lock_owned().await;
-    let image = Arc::unwrap_or_clone(core.image().await?);
+    let original = core.image().await?;
     Ok(Box::new(PrivateCopy {
         core: core.clone(),
-        image,
+        image: MetadataImage::clone(&original),
         replicas: PlannedReplicas::default(),
-        _turn: turn,
+        original,
+        requests: effects::Requests::default(),
+        turn,
     }))
 }
 
 impl PrivateCopy {
+    fn run(&mut self, command: Command) -> Result<Reply> {
+        self.requests.changes += 1;
+        let reply = state_machine::apply(&mut self.image, Envelope::of(command));
+        match reply.refusal() {
+            Rejection::None => Ok(reply),
+            _ => Err(Error::Invalid(reply.message)),
+        }
+    }
+
     fn apply(
         &mut self,
         client: &Client,
         change: CatalogChange,
         topic: Option<TopicRecord>,
     ) -> Result<()> {
+        self.requests.may_add_routes |= !matches!(
+            change,
+            CatalogChange::DeleteQueue(_)
+                | CatalogChange::DeleteExchange(_)
+                | CatalogChange::Unbind(_)
+        );
         let command = command_as(
             &self.core.broker.cluster,
             &client.user.name,
             (change, topic),
         );
-        let reply = catalog::alter(&mut self.image, command)
-            .catalog
-            .unwrap_or_default();
+        let reply = self.run(Command::AlterCatalog(Box::new(command)))?;
+        let reply = reply.catalog.unwrap_or_default();
         match reply.refusal() {
             Refusal::Invalid => Err(Error::Invalid(reply.detail)),
             // An entry is missing only after the failure of an earlier change.
@@ -80,6 +106,18 @@ impl PrivateCopy {
         self.core.authorize(client, API, operation, &subject)?;
         let queue = self.image.catalog.queue(&client.namespace, name);
         queue.cloned().ok_or_else(|| not_found(Kind::Queue, name))
+    }
+
+    fn update(
+        &mut self,
+        client: &Client,
+        queue: &Queue,
+        new: (QueueSettings, Table),
+    ) -> Result<()> {
+        match queues::plan_update(&self.core, (client, API), &self.image, queue, new)? {
+            Some((update, _)) => self.apply(client, update, None),
+            None => Ok(()),
+        }
     }
 }
 
@@ -112,6 +150,16 @@ impl DryRun for PrivateCopy {
         );
         let (topic, _) = planned.map_err(|error| Error::Invalid(error.message))?;
         catalog::check_growth(&self.image, &topic).map_err(Error::Invalid)
+    }
+
+    fn delete_topic(&mut self, name: &str) -> Result<()> {
+        // An earlier deletion may have taken the topic with it.
+        let Some(topic) = self.image.topic(name) else {
+            return Ok(());
+        };
+        let id = topic.id.as_bytes().to_vec();
+        self.requests.deleted_topics.push(name.to_owned());
+        self.run(Command::DeleteTopic(DeleteTopic { id })).map(drop)
     }
 
     fn create_namespace(&mut self, client: &Client) -> Result<()> {
@@ -169,27 +217,47 @@ impl DryRun for PrivateCopy {
 
     fn alter_queue(&mut self, client: &Client, name: &str, settings: &QueueSettings) -> Result<()> {
         let queue = self.queue(client, Operation::AlterConfigs, name)?;
-        if settings.forwarding.is_some() {
-            self.core
-                .authorize_read(client, API, &Subject::of(&queue))?;
-        }
-        if queue.definition.settings == *settings {
-            return Ok(());
-        }
-        limits::check_settings(settings)?;
-        let mut changed = Queue::clone(&queue);
-        changed.definition.settings = settings.clone();
-        self.core.with_gate_on(&self.image, client, API, |gate| {
-            gate.authorize_dead_letters(&changed)
-        })?;
-        let update =
-            CatalogChange::update_with_owner(&queue, settings, &queue.definition.attributes, None);
-        self.apply(client, update, None)
+        let attributes = queues::attributes_with(&self.image, &queue, settings);
+        self.update(client, &queue, (settings.clone(), attributes))
     }
 
-    fn delete_queue(&self, client: &Client, name: &str) -> Result<()> {
-        let queue = self.queue(client, Operation::Delete, name)?;
-        self.core.check_topic_deletion(&queue)
+    fn set_queue_attributes(
+        &mut self,
+        client: &Client,
+        name: &str,
+        attributes: Table,
+    ) -> Result<()> {
+        let queue = self.queue(client, Operation::AlterConfigs, name)?;
+        self.update(
+            client,
+            &queue,
+            (queue.definition.settings.clone(), attributes),
+        )
+    }
+
+    fn delete_queue(
+        &mut self,
+        client: &Client,
+        name: &str,
+        conditions: DeleteConditions,
+    ) -> Result<()> {
+        let Some(queue) = deletion::check(&self.core, (client, API), &self.image, name)? else {
+            return Ok(());
+        };
+        let groups = deletion::groups_of_stream(&self.image.catalog, &queue);
+        for id in groups.into_iter().chain([queue.id]) {
+            self.apply(client, CatalogChange::DeleteQueue(id.0), None)?;
+        }
+        self.requests
+            .deletions
+            .push((client.clone(), queue, conditions));
+        Ok(())
+    }
+
+    fn change_messages(&mut self, client: &Client, name: &str, change: MessageChange) {
+        self.requests
+            .messages
+            .push((client.clone(), name.to_owned(), change));
     }
 
     fn create_exchange(&mut self, client: &Client, exchange: &Exchange) -> Result<()> {
@@ -207,22 +275,26 @@ impl DryRun for PrivateCopy {
         )
     }
 
-    fn delete_exchange(&self, client: &Client, name: &str) -> Result<()> {
-        let subject = Subject::exchange(&self.image.catalog, &client.namespace, name);
-        self.core
-            .authorize(client, API, Operation::Delete, &subject)?;
-        match self.image.catalog.exchange(&client.namespace, name) {
-            Some(exchange) if exchange.is_logged && !exchange.auto_delete => {
-                self.core.require_topic_deletion(name)
-            }
-            _ => Ok(()),
+    fn delete_exchange(&mut self, client: &Client, name: &str) -> Result<()> {
+        if !exchanges::check_deletion(&self.core, (client, API), &self.image, name)? {
+            return Ok(());
         }
+        let delete = DeleteExchange {
+            namespace: client.namespace.clone(),
+            name: name.to_owned(),
+            if_unused: false,
+        };
+        self.apply(client, CatalogChange::DeleteExchange(delete), None)
     }
 
     fn set_binding(&mut self, client: &Client, binding: &Binding, is_bound: bool) -> Result<()> {
         exchanges::check_ends(&self.core, client, API, &self.image.catalog, binding)?;
         if !is_bound {
-            return Ok(());
+            return self.apply(
+                client,
+                CatalogChange::Unbind(BindingRecord::of(binding)),
+                None,
+            );
         }
         limits::check_text("a binding key", Some(&binding.key))?;
         limits::check_table(&binding.arguments)?;
@@ -231,5 +303,19 @@ impl DryRun for PrivateCopy {
             CatalogChange::Bind(BindingRecord::of(binding)),
             None,
         )
+    }
+
+    fn effects(self: Box<Self>, viewer: User) -> BoxFuture<'static, Result<PlanResponse>> {
+        let PrivateCopy {
+            core,
+            image,
+            original,
+            requests,
+            turn,
+            ..
+        } = *self;
+        // The leaders may be slow, and other users' dry runs need not wait for them.
+        drop(turn);
+        Box::pin(async move { effects::find(&core, &viewer, (&original, &image), &requests).await })
     }
 }

@@ -108,17 +108,20 @@ pub async fn describe(core: &Core, client: &Client, name: &str) -> Result<Arc<Ex
     exchange.ok_or_else(|| not_found(Kind::Exchange, name))
 }
 
-pub async fn delete(core: &Core, client: &Client, name: &str, if_unused: bool) -> Result<()> {
-    const API: &str = "DeleteExchange";
+/// Validates and authorizes a deletion, and returns whether the exchange exists.
+pub(super) fn check_deletion(
+    core: &Core,
+    (client, api): (&Client, &str),
+    image: &MetadataImage,
+    name: &str,
+) -> Result<bool> {
     if is_built_in_exchange(name) {
         return Err(forbidden(Operation::Delete, Kind::Exchange, name));
     }
-    let image = core.image().await?;
     let subject = Subject::exchange(&image.catalog, &client.namespace, name);
-    core.authorize(client, API, Operation::Delete, &subject)?;
+    core.authorize(client, api, Operation::Delete, &subject)?;
     let Some(exchange) = image.catalog.exchange(&client.namespace, name) else {
-        core.confirm_unchanged(&image).await;
-        return Ok(());
+        return Ok(false);
     };
     if let Some(topic) = rules::topic_of(&image.catalog, &client.namespace, name) {
         core.check_use(client, topic, Use::Delete)?;
@@ -127,6 +130,16 @@ pub async fn delete(core: &Core, client: &Client, name: &str, if_unused: bool) -
     }
     if exchange.is_logged && !exchange.auto_delete {
         core.require_topic_deletion(name)?;
+    }
+    Ok(true)
+}
+
+pub async fn delete(core: &Core, client: &Client, name: &str, if_unused: bool) -> Result<()> {
+    const API: &str = "DeleteExchange";
+    let image = core.image().await?;
+    if !check_deletion(core, (client, API), &image, name)? {
+        core.confirm_unchanged(&image).await;
+        return Ok(());
     }
     let delete = CatalogChange::DeleteExchange(DeleteExchange {
         namespace: client.namespace.clone(),

@@ -4,6 +4,7 @@
 pub(crate) mod default_target;
 mod deletion;
 mod dry_run;
+mod effects;
 mod exchanges;
 mod limits;
 mod namespaces;

@@ -342,15 +342,7 @@ pub async fn alter(
             core.authorize(client, ALTER, Operation::AlterConfigs, &subject)?;
             return Err(not_found(Kind::Queue, name));
         };
-        let mut attributes = queue.definition.attributes.clone();
-        let earlier = &queue.definition.settings;
-        // An operator repeats a setting to set the same target again.
-        let sets_target = *earlier == settings
-            || earlier.dead_letter_exchange != settings.dead_letter_exchange
-            || earlier.dead_letter_routing_key != settings.dead_letter_routing_key;
-        if sets_target && !queue.definition.is_amqp() {
-            attributes = image.with_awaited_target(attributes, &settings);
-        }
+        let attributes = attributes_with(&image, queue, &settings);
         if update(core, client, queue, settings.clone(), attributes).await? {
             return Ok(());
         }
@@ -358,31 +350,52 @@ pub async fn alter(
     Err(contended(name))
 }
 
-pub async fn update(
+/// Returns the queue's attributes after Tidelog's own tools have given it these settings.
+pub(super) fn attributes_with(
+    image: &MetadataImage,
+    queue: &Queue,
+    settings: &QueueSettings,
+) -> Table {
+    let (earlier, attributes) = (
+        &queue.definition.settings,
+        queue.definition.attributes.clone(),
+    );
+    // An operator repeats a setting to set the same target again.
+    let sets_target = earlier == settings
+        || earlier.dead_letter_exchange != settings.dead_letter_exchange
+        || earlier.dead_letter_routing_key != settings.dead_letter_routing_key;
+    match sets_target && !queue.definition.is_amqp() {
+        true => image.with_awaited_target(attributes, settings),
+        false => attributes,
+    }
+}
+
+/// Validates and authorizes a change. Returns its command and the settings in it, unless it changes
+/// nothing.
+pub(super) fn plan_update(
     core: &Core,
-    client: &Client,
+    (client, api): (&Client, &str),
+    image: &MetadataImage,
     current: &Queue,
-    mut settings: QueueSettings,
-    attributes: Table,
-) -> Result<bool> {
-    let (image, subject) = (core.image().await?, Subject::of(current));
+    (mut settings, attributes): (QueueSettings, Table),
+) -> Result<Option<(CatalogChange, QueueSettings)>> {
+    let subject = Subject::of(current);
     let (name, earlier) = (subject.name, &current.definition.settings);
-    core.authorize(client, ALTER, Operation::AlterConfigs, &subject)?;
+    core.authorize(client, api, Operation::AlterConfigs, &subject)?;
     let queue = image.catalog.queue_by_id(current.id);
     let queue = queue.ok_or_else(|| not_found(Kind::Queue, name))?;
     check_owner(client, queue)?;
     core.check_use(client, queue, Use::Change)?;
-    owners::set_forwarder(core, client, &image, (current, &mut settings));
+    owners::set_forwarder(core, client, image, (current, &mut settings));
     let mut changed = current.clone();
     changed.definition.settings = settings.clone();
-    let owner = owners::takes_dead_letters(core, client, &image, (current, &changed))
+    let owner = owners::takes_dead_letters(core, client, image, (current, &changed))
         .then_some(&client.user);
     if queue.definition.settings == settings
         && queue.definition.attributes == attributes
         && owner.is_none()
     {
-        core.confirm_unchanged(&image).await;
-        return Ok(true);
+        return Ok(None);
     }
     limits::check_table(&attributes)?;
     if *earlier != settings {
@@ -396,22 +409,40 @@ pub async fn update(
             return Err(Error::Invalid(reason));
         }
         limits::check_settings(&settings)?;
-        core.with_gate(client, ALTER, |gate| gate.authorize_dead_letters(&changed))?;
+        core.with_gate_on(image, client, api, |gate| {
+            gate.authorize_dead_letters(&changed)
+        })?;
     }
     if settings.forwarding.is_some() {
-        core.authorize_read(client, ALTER, &subject)?;
+        core.authorize_read(client, api, &subject)?;
     }
     if settings.forwarding != earlier.forwarding {
-        core.with_gate(client, ALTER, |gate| {
+        core.with_gate_on(image, client, api, |gate| {
             gate.authorize_relay(&changed.definition)
         })?;
     }
     let update = CatalogChange::update_with_owner(current, &settings, &attributes, owner);
+    Ok(Some((update, settings)))
+}
+
+pub async fn update(
+    core: &Core,
+    client: &Client,
+    current: &Queue,
+    settings: QueueSettings,
+    attributes: Table,
+) -> Result<bool> {
+    let (image, new) = (core.image().await?, (settings, attributes.clone()));
+    let Some((update, settings)) = plan_update(core, (client, ALTER), &image, current, new)? else {
+        core.confirm_unchanged(&image).await;
+        return Ok(true);
+    };
     let result = match change_as(&core.broker.cluster, &client.user.name, (update, None)).await {
         Ok(Proposed::Stale) => return Ok(false),
         result => result.map(|_| true),
     };
     let requested = || core.audited(&settings, &attributes);
-    core.record_change(client, ALTER, (Kind::Queue, name), (requested, &result));
+    let entry = (Kind::Queue, &*current.definition.name);
+    core.record_change(client, ALTER, entry, (requested, &result));
     result
 }

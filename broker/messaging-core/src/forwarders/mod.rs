@@ -18,7 +18,8 @@ use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_queues::{QueuePartition, partitions_of, served_replica};
 use tidelog_messaging::catalog::{Queue, QueueId, QueueSettings};
 use tidelog_messaging::{
-    Client, Forwarder, Forwarders, ForwardingFailure, Message, Publication, Result, Table, Vault,
+    Client, Forwarder, Forwarders, ForwardingFailure, ForwardingHealth, Message, Publication,
+    Result, Table, Vault,
 };
 use tokio::time::sleep;
 
@@ -112,17 +113,28 @@ impl Forwarders for Core {
         })
     }
 
-    fn last_failure<'a>(
+    fn forwarding_health<'a>(
         &'a self,
-        queue: &'a Arc<Queue>,
-    ) -> BoxFuture<'a, Result<Option<ForwardingFailure>>> {
+        queue: &'a Queue,
+    ) -> BoxFuture<'a, Result<ForwardingHealth>> {
         Box::pin(async move {
-            let all = statuses(self, queue).await?.into_iter();
-            let last = all.filter(|s| s.failed_ms > 0).max_by_key(|s| s.failed_ms);
-            Ok(last.map(|status| ForwardingFailure {
-                time_ms: status.failed_ms,
-                reason: status.failure,
-            }))
+            let all = statuses(self, queue).await?;
+            let last = all
+                .iter()
+                .filter(|s| s.failed_ms > 0)
+                .max_by_key(|s| s.failed_ms);
+            Ok(ForwardingHealth {
+                last_failure: last.map(|status| ForwardingFailure {
+                    time_ms: status.failed_ms,
+                    reason: status.failure.clone(),
+                }),
+                is_failing: all.iter().any(|status| status.is_failing),
+                attempt_began_ms: all
+                    .iter()
+                    .map(|it| it.attempt_began_ms)
+                    .filter(|ms| *ms > 0)
+                    .min(),
+            })
         })
     }
 }

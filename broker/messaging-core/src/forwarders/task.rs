@@ -46,8 +46,7 @@ pub struct Task {
     core: Core,
     key: QueuePartition,
     in_flight: FuturesUnordered<BoxFuture<'static, Finished>>,
-    /// The bytes of the deliveries in flight.
-    held: BTreeMap<DeliveryId, usize>,
+    held: BTreeMap<DeliveryId, Attempt>,
     unsettled: Vec<LeaseChangeRecord>,
     /// Whether the engine may have leases that `held` lacks.
     has_unknown_leases: bool,
@@ -62,6 +61,12 @@ pub struct Task {
     is_cluster_held: bool,
 }
 
+/// A delivery in flight.
+struct Attempt {
+    bytes: usize,
+    began_ms: i64,
+}
+
 /// The committed result of a round.
 struct Round {
     generation: u64,
@@ -72,6 +77,7 @@ struct Round {
 
 impl Drop for Task {
     fn drop(&mut self) {
+        self.core.broker.queues.forwarders.lock().remove(&self.key);
         self.core.forwarders.running.lock().remove(&self.key);
     }
 }
@@ -105,6 +111,7 @@ impl Task {
             self.seal_secrets(&queue).await;
             self.is_cluster_held = self.core.broker.cluster.is_held();
             let due = self.round(&queue, partitions).await;
+            self.report();
             self.wait(&queue, due).await;
             while let Some(Some(finished)) = self.in_flight.next().now_or_never() {
                 self.finish(finished);
@@ -175,6 +182,12 @@ impl Task {
         if let Some(reason) = failure {
             self.note_failure(reason);
         }
+    }
+
+    fn report(&mut self) {
+        self.status.attempt_began_ms = self.held.values().map(|it| it.began_ms).min().unwrap_or(0);
+        let reports = &self.core.broker.queues.forwarders;
+        reports.lock().insert(self.key, self.status.clone());
     }
 
     fn note_failure(&mut self, reason: String) {
@@ -293,6 +306,7 @@ impl Task {
             self.start(assignment.clone(), round.generation, delivery);
         }
         if round.is_finished {
+            self.report();
             let all = statuses(&self.core, queue).await;
             if all.is_ok_and(|all| all.iter().all(|status| status.finished_ms == until_ms)) {
                 assignment.replace(&self.core, None).await;
@@ -333,11 +347,11 @@ impl Task {
         (messages, keeps_order): (usize, bool),
         until_ms: Option<i64>,
     ) -> Option<Round> {
-        let (changes, mut status) = (self.unsettled.clone(), self.status.clone());
+        let changes = self.unsettled.clone();
         let known = self
             .has_unknown_leases
             .then(|| Vec::from_iter(self.held.keys().map(|id| id.offset)));
-        let bytes = IN_FLIGHT_BYTES_MAX.saturating_sub(self.held.values().sum());
+        let bytes = IN_FLIGHT_BYTES_MAX.saturating_sub(self.held.values().map(|it| it.bytes).sum());
         let change = move |engine: &mut Engine| {
             for change in &changes {
                 // The error is ignored, because a message whose lease has ended is delivered again.
@@ -351,9 +365,7 @@ impl Task {
                 until_ms.unwrap_or(i64::MAX),
                 keeps_order,
             );
-            status.finished_ms = until_ms.filter(|ms| engine.has_forwarded(*ms));
-            let is_finished = status.finished_ms.is_some();
-            engine.forwarder = Some(Box::new(status));
+            let is_finished = until_ms.is_some_and(|ms| engine.has_forwarded(ms));
             Round {
                 generation: engine.generation(),
                 records,
@@ -363,6 +375,8 @@ impl Task {
         };
         let round = self.core.broker.queues.change(self.key, change).await;
         self.has_unknown_leases = round.is_none();
+        self.status.finished_ms =
+            until_ms.filter(|_| round.as_ref().is_some_and(|it| it.is_finished));
         round.inspect(|_| self.unsettled.clear())
     }
 
@@ -373,7 +387,8 @@ impl Task {
             generation,
             delivery: delivery.id,
         };
-        self.held.insert(delivery.id, delivery.bytes as usize);
+        let (bytes, began_ms) = (delivery.bytes as usize, now_ms());
+        self.held.insert(delivery.id, Attempt { bytes, began_ms });
         self.in_flight.push(Box::pin(async move {
             (token, assignment.forward(&core, delivery).await)
         }));

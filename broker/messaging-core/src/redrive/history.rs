@@ -9,8 +9,8 @@ use tidelog_messaging::catalog::{
     DEAD_LETTER_REASON, DEFAULT_NAMESPACE, Queue, Storage, resource_name,
 };
 use tidelog_messaging::{
-    DeadLetterHistory, DeathReason, DiscardReason, InspectedDeadLetters, Message, Position, Result,
-    record,
+    DeadLetterHistory, DeathReason, DiscardReason, FORWARD_ERROR, InspectedDeadLetters, Message,
+    Position, Result, record,
 };
 use tidelog_storage::log::ShareState;
 
@@ -102,7 +102,7 @@ fn history(
     let given = message
         .properties
         .iter()
-        .find(|(name, _)| name == DEAD_LETTER_REASON);
+        .find(|(name, _)| name == DEAD_LETTER_REASON || name == FORWARD_ERROR);
     let shortened = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
     Some(DeadLetterHistory {
         offset,

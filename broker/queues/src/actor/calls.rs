@@ -77,8 +77,9 @@ impl Actor {
         }
         self.count_iterations = 0;
         for responder in std::mem::take(&mut self.counts) {
-            let (mut forwarder, obstacles) =
-                (self.engine.forwarder.clone(), self.engine.obstacles());
+            let key = (self.queue.id, self.partition.spec().partition);
+            let forwarder = self.queues.forwarders.lock().get(&key).cloned();
+            let (mut forwarder, obstacles) = (forwarder.map(Box::new), self.engine.obstacles());
             if !obstacles.is_empty() {
                 forwarder.get_or_insert_default().obstacles = obstacles;
             }

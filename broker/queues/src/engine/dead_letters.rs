@@ -9,7 +9,7 @@ use crate::source::{Record, Source, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_messaging::DiscardReason;
-use tidelog_messaging::catalog::{QueueId, QueueKind};
+use tidelog_messaging::catalog::{QueueId, QueueKind, QueueSettings};
 use tidelog_storage::log::{DeadReason, QueuedPhase, QueuedState, ShareState};
 
 /// The size limit of a forwarded batch. The last message of a batch may exceed it.
@@ -72,6 +72,16 @@ fn state_of(span: &Span, targets: Option<&[QueueId]>) -> ShareState {
     })
 }
 
+/// Returns whether a message that ends for this reason is passed on, instead of being discarded.
+pub fn is_dead_lettered(settings: &QueueSettings, reason: DeadReason) -> bool {
+    // A time to live or a length limit is a request to discard, unless a target is named.
+    match reason {
+        DeadReason::Rejected | DeadReason::Exhausted => settings.has_dead_letter_target(),
+        DeadReason::Expired if settings.discards_expired => false,
+        DeadReason::Expired | DeadReason::Overflow => settings.dead_letter_exchange.is_some(),
+    }
+}
+
 impl<S: Source> Engine<S> {
     /// Dead-letters a message, or discards it if the queue has no dead-letter target.
     pub(super) fn dead_letter(&mut self, offset: i64, reason: DeadReason) {
@@ -85,14 +95,7 @@ impl<S: Source> Engine<S> {
         self.dequeued += u64::from(self.index.get(offset).is_some_and(|e| e.deliveries == 0));
         self.index.totals().rejected += u64::from(reason == DeadReason::Rejected);
         self.index.totals().exhausted += u64::from(reason == DeadReason::Exhausted);
-        let settings = self.settings();
-        // A time to live or a length limit is a request to discard, unless a target is named.
-        let is_kept = match reason {
-            DeadReason::Rejected | DeadReason::Exhausted => settings.has_dead_letter_target(),
-            DeadReason::Expired if settings.discards_expired => false,
-            DeadReason::Expired | DeadReason::Overflow => settings.dead_letter_exchange.is_some(),
-        };
-        if !is_kept {
+        if !is_dead_lettered(self.settings(), reason) {
             self.discard(offset, discard);
         } else if let Some(span) = self.take_span(offset, Some(reason)) {
             self.index.replicate(offset, offset, state_of(&span, None));

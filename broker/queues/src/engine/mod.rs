@@ -34,7 +34,9 @@ mod timed;
 pub use admission::{AdmissionResult, AdmittedBatch, needs_admission};
 pub use call_results::CALL_RESULT;
 pub use consumers::{Holder, SUBSCRIBER};
-pub use dead_letters::{OutboxMessage, RepublishBatch, RepublishOutcome, RepublishReport};
+pub use dead_letters::{
+    OutboxMessage, RepublishBatch, RepublishOutcome, RepublishReport, is_dead_lettered,
+};
 pub use forwarding::FORWARDER;
 pub use leases::Receive;
 pub use read_ahead::Budget;
@@ -59,7 +61,7 @@ use stamps::Stamps;
 use std::hash::RandomState;
 use std::ops::Range;
 use std::sync::Arc;
-use tidelog_broker_cluster::rpc::{CountsRecord, ForwarderStatus};
+use tidelog_broker_cluster::rpc::CountsRecord;
 use tidelog_messaging::catalog::{
     DEFAULT_PRIORITY_ARGUMENT, Overflow, Queue, QueueKind, QueueSettings, SERVICE_BUS_SESSIONS,
     Storage, TtlHistory,
@@ -135,7 +137,6 @@ pub struct Engine<S> {
     named: Option<Box<PendingEntries>>,
     ack_history: AckHistory,
     call_results: CallResults,
-    pub forwarder: Option<Box<ForwarderStatus>>,
     /// The time of the iteration, in milliseconds since the Unix epoch.
     now_ms: i64,
     work_left: usize,
@@ -205,7 +206,6 @@ impl<S: Source> Engine<S> {
             selectors: Selectors::default(),
             groups: Groups::default(),
             sessions: Sessions::default(),
-            forwarder: None,
             admission: Admission::default(),
             now_ms,
             work_left: 0,

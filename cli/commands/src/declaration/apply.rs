@@ -4,8 +4,8 @@ use super::cluster::{Cluster, Endpoints, batches, check_secrets};
 use super::entry::{Entry, report};
 use super::file::{Declaration, STANDARD_INPUT};
 use super::kind::{Kind, Rule, Type};
-use super::plan::risks::data_loss;
 use super::plan::{Action, Change, Plan};
+use crate::color::plain;
 use crate::output::{Target, is_closed_pipe};
 use crate::schema::print_result;
 use anyhow::{Result, bail, ensure};
@@ -137,13 +137,17 @@ impl Apply {
         plan.defer_lockouts(&caller, &current);
         let mut obstacles = Vec::new();
         let policy_losses = cluster.policy_losses(&plan.changes).await?;
-        for (change, policy_loss) in plan.changes.iter().zip(policy_losses) {
+        let mut losses = cluster.losses(&plan.changes).await?;
+        for (own, of_policy) in losses.of_changes.iter_mut().zip(policy_losses) {
+            own.extend(of_policy);
+        }
+        for (change, loss) in plan.changes.iter().zip(&losses.of_changes) {
             let (mut object, mut text) = describe(change);
             let lockout = caller.lockout(change, &current, &plan.result);
             for (name, risk, is_allowed) in [
                 (
                     "data-loss",
-                    data_loss(change).or(policy_loss),
+                    (!loss.is_empty()).then(|| plain(&loss.join("; "))),
                     self.allow_data_loss,
                 ),
                 ("lockout", lockout, self.allow_lockout),
@@ -163,6 +167,14 @@ impl Apply {
                 let warning = entry.problem("name", "the * of a prefix is no wildcard; omit it");
                 eprintln!("tidelog: warning: {warning}");
             }
+        }
+        for loss in &losses.others {
+            let note = format!(
+                "the changes need --allow-data-loss, because {}",
+                plain(loss)
+            );
+            self.print(&json!({"data_loss": loss}), &note)?;
+            obstacles.extend((!self.allow_data_loss).then_some(note));
         }
         cluster.warn_of_owners(&plan.changes).await;
         let total = plan.changes.len();

@@ -6,7 +6,7 @@ mod lag;
 mod offsets_file;
 mod reset;
 
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::output::{Table, Target};
 use crate::partial::Partial;
 use crate::partitions::{PartitionSelector, hidden, parse_selector};
@@ -18,6 +18,8 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use tidelog_client::{Admin, ConfigResource, Error, ErrorCode, GroupListing, TopicPartition};
+use tidelog_ops::plan::group as plan;
+use tidelog_ops::reset::progress;
 use tidelog_ops::{DEAD, SHARE, listing};
 
 #[derive(Debug, Args)]
@@ -176,10 +178,12 @@ async fn preview_deletion(admin: &Admin, groups: &[String], json: bool) -> Resul
         if description.state == DEAD {
             bail!("group {group:?} does not exist; `tidelog group list` shows the existing groups");
         }
-        if !description.members.is_empty() {
-            bail!("group {group:?} has members; stop them first");
-        }
+        let partitions =
+            Vec::from_iter(progress(admin, group, &description.kind).await?.into_keys());
+        let plan = plan::deletion(admin, &description, &partitions).await;
+        let plan = plan.map_err(|error| explain(error, group))?;
         would(json, &format!("delete group {group} with its offsets"))?;
+        effects(json, &plan)?;
     }
     Ok(())
 }
@@ -209,95 +213,86 @@ async fn delete_offsets(
     json: bool,
 ) -> Result<()> {
     hidden::check(admin, targets, partial).await?;
-    if admin.describe_group(group).await?.kind == SHARE {
-        return delete_queue_offsets(admin, group, targets, dry_run, partial, json).await;
-    }
-    let committed = admin.group_offsets(group).await?;
-    let is_selected = |topic_partition: &&TopicPartition| {
-        targets.iter().any(|named| named.contains(topic_partition))
+    let description = admin.describe_group(group).await?;
+    let is_queue = description.kind == SHARE;
+    let selection = select_offsets(admin, (group, is_queue), targets, partial).await?;
+    let plan = plan::offset_deletion(admin, &description, &selection).await;
+    let plan = plan.map_err(|error| explain(error, group))?;
+    // Share group offsets can only be deleted for whole topics.
+    let described = |key: &TopicPartition| match is_queue {
+        true => (
+            format!("offsets of {}", key.topic),
+            json!({"topic": &*key.topic}),
+        ),
+        false => (
+            format!("offset of {key}"),
+            json!({"topic": &*key.topic, "partition": key.partition}),
+        ),
     };
-    let selection: Vec<TopicPartition> = committed.keys().filter(is_selected).cloned().collect();
-    if selection.is_empty() {
-        bail!(
-            "group {group:?} has no committed offsets for these partitions; `tidelog group \
-             describe {group}` shows its offsets"
-        );
-    }
-    check_offsets_exist(group, targets, &committed, partial)?;
+    let mut lines = Vec::from_iter(selection.iter().map(|key| (&*key.topic, described(key))));
+    lines.dedup();
     if dry_run.is_on() {
-        return selection
-            .iter()
-            .try_for_each(|partition| would(json, &format!("delete the offset of {partition}")));
-    }
-    let deleted = admin.delete_group_offsets(group, &selection).await;
-    deleted.map_err(|error| explain(error, group))?;
-    let mut out = std::io::stdout().lock();
-    for topic_partition in selection {
-        if json {
-            let line = json!({
-                "group": group, "topic": &*topic_partition.topic, "partition": topic_partition.partition,
-                "deleted": true,
-            });
-            writeln!(out, "{line}")?;
-        } else {
-            writeln!(out, "deleted the offset of {topic_partition}")?;
+        for (_, (text, _)) in lines {
+            would(json, &format!("delete the {text}"))?;
         }
+        return effects(json, &plan);
+    }
+    let parts = plan::delete_offsets(admin, &description, &selection).await;
+    let done = BTreeSet::from_iter(parts.done.iter().map(String::as_str));
+    for (_, (text, mut object)) in lines.into_iter().filter(|(topic, _)| done.contains(topic)) {
+        (object["group"], object["deleted"]) = (json!(group), json!(true));
+        let line = if json {
+            object.to_string()
+        } else {
+            format!("deleted the {text}")
+        };
+        writeln!(std::io::stdout().lock(), "{line}")?;
+    }
+    if !parts.is_done() {
+        bail!("the deletion of the offsets is {parts}");
     }
     Ok(())
 }
 
-/// Share group offsets can only be deleted for whole topics.
-async fn delete_queue_offsets(
+async fn select_offsets(
     admin: &Admin,
-    group: &str,
+    (group, is_queue): (&str, bool),
     targets: &[PartitionSelector],
-    dry_run: DryRun,
     partial: Partial,
-    json: bool,
-) -> Result<()> {
-    if let Some(selection) = targets
+) -> Result<Vec<TopicPartition>> {
+    if let Some(target) = targets
         .iter()
-        .find(|selection| selection.partitions.is_some())
+        .find(|it| is_queue && it.partitions.is_some())
     {
-        let topic = &selection.topic;
+        let topic = &target.topic;
         bail!(
             "{group:?} is a queue, whose offsets can only be deleted for whole topics: use \
              --topic {topic}"
         );
     }
-    let progress = admin.share_group_progress(group).await?;
-    let started = progress
+    let known: BTreeMap<TopicPartition, ()> = match is_queue {
+        true => (admin.share_group_progress(group).await?.into_keys())
+            .map(|it| (it, ()))
+            .collect(),
+        false => (admin.group_offsets(group).await?.into_keys())
+            .map(|it| (it, ()))
+            .collect(),
+    };
+    let selection = known
         .keys()
-        .filter(|topic_partition| targets.iter().any(|named| named.contains(topic_partition)));
-    let topics: BTreeSet<String> = started
-        .map(|topic_partition| topic_partition.topic.to_string())
-        .collect();
-    if topics.is_empty() {
-        bail!(
+        .filter(|key| targets.iter().any(|named| named.contains(key)));
+    let selection = Vec::from_iter(selection.cloned());
+    match (selection.is_empty(), is_queue) {
+        (true, true) => bail!(
             "queue {group:?} has no offsets for these topics; `tidelog queue describe {group}` \
              shows its topics"
-        );
+        ),
+        (true, false) => bail!(
+            "group {group:?} has no committed offsets for these partitions; `tidelog group \
+             describe {group}` shows its offsets"
+        ),
+        _ => check_offsets_exist(group, targets, &known, partial).map(|()| selection),
     }
-    check_offsets_exist(group, targets, &progress, partial)?;
-    let topics: Vec<String> = topics.into_iter().collect();
-    if dry_run.is_on() {
-        return would(
-            json,
-            &format!("delete the offsets of {}", topics.join(", ")),
-        );
-    }
-    let deleted = admin.delete_share_group_offsets(group, &topics).await;
-    deleted.map_err(|error| explain(error, group))?;
-    let mut out = std::io::stdout().lock();
-    for topic in topics {
-        if json {
-            let line = json!({ "group": group, "topic": topic, "deleted": true });
-            writeln!(out, "{line}")?;
-        } else {
-            writeln!(out, "deleted the offsets of {topic}")?;
-        }
-    }
-    Ok(())
 }
 
 /// A selector without any of the group's `offsets` is mistyped, or names a hidden topic.

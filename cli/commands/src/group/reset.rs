@@ -114,6 +114,8 @@ impl ResetOffsets {
         {
             eprintln!("tidelog: --to {offset} is beyond the end of every partition; {hint}");
         }
+        // The broker would refuse only the topics without a permission, and reset the others.
+        let effects = tidelog_ops::plan::group::reset(admin, &description, &plan).await?;
         if self.execute {
             let to = plan
                 .iter()
@@ -121,7 +123,19 @@ impl ResetOffsets {
             let done = execute(admin, &self.group, &description.kind, &to.collect_map()).await;
             done.map_err(|error| explain(error, &self.group))?;
         }
-        self.print(&plan, is_new, json)
+        self.print(&plan, is_new, json)?;
+        if !self.execute {
+            // Programs read the table.
+            for effect in effects.effects.iter().filter(|_| !is_new) {
+                eprintln!("tidelog: {}", crate::color::plain(&effect.text));
+            }
+            if !description.members.is_empty() {
+                eprintln!(
+                    "tidelog: the group has members, so the broker refuses the reset until they stop"
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn partitions(
@@ -152,6 +166,7 @@ impl ResetOffsets {
                 let line = json!({
                     "topic": &*topic_partition.topic, "partition": topic_partition.partition, "from": from, "to": to,
                     "executed": self.execute, "new_group": is_new,
+                    "skipped_max": step.skipped_max(), "repeated_max": step.repeated_max(),
                 });
                 writeln!(out, "{line}")?;
             }

@@ -2,7 +2,7 @@
 
 use super::targets;
 use crate::color::plain;
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::output::name_value;
 use crate::units::milliseconds;
 use anyhow::{Context as _, Result, bail};
@@ -11,8 +11,9 @@ use serde_json::json;
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 use tidelog_client::{Admin, DeclaredQueue, ErrorCode, QueueDeletion, QueueSettings};
-use tidelog_ops::data_loss::of_present_messages;
-use tidelog_ops::queue::{declaration, declarations};
+use tidelog_ops::plan::group;
+use tidelog_ops::plan::queue::{MESSAGES_DISCARDED, QueueChange, effects_on_queues, plan};
+use tidelog_ops::queue::{QueueDescription, declaration};
 use tidelog_ops::queue_declaration::conflict;
 use tidelog_values::units::plain_number;
 
@@ -97,12 +98,30 @@ pub struct Create {
     filter: Option<String>,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 impl Create {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let settings = self.settings.changes();
         let (name, filter) = (&self.name, self.filter.as_deref());
+        if self.dry_run.is_on() {
+            let (partitions, topic, settings) = (self.partitions, self.topic.as_deref(), &settings);
+            let plan = plan(
+                admin,
+                name,
+                QueueChange::Create {
+                    partitions,
+                    topic,
+                    filter,
+                    settings,
+                },
+            )
+            .await?;
+            would(json, &format!("create queue {name}"))?;
+            return effects(json, &plan);
+        }
         if let Some(reason) = conflict(admin, name, self.topic.as_ref().unwrap_or(name)).await {
             bail!(reason);
         }
@@ -147,39 +166,32 @@ pub struct Alter {
 
 impl Alter {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        if !self.allow_data_loss {
-            self.check_losses(admin).await?;
+        let (name, mut changes) = (&self.group, self.settings.changes());
+        for setting in &self.delete_config {
+            changes = changes.without(setting);
         }
-        if self.dry_run.is_on() {
-            let queue = with_contents(admin, &self.group).await?;
-            return would(json, &format!("alter {queue}"));
-        }
-        let mut changes = self.settings.changes();
-        for name in &self.delete_config {
-            changes = changes.without(name);
+        if self.dry_run.is_on() || !self.allow_data_loss {
+            let plan = explained(name, plan(admin, name, QueueChange::Alter(&changes)).await)?;
+            let losses = plan.harms().filter(|it| it.code == MESSAGES_DISCARDED);
+            let losses = Vec::from_iter(losses.map(|it| it.text.as_str())).join("; ");
+            if !losses.is_empty() && !self.allow_data_loss {
+                bail!(
+                    "queue {name:?} was not altered, because {losses}; add --allow-data-loss to accept that"
+                );
+            }
+            if self.dry_run.is_on() {
+                would(
+                    json,
+                    &format!("alter {}", with_contents(admin, name).await?),
+                )?;
+                return effects(json, &plan);
+            }
         }
         explained(&self.group, admin.alter_queue(&self.group, &changes).await)?;
         if self.settings.sets_target() || self.delete_config.iter().any(|name| is_target(name)) {
             targets::warn_if_missing(admin, &self.group).await;
         }
         print_result(json, &self.group, "altered", None)
-    }
-
-    async fn check_losses(&self, admin: &Admin) -> Result<()> {
-        // A queue that the user may not describe has neither known settings nor counts.
-        let described = admin.describe_queue(&self.group).await?;
-        let queue = described.clone().unwrap_or_default();
-        let set = self.settings.config.iter();
-        let set = set.map(|(name, value)| (name, Some(value.as_str())));
-        let mut changes = set.chain(self.delete_config.iter().map(|name| (name, None)));
-        match changes.find_map(|(name, value)| of_present_messages(&queue, name, value)) {
-            Some(_) if described.is_none() => bail!(not_declared(&self.group)),
-            Some(loss) => bail!(
-                "queue {:?} was not altered, because {loss}; add --allow-data-loss to accept that",
-                self.group
-            ),
-            None => Ok(()),
-        }
     }
 }
 
@@ -197,11 +209,16 @@ pub struct Purge {
 impl Purge {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         if self.dry_run.is_on() {
+            let change = QueueChange::Purge {
+                includes_dead_letters: self.dead_letters,
+            };
+            let plan = explained(&self.group, plan(admin, &self.group, change).await)?;
             let queue = described(admin, &self.group).await?;
-            return would(
+            would(
                 json,
                 &format!("purge {}", contents(&queue, self.dead_letters)),
-            );
+            )?;
+            return effects(json, &plan);
         }
         let purged = match self.dead_letters {
             true => admin.purge_queue_with_dead_letters(&self.group).await,
@@ -234,10 +251,12 @@ impl Delete {
         };
         let name = &self.group;
         let topic = declaration(admin, name).await.map(|queue| queue.topic);
-        targets::warn_of_sources(declarations(admin).await.as_deref(), name);
         if self.dry_run.is_on() {
-            return self.preview(admin, json).await;
+            return self.preview(admin, conditions, json).await;
         }
+        targets::warn_of_lost_targets(
+            &effects_on_queues(admin, name, QueueChange::Delete(conditions)).await,
+        );
         let records = match admin.delete_queue(name, conditions).await {
             Err(error)
                 if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) && topic.is_none() =>
@@ -263,22 +282,17 @@ impl Delete {
         print_result(json, name, "deleted", Some(records))
     }
 
-    async fn preview(&self, admin: &Admin, json: bool) -> Result<()> {
+    async fn preview(&self, admin: &Admin, conditions: QueueDeletion, json: bool) -> Result<()> {
         let name = &self.group;
         let queue = super::status::describe(admin, name).await?;
-        if (self.if_unused || queue.declared.is_none()) && queue.workers() > 0 {
-            bail!("queue {name:?} is in use; stop its workers first");
-        }
-        if self.if_empty && queue.waiting() > Some(0) {
-            bail!("queue {name:?} is not empty");
-        }
-        let is_held_up = queue.declared.iter().any(|it| !it.obstacles.is_empty());
-        if let Some(waiting @ 1..) = queue.pending_dead_letters().filter(|_| is_held_up) {
-            bail!(
-                "queue {name:?} has {waiting} dead letters that wait for their target; `tidelog \
-                 queue purge {name} --dead-letters` discards them"
-            );
-        }
+        let plan = match queue.declared {
+            Some(_) => plan(admin, name, QueueChange::Delete(conditions)).await?,
+            None => {
+                self.check_share_group(&queue)?;
+                let partitions = Vec::from_iter(queue.partitions.keys().cloned());
+                group::deletion(admin, &queue.description, &partitions).await?
+            }
+        };
         let depth = queue
             .depth()
             .map_or("unknown".to_owned(), |depth| depth.to_string());
@@ -286,27 +300,26 @@ impl Delete {
             json,
             &format!("delete queue {name}; unfinished records: {depth}"),
         )?;
-        if queue.declared.is_some_and(|queue| queue.topic == *name) {
-            would(
-                json,
-                &format!("delete topic {name}, if it was created with the queue"),
-            )?;
-        }
-        Ok(())
+        effects(json, &plan)
     }
 
     /// Deletes a share group that was not declared, and returns its depth.
     async fn delete_share_group(&self, admin: &Admin) -> Result<u64> {
-        let name = &self.group;
-        let queue = super::status::describe(admin, name).await?;
-        let depth = queue.depth().unwrap_or(0).max(0) as u64;
+        let queue = super::status::describe(admin, &self.group).await?;
+        let depth = self.check_share_group(&queue)?;
+        admin.delete_group(&self.group).await?;
+        Ok(depth)
+    }
+
+    /// Applies the conditions to a share group that was not declared, and returns its depth.
+    fn check_share_group(&self, queue: &QueueDescription) -> Result<u64> {
+        let (name, depth) = (&self.group, queue.depth().unwrap_or(0).max(0) as u64);
         if self.if_empty && (depth > 0 || !queue.partition_errors.is_empty()) {
             bail!("queue {name:?} is not empty, or some of its partitions are unavailable");
         }
         if !queue.description.members.is_empty() {
             bail!("queue {name:?} is in use; stop its workers first");
         }
-        admin.delete_group(name).await?;
         Ok(depth)
     }
 }

@@ -1,11 +1,12 @@
 //! `tidelog queue seek` and `snapshot`, which replay or skip the records of a declared queue.
 
 use super::manage::{explained, print_result, with_contents};
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::partitions::position::{Position, ago, position};
 use anyhow::Result;
 use clap::{ArgGroup, Args};
 use tidelog_client::{Admin, QueuePosition, StartPosition};
+use tidelog_ops::plan::queue::{QueueChange, plan};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("position").args(["to", "to_snapshot"]).required(true))]
@@ -42,15 +43,14 @@ fn queue_position(text: &str) -> Result<QueuePosition, String> {
 
 impl Seek {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
-        if self.dry_run.is_on() {
-            if let Some(snapshot) = &self.to_snapshot {
-                with_contents(admin, snapshot).await?;
-            }
-            let queue = with_contents(admin, &self.group).await?;
-            return would(json, &format!("replace the progress of {queue}"));
-        }
         let snapshot = || QueuePosition::Queue(self.to_snapshot.unwrap_or_default());
         let position = self.to.unwrap_or_else(snapshot);
+        if self.dry_run.is_on() {
+            let queue = with_contents(admin, &self.group).await?;
+            let plan = plan(admin, &self.group, QueueChange::Seek(&position)).await?;
+            would(json, &format!("replace the progress of {queue}"))?;
+            return effects(json, &plan);
+        }
         let moved = admin.seek_queue(&self.group, &position).await;
         match position {
             // The broker's error names the queue that is missing.

@@ -2,8 +2,10 @@
 //! next.
 
 use crate::color::plain;
-use tidelog_client::{Admin, DeclaredQueue};
+use tidelog_client::Admin;
 use tidelog_ops::dead_letters::target;
+use tidelog_ops::plan::Effect;
+use tidelog_ops::plan::queue::TARGET_LOST;
 use tidelog_ops::queue::declaration;
 
 pub async fn warn_if_missing(admin: &Admin, name: &str) {
@@ -16,14 +18,9 @@ pub async fn warn_if_missing(admin: &Admin, name: &str) {
     }
 }
 
-/// `queues` were listed before the deletion of the queue or topic `name`.
-pub fn warn_of_sources(queues: Option<&[DeclaredQueue]>, name: &str) {
-    let sources = target::sources(queues.unwrap_or_default(), name);
-    if !sources.is_empty() {
-        eprintln!(
-            "tidelog: warning: without {}, the dead letters of {} have no target",
-            plain(name),
-            plain(&sources.join(", "))
-        );
+/// Names the queues and share groups that lose their target by a deletion with these effects.
+pub fn warn_of_lost_targets(effects: &[Effect]) {
+    for effect in effects.iter().filter(|it| it.code == TARGET_LOST) {
+        eprintln!("tidelog: warning: {}", plain(&effect.text));
     }
 }

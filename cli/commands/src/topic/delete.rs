@@ -2,14 +2,14 @@
 
 use super::names;
 use crate::color::plain;
-use crate::dry_run::{DryRun, consequence, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::queue::targets;
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{Admin, DeclaredQueue, Error};
-use tidelog_ops::plan::dependants;
+use tidelog_ops::plan::topic_deletion::{effects_on_queues, plan};
 use tidelog_ops::queue::declarations;
 
 #[derive(Debug, Args)]
@@ -23,13 +23,11 @@ pub struct Delete {
 impl Delete {
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         names::reject_patterns(admin, &self.names).await?;
-        let declared = declarations(admin).await;
-        for name in &self.names {
-            targets::warn_of_sources(declared.as_deref(), name);
-        }
         if self.dry_run.is_on() {
-            return preview(admin, &self.names, declared.as_deref(), json).await;
+            return preview(admin, &self.names, json).await;
         }
+        let declared = declarations(admin).await;
+        targets::warn_of_lost_targets(&effects_on_queues(admin, &self.names).await);
         let mut failed = Vec::new();
         for (name, result) in admin.delete_topics(&self.names).await? {
             match result {
@@ -49,29 +47,15 @@ impl Delete {
     }
 }
 
-async fn preview(
-    admin: &Admin,
-    topics: &[String],
-    declared: Option<&[DeclaredQueue]>,
-    json: bool,
-) -> Result<()> {
-    for topic in topics {
-        let partitions = admin.describe_topic(topic).await?.partitions.len();
+async fn preview(admin: &Admin, topics: &[String], json: bool) -> Result<()> {
+    for name in topics {
+        let topic = admin.describe_topic(name).await?;
+        let (plan, partitions) = (plan(admin, &topic).await?, topic.partitions.len());
         would(
             json,
-            &format!("delete topic {topic} with the records of {partitions} partitions"),
+            &format!("delete topic {name} with the records of {partitions} partitions"),
         )?;
-        let queues = declared.unwrap_or_default().iter();
-        for queue in queues.filter(|queue| queue.topic == *topic) {
-            would(
-                json,
-                &format!("delete queue {} with topic {topic}", queue.name),
-            )?;
-        }
-        dependants(topic).map_or(Ok(()), |loss| consequence(json, loss))?;
-    }
-    if declared.is_none() {
-        eprintln!("tidelog: the queues and subscriptions of these topics could not be listed");
+        effects(json, &plan)?;
     }
     Ok(())
 }

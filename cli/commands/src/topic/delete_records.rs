@@ -1,16 +1,15 @@
 //! `tidelog topic delete-records`: advances the start offsets of partitions.
 
-use crate::dry_run::{DryRun, consequence, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::output::Table;
-use crate::partitions::position::{Position, find_uncommitted, position};
-use anyhow::Result;
+use crate::partitions::position::{Position, position};
+use anyhow::{Result, anyhow};
 use clap::Args;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write;
-use tidelog_client::{Admin, StartPosition, TopicPartition};
-use tidelog_ops::plan::dependants;
-use tidelog_ops::plan::record_deletion::plan;
+use tidelog_client::{Admin, StartPosition, TopicInfo, TopicPartition};
+use tidelog_ops::plan::record_deletion::{execute, plan, resolve};
 use tidelog_values::cold::CollectMap as _;
 
 #[derive(Debug, Args)]
@@ -38,11 +37,18 @@ impl DeleteRecords {
             self.partition.clone()
         };
         if self.dry_run.is_on() {
-            return self.preview(admin, partitions, json).await;
+            return self.preview(admin, &topic, partitions, json).await;
         }
-        let starts = admin
-            .delete_records(&self.first_kept_offsets(admin, partitions).await?)
-            .await?;
+        let before = self.first_kept_offsets(admin, partitions).await?;
+        let starts = execute(admin, &topic, &before).await.map_err(|mut parts| {
+            match parts.failed.pop() {
+                Some((_, error)) if parts.done.is_empty() => error.into(),
+                last => {
+                    parts.failed.extend(last);
+                    anyhow!("the deletion is {parts}")
+                }
+            }
+        })?;
         let mut out = std::io::stdout().lock();
         let mut table = Table::new(["TOPIC", "PARTITION", "START"]);
         for (topic_partition, start) in starts {
@@ -65,15 +71,23 @@ impl DeleteRecords {
         Ok(())
     }
 
-    async fn preview(&self, admin: &Admin, partitions: Vec<i32>, json: bool) -> Result<()> {
-        for (partition, lost) in plan(admin, &self.name, &partitions, self.before).await? {
+    async fn preview(
+        &self,
+        admin: &Admin,
+        topic: &TopicInfo,
+        partitions: Vec<i32>,
+        json: bool,
+    ) -> Result<()> {
+        let kept = resolve(admin, &self.name, &partitions, self.before).await?;
+        let (deletion, plan) = plan(admin, topic, kept).await?;
+        for (partition, lost) in deletion {
             let (count, first) = (lost.end - lost.start, lost.end);
             would(
                 json,
                 &format!("delete up to {count} records of {partition}, before offset {first}"),
             )?;
         }
-        dependants(&self.name).map_or(Ok(()), |loss| consequence(json, loss))
+        effects(json, &plan)
     }
 
     /// The first offset to keep in each partition. `None` means the end, which the broker resolves.
@@ -82,13 +96,11 @@ impl DeleteRecords {
         admin: &Admin,
         partitions: Vec<i32>,
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>> {
-        let partitions = partitions.into_iter();
-        let partitions = partitions.map(|index| TopicPartition::new(self.name.as_str(), index));
-        let partitions: Vec<TopicPartition> = partitions.collect();
         if self.before == Position::At(StartPosition::Latest) {
-            return Ok(partitions.into_iter().map(|key| (key, None)).collect_map());
+            let end = |index| (TopicPartition::new(self.name.as_str(), index), None);
+            return Ok(partitions.into_iter().map(end).collect_map());
         }
-        let found = find_uncommitted(admin, &partitions, self.before).await?;
+        let found = resolve(admin, &self.name, &partitions, self.before).await?;
         let found = found.into_iter().map(|(key, offset)| (key, Some(offset)));
         Ok(found.collect_map())
     }

@@ -14,7 +14,7 @@ mod two_replicas;
 
 pub use reassign::ongoing_reassignments;
 
-use crate::dry_run::consequence;
+use crate::dry_run::effects;
 use crate::output::Target;
 use crate::settings::{self, Assignment, assignment};
 use anyhow::Result;
@@ -22,7 +22,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, TopicInfo};
-use tidelog_ops::plan::topic_settings;
+use tidelog_ops::plan::{partitions, topic_settings};
 
 #[derive(Debug, Args)]
 #[command(
@@ -99,8 +99,8 @@ struct Alter {
     /// Reset a setting to its default. Can be repeated
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
-    /// Only validate the changes to settings, and show which records they would delete
-    #[arg(long, conflicts_with = "partitions")]
+    /// Only validate the changes, and show their effects on records
+    #[arg(long)]
     dry_run: bool,
 }
 
@@ -147,7 +147,7 @@ impl Alter {
         let deleted = self.delete_config.into_iter().map(ConfigChange::Delete);
         let changes: Vec<_> = set.chain(deleted).collect();
         let resource = ConfigResource::Topic(self.name.clone());
-        if let Some(total) = self.partitions {
+        if let Some(total) = self.partitions.filter(|_| !self.dry_run) {
             // New partitions cannot be removed, so an invalid setting must be refused first.
             if !changes.is_empty() {
                 admin.alter_configs(&resource, &changes, true).await?;
@@ -155,7 +155,7 @@ impl Alter {
             admin.add_partitions(&self.name, total).await?;
         }
         if self.dry_run {
-            preview_settings(admin, &self.name, &changes, json).await?;
+            preview(admin, &self.name, (&changes, self.partitions), json).await?;
         } else {
             if !changes.is_empty() {
                 admin.alter_configs(&resource, &changes, false).await?;
@@ -168,20 +168,38 @@ impl Alter {
     }
 }
 
-async fn preview_settings(
+async fn preview(
     admin: &Admin,
     name: &str,
-    changes: &[ConfigChange],
+    (changes, total): (&[ConfigChange], Option<i32>),
     json: bool,
 ) -> Result<()> {
     let topic = admin.describe_topic(name).await?;
-    let losses = topic_settings::plan(admin, &topic, changes).await?.losses;
-    if json && !losses.is_empty() {
-        let line = json!({"topic": name, "done": "could alter", "losses": losses});
+    let mut plans = Vec::new();
+    if let Some(total) = total {
+        plans.push(partitions::plan(admin, &topic, total).await?);
+    }
+    if !changes.is_empty() {
+        plans.push(topic_settings::plan(admin, &topic, changes).await?.plan);
+    }
+    if json {
+        // Programs read one object.
+        let all = || plans.iter().flat_map(|plan| &plan.effects);
+        let mut line = json!({"topic": name, "done": "could alter"});
+        for (field, is_harm) in [("losses", true), ("notes", false)] {
+            let texts = Vec::from_iter(
+                all()
+                    .filter(|it| it.is_harm() == is_harm)
+                    .map(|it| &it.text),
+            );
+            if !texts.is_empty() {
+                line[field] = json!(texts);
+            }
+        }
         return Ok(writeln!(std::io::stdout().lock(), "{line}")?);
     }
     print_result(json, name, "could alter")?;
-    losses.iter().try_for_each(|loss| consequence(json, loss))
+    plans.iter().try_for_each(|plan| effects(json, plan))
 }
 
 /// Warns on standard error if `min.insync.replicas` exceeds the replication factor. The change is

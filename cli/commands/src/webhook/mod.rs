@@ -3,7 +3,7 @@
 mod options;
 pub(crate) mod report;
 
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::output::{self, Target};
 use crate::profile::registry::Urls;
 use crate::schema::print_result;
@@ -14,6 +14,7 @@ use options::{SecretOption, Settings};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidelog_client::schemas::{Error, Method};
+use tidelog_ops::plan::webhook as plan;
 
 /// A receiver has 30 seconds for its handshake.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -102,6 +103,8 @@ enum Command {
         overlap: u64,
         #[command(flatten)]
         secret: SecretOption,
+        #[command(flatten)]
+        dry_run: DryRun,
     },
     /// Delete a webhook; its topic and its dead letters remain
     #[command(after_help = "Example:\n  tidelog webhook delete billing")]
@@ -130,7 +133,9 @@ impl Command {
         Ok(match self {
             Command::List => (Method::Get, String::new(), None),
             Command::Describe(name) => (Method::Get, name.path(""), None),
-            Command::Delete { name, dry_run } if dry_run.is_on() => {
+            Command::Delete { name, dry_run } | Command::Rotate { name, dry_run, .. }
+                if dry_run.is_on() =>
+            {
                 (Method::Get, name.path(""), None)
             }
             Command::Delete { name, .. } => (Method::Delete, name.path(""), None),
@@ -164,6 +169,7 @@ impl Command {
                 name,
                 overlap,
                 secret,
+                ..
             } => {
                 let fields =
                     json!({"secret": secret.read()?, "overlap_ms": overlap.saturating_mul(1000)});
@@ -177,15 +183,41 @@ impl Webhook {
     /// # Errors
     /// Fails if the broker is unreachable or rejects the request, or a test event is not accepted.
     pub fn run(self) -> Result<()> {
+        if let Command::Delete { name, dry_run } = &self.command
+            && dry_run.is_on()
+        {
+            return self.target.administer(async |admin, json| {
+                let webhook = self.call().await?;
+                let plan =
+                    plan::deletion(admin, webhook["queue"].as_str().unwrap_or_default()).await?;
+                would(
+                    json,
+                    &format!("delete webhook {} with its progress", name.webhook),
+                )?;
+                effects(json, &plan)
+            });
+        }
         output::run(async {
             let (response, json) = (self.call().await?, self.target.json());
             match &self.command {
                 Command::List => report::list(&response, json),
-                Command::Delete { name, dry_run } => {
+                Command::Rotate {
+                    name,
+                    overlap,
+                    dry_run,
+                    ..
+                } if dry_run.is_on() => {
+                    would(
+                        json,
+                        &format!("replace the secret of webhook {}", name.webhook),
+                    )?;
+                    effects(
+                        json,
+                        &plan::rotation(&name.webhook, overlap.saturating_mul(1000)),
+                    )
+                }
+                Command::Delete { name, .. } => {
                     let webhook = &name.webhook;
-                    if dry_run.is_on() {
-                        return would(json, &format!("delete webhook {webhook} with its progress"));
-                    }
                     let done = json!({"name": webhook, "done": "deleted"});
                     print_result(json, &done, &format!("deleted webhook {webhook}"))
                 }

@@ -8,9 +8,9 @@ use anyhow::Result;
 use serde_json::Value;
 use std::io::{Write, stdout};
 
-const DESCRIBED: &str = "name state reason topic url format handshake order on_failure \
+const DESCRIBED: &str = "name state health reason topic url format handshake order on_failure \
     dead_letter_topic max_attempts retry_delays_ms rate event_types subject_prefix subject_suffix \
-    batch_size owner queue waiting in_flight retrying";
+    batch_size owner queue waiting in_flight retrying dead_letters";
 
 pub fn text(value: &Value) -> String {
     match value {
@@ -26,9 +26,27 @@ pub fn list(webhooks: &Value, json: bool) -> Result<()> {
     if json {
         return webhooks.try_for_each(|webhook| print_result(json, webhook, ""));
     }
-    let mut table = Table::new(["NAME", "TOPIC", "STATE", "WAITING", "RETRYING", "URL"]);
+    let mut table = Table::new([
+        "NAME",
+        "TOPIC",
+        "STATE",
+        "WAITING",
+        "RETRYING",
+        "URL",
+        "HEALTH",
+        "DEAD LETTERS",
+    ]);
     for webhook in webhooks {
-        let fields = ["name", "topic", "state", "waiting", "retrying", "url"];
+        let fields = [
+            "name",
+            "topic",
+            "state",
+            "waiting",
+            "retrying",
+            "url",
+            "health",
+            "dead_letters",
+        ];
         table.row(fields.map(|field| text(&webhook[field])));
     }
     Ok(table.print(&mut stdout().lock())?)

@@ -49,7 +49,7 @@ async fn a_dry_run_changes_nothing() -> Result<()> {
     let state = "consume orders; queue peek jobs; group describe billing; user list; quota list";
     let before = run(state)?;
     for (line, expected) in [
-        ("topic delete jobs", "delete queue jobs with topic"),
+        ("topic delete jobs", "delete topic jobs"),
         ("topic delete-records orders --before end", "delete up to 1"),
         ("group delete billing", "delete group billing"),
         (

@@ -131,7 +131,7 @@ pub async fn a_full_queue_leaves_the_rest_behind_its_exchange(site: &Site) -> Re
         .await?
         .has(&["can also be in", "rejected"])?;
     let done = browser
-        .post("/ui/queues/work/letters/in/parked/back", "all=yes")
+        .change("/ui/queues/work/letters/in/parked/back?all=yes", "")
         .await?;
     done.has(&["Redrove 1 record."])?;
     site.until_ready("audit", 3).await

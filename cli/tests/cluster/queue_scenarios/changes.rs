@@ -13,9 +13,15 @@ pub async fn create(queue: &Queue<'_>) -> Result<()> {
         let path = format!("/ui/new/queue?preview=yes&{fields}");
         queue.shows(&path, &[expected]).await
     };
-    preview("name=@", "@ exists already").await?;
+    if queue.is_declared() {
+        preview("name=@", "exists with other settings").await?;
+    }
     preview("name=@-new&settings=delay=1", "delay.ms").await?;
-    preview("name=@-new&target=%3Cb%3E", "no queue &#60;b&#62;").await?;
+    preview(
+        "name=@-new&target=%3Cb%3E",
+        "&#60;b&#62;&#39; does not exist",
+    )
+    .await?;
     let page = preview(
         "name=@-new&partitions=2",
         "new topic @-new with 2 partitions",
@@ -39,7 +45,10 @@ pub async fn create(queue: &Queue<'_>) -> Result<()> {
     let settings = "key=@-new setting delay.ms=60000 setting delivery.limit=3";
     queue.prints("queue describe @-some", settings)?;
     queue
-        .shows("/ui/queues/@-new/delete", &["their dead letters: @-some."])
+        .shows(
+            "/ui/queues/@-new/delete",
+            &["subscription @-some will lose the target"],
+        )
         .await?;
     queue
         .shows("/ui/queues/@-some/delete", &["The topic @ stays"])
@@ -71,7 +80,7 @@ pub async fn settings(queue: &Queue<'_>) -> Result<()> {
         )
         .await?;
     queue
-        .submit(&preview, "", &[&format!("{name} is set to {value}.")])
+        .submit(&preview, "name=@", &[&format!("{name} is set to {value}.")])
         .await?;
     queue.produce("a").await?;
     let mut worker = Worker::start(queue).await?;
@@ -140,7 +149,7 @@ pub async fn purge(queue: &Queue<'_>) -> Result<()> {
     queue.produce("a b c").await?;
     let mut worker = Worker::start(queue).await?;
     worker.receive().await?;
-    let parts = ["2 waiting records will be", "keep 1 record in flight"];
+    let parts = ["2 waiting records of", "keep 1 record in flight"];
     let preview = queue.shows("/ui/queues/@/purge", &parts).await?;
     queue
         .submit(&preview, "name=other", &["Nothing was changed"])
@@ -158,8 +167,8 @@ pub async fn delete(queue: &Queue<'_>) -> Result<()> {
     queue.produce("a b").await?;
     queue.run("queue take @")?;
     let effect: &[&str] = match queue.is_declared() {
-        true => &["1 unfinished record", "The topic @ will be deleted"],
-        false => &["The records are not deleted", "Type the name"],
+        true => &["1 unfinished record", "will be permanently deleted"],
+        false => &["Its offsets in 1 partition of @", "Type the queue name"],
     };
     let preview = queue.shows("/ui/queues/@/delete", effect).await?;
     queue
@@ -173,7 +182,7 @@ pub async fn delete(queue: &Queue<'_>) -> Result<()> {
     queue.create().await?;
     if queue.is_declared() {
         queue
-            .submit(&preview, "name=@", &["deleted or recreated"])
+            .submit(&preview, "name=@", &["@ was recreated"])
             .await?;
     }
     // Only the topic of a plain share group is older than its queue, and has stayed.

@@ -98,14 +98,16 @@ pub async fn topic_deletion(queue: &Queue<'_>) -> Result<()> {
     queue.produce("b").await?;
     let (reader, deleted) = match queue.is_declared() {
         true => (
-            ">@</a>, with 2 unfinished records",
+            "@ will be deleted, and up to 2 unfinished records",
             "deleted queue @ with topic @ ",
         ),
-        false => ("<li>@</li>", ""),
+        false => ("The share group @, which has", ""),
     };
-    let preview = [reader, ">@-copy</a>, with 1 unfinished record"];
-    let page = queue.shows("/ui/topics/@/delete", &preview).await?;
-    ensure!(!page.text.contains("No group has"), "{}", page.text);
+    let preview = [
+        reader,
+        "@-copy will be deleted, and up to 1 unfinished record",
+    ];
+    queue.shows("/ui/topics/@/delete", &preview).await?;
     let page = queue
         .shows("/ui/topics?find=@", &["1 subscription"])
         .await?;

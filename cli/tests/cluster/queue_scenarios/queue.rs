@@ -158,13 +158,10 @@ impl<'a> Queue<'a> {
 
     /// Submits the form of a preview with its hidden fields and the `typed` ones.
     pub async fn submit(&self, preview: &Page, typed: &str, parts: &[&str]) -> Result<()> {
-        let mut form = self.expand(typed);
-        for field in preview.text.split(r#"<input type="hidden" name=""#).skip(1) {
-            let pieces = Vec::from_iter(field.splitn(4, '"'));
-            form += &format!("&{}={}", pieces[0], pieces[2]);
-        }
-        let path = preview.path.split('?').next().unwrap_or_default();
-        self.check(&self.browser().post(path, &form).await?, parts)
+        self.check(
+            &self.browser().confirm(preview, &self.expand(typed)).await?,
+            parts,
+        )
     }
 
     pub fn browser(&self) -> Browser {

@@ -8,6 +8,7 @@ use anyhow::Result;
 use serde_json::json;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tidelog_tests::broker::http_get;
+use tidelog_tests::browser::Browser;
 use tidelog_tests::cluster::free_port;
 use tidelog_tests::{Cluster, topics, wait};
 
@@ -113,6 +114,9 @@ pub async fn failing_receivers_delay_nobody_else(cluster: &Cluster) -> Result<()
         Ok(reason.contains("refused").then_some(()))
     })
     .await?;
+    rest.until("/webhooks/slow", "/health", json!("slow"))
+        .await?;
+    assert_eq!(rest.get("/webhooks/quick").await?["health"], "ok");
     slow.set(|_| status(200));
     gone.set(|_| status(200));
     rest.post("/webhooks/gone/resume", "").await?;
@@ -173,6 +177,36 @@ pub async fn the_last_attempt_makes_a_dead_letter(cluster: &Cluster) -> Result<(
     }
     let (_, metrics) = http_get(rest.address, "/metrics").await?;
     assert!(metrics.contains("tidelog_webhook_dead_letters_total 1\n"));
+
+    rest.until("/webhooks/jobs", "/dead_letters", json!(1))
+        .await?;
+    rest.post("/webhooks/jobs/pause", "").await?;
+    let paused = rest.get("/webhooks/jobs").await?;
+    assert_eq!(paused["health"], "failing");
+    assert!(text(&paused["last_failure"]["reason"])?.contains("307"));
+    rest.post("/webhooks/jobs/resume", "").await?;
+    let mut browser = Browser::new(rest.address);
+    for (path, expected) in [
+        ("/ui/webhooks", ">failing<"),
+        (
+            "/ui/queues/webhook.jobs/letters",
+            "rejected: HTTP status 307",
+        ),
+        (
+            "/ui/queues/webhook.jobs/delete",
+            "The webhook jobs, which has no",
+        ),
+        ("/ui/webhooks/jobs/delete", "The topic jobs stays"),
+        ("/ui/webhooks/jobs/secret", "Type the webhook name"),
+    ] {
+        browser.get(path).await?.has(&[expected])?;
+    }
+    for action in ["delete", "secret"] {
+        let unconfirmed = browser
+            .post(&format!("/ui/webhooks/jobs/{action}"), "")
+            .await?;
+        unconfirmed.has(&["Nothing was changed"])?;
+    }
 
     topics::delete(cluster, 1, "jobs.dlq").await?;
     rest.produce("jobs", json!([{"value": 2}])).await?;

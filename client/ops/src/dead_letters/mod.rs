@@ -120,6 +120,23 @@ impl DeadLetterSet {
         })
     }
 
+    /// The offset in each partition before which the set ends. Later dead letters are not part of it.
+    pub fn ends(&self) -> impl Iterator<Item = (i32, i64)> {
+        self.ranges
+            .iter()
+            .map(|(key, range)| (key.partition, range.end))
+    }
+
+    /// Restricts the set to the [`ends`](Self::ends) of an earlier one.
+    pub fn end_at(&mut self, ends: &BTreeMap<i32, i64>) {
+        self.ranges.retain(|key, range| {
+            range.end = range
+                .end
+                .min(ends.get(&key.partition).copied().unwrap_or(0));
+            !range.is_empty()
+        });
+    }
+
     /// Also redrives the dead letters that would be skipped because of a [`Risk`].
     pub fn force(&mut self, force: bool) {
         self.planner.force = force;

@@ -2,6 +2,7 @@
 
 use super::plan::{RedriveAction, Risk};
 use super::record::DeadLetter;
+use crate::plan::{Effect, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the report, since reasons may contain numbers and all differ.
@@ -88,6 +89,26 @@ impl Report {
             row.reason = "(others)".to_owned();
         }
         self.rows.entry(row).or_default()
+    }
+
+    /// The plan to which the confirmation of this redrive from the topic with the ID is bound.
+    #[must_use]
+    pub fn plan(&self, topic_id: [u8; 16]) -> Plan {
+        let (mut plan, gone) = (Plan::new(topic_id), self.total() - self.redriven());
+        let harm = |code, text: &str, count: u64| {
+            (count > 0).then(|| Effect::harm(code, format!("{count} {text}")).up_to(count))
+        };
+        plan.extend(harm(
+            "records-redriven",
+            "will be redriven",
+            self.redriven(),
+        ));
+        plan.extend(harm("dead-letters-removed", "have no record left", gone));
+        for topic in self.copied_for_queues.union(&self.copied_for_all) {
+            let text = format!("the consumer groups of {topic} receive the copies too");
+            plan.push(Effect::harm("records-copied", text).on(topic));
+        }
+        plan
     }
 
     /// The number of dead letters that are finished, whether redriven or gone.

@@ -1,5 +1,6 @@
 //! A plan's effects, and the token that binds a confirmation to them.
 
+use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 /// Everything that a change would bring about, as far as its user may see it.
@@ -10,9 +11,11 @@ pub struct Plan {
     pub effects: Vec<Effect>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     Note,
+    /// No present message is affected, but later ones can be lost.
+    Risk,
     /// Messages can be lost, repeated or exposed, or a user can be locked out.
     Harm,
 }
@@ -20,10 +23,12 @@ pub enum Severity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Effect {
     /// A stable name for programs, such as `records-deleted`.
-    pub code: &'static str,
+    pub code: Cow<'static, str>,
     pub severity: Severity,
     /// A clause without a capital letter or a full stop. It must not begin with a user's text.
     pub text: String,
+    /// Kafka's name of the affected topic, queue or group, or nothing.
+    pub resource: String,
     /// Tells the effect from others with its code.
     scope: u64,
     count: u64,
@@ -37,20 +42,38 @@ fn digest(value: impl Hash) -> u64 {
 }
 
 impl Effect {
-    pub fn note(code: &'static str, text: impl Into<String>) -> Effect {
+    pub fn note(code: impl Into<Cow<'static, str>>, text: impl Into<String>) -> Effect {
+        let code = code.into();
         Effect {
+            scope: digest(&code),
             code,
             severity: Severity::Note,
             text: text.into(),
-            scope: digest(code),
+            resource: String::new(),
             count: 0,
         }
     }
 
-    pub fn harm(code: &'static str, text: impl Into<String>) -> Effect {
+    pub fn risk(code: &'static str, text: impl Into<String>) -> Effect {
+        Effect {
+            severity: Severity::Risk,
+            ..Effect::note(code, text)
+        }
+    }
+
+    pub fn harm(code: impl Into<Cow<'static, str>>, text: impl Into<String>) -> Effect {
         Effect {
             severity: Severity::Harm,
             ..Effect::note(code, text)
+        }
+    }
+
+    /// Names the affected resource. A confirmation covers the effect only for that one.
+    #[must_use]
+    pub fn on(self, resource: &str) -> Effect {
+        Effect {
+            resource: resource.to_owned(),
+            ..self.of(resource)
         }
     }
 

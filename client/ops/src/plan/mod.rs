@@ -1,22 +1,30 @@
-//! What a change of a topic would destroy. The console and `--dry-run` only display these plans.
+//! What a change would bring about. The console, `--dry-run` and `apply` only display these plans.
 //!
 //! A plan fails with the broker's refusal of the change. Its counts are upper bounds, because the
 //! offsets between two records may belong to transaction markers or to compacted records.
+//!
+//! [`broker`] has a broker run a change on a copy of its metadata, which finds everything that goes with
+//! it. The other modules add what Kafka's own requests tell, so they also work against Apache Kafka.
 
+pub mod broker;
 mod effects;
+pub mod group;
+pub mod group_settings;
+pub mod partitions;
+pub mod queue;
+mod readers;
 pub mod record_deletion;
+pub mod topic_deletion;
 pub mod topic_settings;
+pub mod webhook;
 
 pub use effects::{Effect, Plan, Severity};
 
-/// What else depends on the records of the topic, as a clause.
-pub fn dependants(topic: &str) -> Option<&'static str> {
-    (topic == "_schemas").then_some(
-        "the schema registry loses its schemas, without which consumers cannot decode their records",
-    )
-}
+/// A partition whose leader takes longer counts as unknown.
+const CONTENTS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Tells a topic from one that was created later with the same name.
-pub fn incarnation(topic: &tidelog_client::TopicInfo) -> String {
-    format!("{:032x}", u128::from_be_bytes(topic.id))
+/// The effect on the feature that keeps its state in the topic, if the topic loses records.
+fn dependants(topic: &str) -> Option<Effect> {
+    let text = "the schema registry loses its schemas, without which consumers cannot decode their records";
+    (topic == "_schemas").then(|| Effect::harm("schemas-deleted", text).on(topic))
 }

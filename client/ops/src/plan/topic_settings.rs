@@ -1,13 +1,12 @@
 //! The plan for changing the settings of a topic.
 
-use super::{dependants, incarnation};
-use crate::data_loss::{has_policy, limit, of_topic_setting};
+use super::{CONTENTS_TIMEOUT, Effect, Plan, dependants};
 use crate::numbers::{counted, duration, size};
+use crate::queue::declaration;
 use crate::record_lifetime::{CLEANUP_POLICY, RETENTION_MS};
 use crate::{boxed, position};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tidelog_client::{
     Admin, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, PartitionContents,
     Result, TieredSize, TopicInfo, TopicPartition,
@@ -16,8 +15,6 @@ use tidelog_client::{
 const RETENTION_BYTES: &str = "retention.bytes";
 const CONSUMED_MS: &str = "retention.consumed.ms";
 const TIERING: &str = "remote.storage.enable";
-/// A partition whose leader takes longer counts as unknown.
-const CONTENTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The effective values of a topic's settings.
 pub type Values = BTreeMap<String, String>;
@@ -25,14 +22,11 @@ pub type Values = BTreeMap<String, String>;
 #[derive(Debug)]
 pub struct SettingsPlan {
     pub after: Values,
-    /// One clause for each way in which the change deletes records that the topic has now.
-    pub losses: Vec<String>,
-    /// The topic's incarnation, and the rules behind `losses`.
-    parts: Vec<String>,
+    pub plan: Plan,
 }
 
 /// A rule by which a topic deletes records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Rule {
     Age { ms: i64 },
     Size { bytes: i64 },
@@ -47,19 +41,6 @@ struct Contents {
     tiered: BTreeMap<TopicPartition, TieredSize>,
 }
 
-impl SettingsPlan {
-    /// What a confirmation of this plan must bring back. Records that arrive do not change it.
-    pub fn token(&self) -> String {
-        self.parts.join(".")
-    }
-
-    /// Whether a plan with this token was for the same topic, and named all the present losses.
-    pub fn is_covered_by(&self, token: &str) -> bool {
-        let is_named = |part: &String| token.split('.').any(|it| it == part);
-        self.parts.iter().all(is_named)
-    }
-}
-
 /// # Errors
 /// Fails with the broker's refusal of the changes, and if the topic cannot be described.
 #[boxed]
@@ -72,14 +53,11 @@ pub async fn plan(
     admin.alter_configs(&resource, changes, true).await?;
     let settings = admin.explain_configs(&resource).await?;
     let after = changed(&settings, changes);
-    let rules = stricter_rules(&settings, changes, &after);
-    let mut plan = SettingsPlan {
-        after,
-        losses: Vec::new(),
-        parts: vec![incarnation(topic)],
-    };
+    let has_queue = declaration(admin, &topic.name).await.is_some();
+    let rules = stricter_rules(&settings, changes, &after, has_queue);
+    let mut plan = Plan::new(topic.id);
     if rules.is_empty() {
-        return Ok(plan);
+        return Ok(SettingsPlan { after, plan });
     }
     let topics = std::slice::from_ref(topic);
     let (local, tiered) = tokio::join!(
@@ -87,22 +65,61 @@ pub async fn plan(
         admin.tiered_sizes(topics, CONTENTS_TIMEOUT)
     );
     let unknown = topic.partitions.len().saturating_sub(local.len());
-    let (contents, dependants) = (Contents { local, tiered }, dependants(&topic.name));
-    for rule in rules {
-        let loss = loss(admin, topic, &contents, rule).await?;
-        if loss.is_some() || unknown > 0 || dependants.is_some() {
-            plan.parts.push(rule.token());
-        }
-        plan.losses.extend(loss);
+    let contents = Contents { local, tiered };
+    for rule in &rules {
+        let effect = match loss(admin, topic, &contents, *rule).await? {
+            Some(loss) => Effect::harm("records-deleted", loss),
+            None => Effect::risk(
+                "retention-lowered",
+                format!(
+                    "the new {} can delete later records, but none that the topic has now",
+                    rule.setting()
+                ),
+            ),
+        };
+        // What a partition without a leader has is not known.
+        plan.extend((effect.is_harm() || unknown == 0).then(|| effect.on(&topic.name).of(rule)));
     }
     if unknown > 0 {
-        plan.losses.push(format!(
+        let text = format!(
             "an unknown number of records will be deleted from {} whose leaders are not responding",
             counted(unknown, "partition")
-        ));
+        );
+        plan.push(
+            Effect::harm("records-unknown", text)
+                .on(&topic.name)
+                .of(&rules),
+        );
     }
-    plan.losses.extend(dependants.map(str::to_owned));
-    Ok(plan)
+    plan.extend(dependants(&topic.name).map(|effect| effect.of(&rules)));
+    Ok(SettingsPlan { after, plan })
+}
+
+/// Reads a limit. An absent or negative one is unlimited. The brokers ignore the spaces around a
+/// number.
+pub(super) fn limit(text: Option<&str>) -> u64 {
+    text.and_then(|text| text.trim().parse().ok())
+        .unwrap_or(u64::MAX)
+}
+
+/// Whether a value of `cleanup.policy` lists the policy.
+fn has_policy(policies: Option<&str>, policy: &str) -> bool {
+    policies
+        .unwrap_or_default()
+        .split(',')
+        .any(|it| it.trim() == policy)
+}
+
+/// Whether the setting decides which records a topic keeps.
+pub fn is_about_retention(name: &str) -> bool {
+    [
+        CLEANUP_POLICY,
+        RETENTION_MS,
+        RETENTION_BYTES,
+        CONSUMED_MS,
+        TIERING,
+    ]
+    .contains(&name)
 }
 
 pub fn values(settings: &[ConfigDescription]) -> Values {
@@ -110,7 +127,7 @@ pub fn values(settings: &[ConfigDescription]) -> Values {
     settings.iter().filter_map(value).collect()
 }
 
-fn changed(settings: &[ConfigDescription], changes: &[ConfigChange]) -> Values {
+pub(super) fn changed(settings: &[ConfigDescription], changes: &[ConfigChange]) -> Values {
     let mut after = values(settings);
     for change in changes {
         let (name, value) = match change {
@@ -148,11 +165,16 @@ fn stricter_rules(
     settings: &[ConfigDescription],
     changes: &[ConfigChange],
     after: &Values,
+    has_queue: bool,
 ) -> Vec<Rule> {
     let before = values(settings);
     let is_tightened = |name: &str| {
-        let (old, new) = (before.get(name), after.get(name));
-        old != new && of_topic_setting(name, old.map(|it| &**it), new.map(|it| &**it)).is_some()
+        limit(after.get(name).map(|it| &**it)) < limit(before.get(name).map(|it| &**it))
+    };
+    let is_tiered = |values: &Values| {
+        values
+            .get(TIERING)
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
     };
     // An inherited limit spares the unfinished jobs of the topic's queue, and an own one does not.
     let becomes_own = |name: &str| {
@@ -160,7 +182,7 @@ fn stricter_rules(
             it.entry.name == name && it.entry.source == ConfigSource::Topic
         };
         let sets = |change: &ConfigChange| matches!(change, ConfigChange::Set(it, _) if it == name);
-        changes.iter().any(sets) && !settings.iter().any(is_own)
+        has_queue && changes.iter().any(sets) && !settings.iter().any(is_own)
     };
     let is_new = |policy| !has_policy(before.get(CLEANUP_POLICY).map(|it| &**it), policy);
     let is_stricter = |name| is_new("delete") || is_tightened(name) || becomes_own(name);
@@ -172,7 +194,7 @@ fn stricter_rules(
         Rule::Consumption { .. } => is_new("consumed") || is_tightened(CONSUMED_MS),
         Rule::EndOfTiering => false,
     });
-    found.extend(is_tightened(TIERING).then_some(Rule::EndOfTiering));
+    found.extend((is_tiered(&before) && !is_tiered(after)).then_some(Rule::EndOfTiering));
     found
 }
 
@@ -205,13 +227,12 @@ pub fn describe(values: &Values) -> String {
 }
 
 impl Rule {
-    fn token(self) -> String {
+    fn setting(self) -> &'static str {
         match self {
-            Rule::Age { ms } => format!("age{ms}"),
-            Rule::Size { bytes } => format!("size{bytes}"),
-            Rule::Compaction => "compaction".to_owned(),
-            Rule::Consumption { ms } => format!("consumption{ms}"),
-            Rule::EndOfTiering => "tiering".to_owned(),
+            Rule::Age { .. } => RETENTION_MS,
+            Rule::Size { .. } => RETENTION_BYTES,
+            Rule::Compaction | Rule::Consumption { .. } => CLEANUP_POLICY,
+            Rule::EndOfTiering => TIERING,
         }
     }
 }
@@ -315,20 +336,6 @@ mod tests {
             let text = describe(&values.map(|(a, b)| (a.into(), b.into())).collect());
             assert!(text.contains(expected), "{policy} {ms} {bytes}: {text}");
             assert_eq!(text.contains("7 days"), expected.contains("7 days"));
-        }
-    }
-
-    #[test]
-    fn a_confirmation_covers_only_its_topic_and_its_losses() {
-        let plan = |token: &str| SettingsPlan {
-            after: Values::new(),
-            losses: Vec::new(),
-            parts: token.split('.').map(str::to_owned).collect(),
-        };
-        let shown = plan("a1.age60").token();
-        assert!(plan("a1.age60").is_covered_by(&shown) && plan("a1").is_covered_by(&shown));
-        for now in ["b2.age60", "a1.age6", "a1.age60.compaction"] {
-            assert!(!plan(now).is_covered_by(&shown), "{now}");
         }
     }
 }

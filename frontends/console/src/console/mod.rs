@@ -23,7 +23,7 @@ mod revocation;
 mod sessions;
 mod time;
 
-pub use confirmation::Confirmation;
+pub use confirmation::{Confirmation, Preview, refusal};
 pub use error::{PageError, Result};
 pub use page::{Frame, Notice, Section, encoded, render};
 pub use pagination::Pagination;

@@ -10,13 +10,18 @@ use tidelog_broker_api::User;
 use tidelog_messaging::catalog::{
     Queue, QueueDefinition, QueueKind, QueueSettings, Role, Subscription,
 };
-use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, Table, Vault};
+use tidelog_messaging::{
+    Client, DeleteConditions, Error, ForwardingHealth, Messaging, SeekTarget, Table, Vault,
+};
+use tidelog_values::clock::now_ms;
 use tokio::time::{Instant, timeout_at};
 
 const UPDATE_ATTEMPTS_MAX: usize = 10;
 /// A partition without a leader leaves the counts unknown after this time.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENT_COUNTS_MAX: usize = 32;
+/// A webhook is slow while its receiver has not responded for this long.
+const SLOW_ATTEMPT_MS: i64 = 3_000;
 /// The attribute that counts a webhook's changes. An attempt pauses the webhook only if its entry is as it
 /// was at the attempt's start, and a pause that is followed by a resumption would otherwise restore that.
 const REVISION: &str = "webhook.revision";
@@ -30,6 +35,22 @@ pub struct Catalog<'a> {
 
 fn queue_name(webhook: &str) -> String {
     format!("{QUEUE_PREFIX}{webhook}")
+}
+
+/// Says how the attempts fare, whereas a webhook's state says whether it makes any.
+fn health_word(health: Option<&ForwardingHealth>, now_ms: i64) -> &'static str {
+    match health {
+        None => "unknown",
+        Some(it) if it.is_failing => "failing",
+        Some(it)
+            if it
+                .attempt_began_ms
+                .is_some_and(|ms| now_ms - ms >= SLOW_ATTEMPT_MS) =>
+        {
+            "slow"
+        }
+        Some(_) => "ok",
+    }
 }
 
 fn raise_revision(attributes: &mut Table) {
@@ -91,14 +112,20 @@ impl<'a> Catalog<'a> {
     async fn with_progress(&self, queue: &Arc<Queue>, deadline: Instant) -> Value {
         let mut fields = Webhook::of(queue, &*self.vault)
             .map_or(Value::Null, |webhook| webhook.describe(self.core.is_held()));
-        let progress = join(self.core.count(queue, false), self.core.last_failure(queue));
-        let (counts, failure) = timeout_at(deadline, progress).await.ok().unzip();
+        let progress = join(
+            self.core.count(queue, false),
+            self.core.forwarding_health(queue),
+        );
+        let (counts, health) = timeout_at(deadline, progress).await.ok().unzip();
         let counts = counts.and_then(Result::ok);
         fields["queue"] = json!(queue.resource);
         fields["waiting"] = json!(counts.map(|counts| counts.ready));
         fields["in_flight"] = json!(counts.map(|counts| counts.leased));
         fields["retrying"] = json!(counts.map(|counts| counts.delayed));
-        let failure = failure.and_then(Result::ok).flatten();
+        fields["dead_letters"] = json!(counts.map(|counts| counts.dead_lettered));
+        let health = health.and_then(Result::ok);
+        fields["health"] = json!(health_word(health.as_ref(), now_ms()));
+        let failure = health.and_then(|health| health.last_failure);
         fields["last_failure"] =
             json!(failure.map(|f| json!({"time_ms": f.time_ms, "reason": f.reason})));
         fields

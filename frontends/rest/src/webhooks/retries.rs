@@ -58,7 +58,10 @@ pub fn forward_result(
     let reason = summary(outcome);
     if is_final && settings.on_failure == OnFailure::DeadLetter {
         let annotations = vec![
-            ("webhook.error".to_owned(), Value::text(&reason)),
+            (
+                tidelog_messaging::FORWARD_ERROR.to_owned(),
+                Value::text(&reason),
+            ),
             (
                 "webhook.attempts".to_owned(),
                 Value::text(attempts.to_string()),

@@ -14,6 +14,7 @@ mod deleted_entries;
 mod force_recover;
 mod inspection;
 mod links;
+mod plans;
 mod release;
 mod response;
 mod restored_progress;
@@ -86,6 +87,7 @@ extensions! {
     Describe, tidelog_proto_inspection::TAG, inspection, None, None;
     Describe, tidelog_proto_inspection::access::TAG, access, Some(Operation::Describe), Some(tidelog_proto_inspection::access::REQUEST_BYTES_MAX);
     Describe, tidelog_proto_inspection::validation::TAG, validation, None, None;
+    Describe, tidelog_proto_inspection::plans::TAG, plans, None, None;
     Describe, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Describe, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);
     Describe, link::TAG, links, Some(Operation::Describe), None;

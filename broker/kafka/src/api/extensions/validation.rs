@@ -4,6 +4,7 @@
 use super::catalog_queues::{client_in, invalid, rejection, settings};
 use crate::api::context::RequestContext;
 use crate::api::records::delete_records::check_record_deletion;
+use crate::api::topics::delete_topics::{check_deletable, check_deletion_enabled};
 use crate::wire::text::text;
 use bytes::Bytes;
 use prost::Message as _;
@@ -42,7 +43,7 @@ fn next_step(field: &mut Bytes) -> Option<Step> {
     Step::decode(encoded).ok()
 }
 
-fn validate_all(
+pub(super) fn validate_all(
     context: &RequestContext,
     run: &mut dyn DryRun,
     mut field: Bytes,
@@ -97,6 +98,11 @@ fn authorize(context: &RequestContext, kind: StepKind, step: &Step) -> Result<()
         StepKind::TopicPermission | StepKind::SchemaPermission => {
             on_topic(named(ResourceType::Topic)?)
         }
+        StepKind::GroupPermission => context.predict_authorization(
+            named(ResourceType::Group)?,
+            ResourceType::Group,
+            &step.name,
+        ),
         StepKind::CreateTopic => {
             on_cluster(Operation::Create).or_else(|_| on_topic(Operation::Create))
         }
@@ -126,13 +132,14 @@ fn validate(
 ) -> Result<(), ApiError> {
     let (client, name) = (&client_in(context, step.namespace.clone()), &*step.name);
     let result = match kind {
-        StepKind::DeleteTopic if !context.broker.cluster.config.fixed.delete_topic_enable => {
-            Err(Error::Invalid("delete.topic.enable is false".to_owned()))
+        StepKind::DeleteTopic => {
+            check_deletion_enabled(context, i16::MAX).and_then(|()| check_deletable(name))?;
+            run.delete_topic(name)
         }
         StepKind::ClusterPermission
         | StepKind::TopicPermission
         | StepKind::SchemaPermission
-        | StepKind::DeleteTopic => Ok(()),
+        | StepKind::GroupPermission => Ok(()),
         StepKind::DeleteRecords => return check_record_deletion(context, name),
         StepKind::CreateTopic => {
             let options = TopicOptions {
@@ -153,7 +160,7 @@ fn validate(
             let current = run.alterable_settings(client, name).map_err(rejection)?;
             run.alter_queue(client, name, &changed(current, step)?)
         }
-        StepKind::DeleteQueue => run.delete_queue(client, name),
+        StepKind::DeleteQueue => run.delete_queue(client, name, Default::default()),
         StepKind::CreateExchange => run.create_exchange(client, &exchange(step)),
         StepKind::DeleteExchange => run.delete_exchange(client, name),
         StepKind::Bind | StepKind::Unbind => {

@@ -92,23 +92,36 @@ fn name_of(context: &RequestContext, id: Uuid) -> Option<TopicName> {
     visible.map(|topic| TopicName(text(topic.name.clone())))
 }
 
+pub fn check_deletion_enabled(context: &RequestContext, version: i16) -> Result<(), ApiError> {
+    if context.broker.cluster.config.fixed.delete_topic_enable {
+        return Ok(());
+    }
+    // Clients know the specific code from version 3 on.
+    let code = match version {
+        3.. => ResponseError::TopicDeletionDisabled,
+        _ => ResponseError::InvalidRequest,
+    };
+    Err(ApiError::new(
+        code,
+        "Topic deletion is disabled by delete.topic.enable.",
+    ))
+}
+
+pub fn check_deletable(name: &str) -> Result<(), ApiError> {
+    if is_internal(name) {
+        let reason = format!("'{name}' is internal: it stores coordinator state.");
+        return Err(ApiError::new(ResponseError::InvalidTopicException, reason));
+    }
+    Ok(())
+}
+
 /// Deletes a topic by name or, without a name, by id, as resolved in the local metadata.
 async fn delete(
     context: &RequestContext,
     (name, id): (Option<&TopicName>, Uuid),
     version: i16,
 ) -> Result<Arc<Topic>, ApiError> {
-    if !context.broker.cluster.config.fixed.delete_topic_enable {
-        // Clients know the specific code from version 3 on.
-        let code = match version {
-            3.. => ResponseError::TopicDeletionDisabled,
-            _ => ResponseError::InvalidRequest,
-        };
-        return Err(ApiError::new(
-            code,
-            "Topic deletion is disabled by delete.topic.enable.",
-        ));
-    }
+    check_deletion_enabled(context, version)?;
     let image = context.broker.cluster.metadata.load_full();
     let (topic, unknown) = match name {
         // The name and the id might refer to different topics by now.
@@ -142,12 +155,7 @@ async fn delete(
             None => context.authorize_by_id(Operation::Delete, &topic.name)?,
         }
     }
-    if is_internal(&topic.name) {
-        return Err(ApiError::new(
-            ResponseError::InvalidTopicException,
-            format!("'{}' is internal: it stores coordinator state.", topic.name),
-        ));
-    }
+    check_deletable(&topic.name)?;
     let rejected = version >= FIRST_WITH_QUOTA_ERROR;
     charge(context, topic.partitions.len(), rejected)?;
     match delete_topic(&context.broker.cluster, topic.id).await {

@@ -3,7 +3,7 @@
 mod alter_partition_reassignments;
 mod create_partitions;
 pub mod create_topics;
-mod delete_topics;
+pub(super) mod delete_topics;
 mod describe_topic_partitions;
 mod elect_leaders;
 mod list_partition_reassignments;

@@ -159,6 +159,25 @@ impl Catalog {
         found
     }
 
+    /// Explains why the queue's dead-letter exchange leads to no queue, if that is so.
+    pub fn missing_target_cause(&self, source: &Arc<Queue>) -> Option<String> {
+        self.without_dead_letter_target([source]).pop()?;
+        let (settings, namespace) = (&source.settings, source.dead_letter_namespace());
+        let exchange = settings.dead_letter_exchange.as_deref()?;
+        Some(
+            match (exchange, settings.dead_letter_routing_key.as_deref()) {
+                ("", Some(key)) if self.queue(namespace, key).is_some() => {
+                    format!("'{key}' is a subscription, which only reads its topic")
+                }
+                ("", Some(key)) => format!("queue '{key}' does not exist"),
+                (_, Some(key)) => {
+                    format!("no exchange '{exchange}' routes the key '{key}' to a queue")
+                }
+                (_, None) => format!("no exchange '{exchange}' leads to a queue"),
+            },
+        )
+    }
+
     fn reach(&self, namespace: &str, exchange: &str) -> Reach {
         let (bound, is_routed_by_key) = self.bound_queues(namespace, exchange);
         Reach {

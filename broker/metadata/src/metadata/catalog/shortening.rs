@@ -71,7 +71,7 @@ impl Catalog {
     }
 
     /// Returns the limits of `later` in `changed` that are smaller than those of `queue` here.
-    fn smaller_limits(&self, queue: &Queue, changed: &Catalog, later: &Queue) -> Vec<String> {
+    pub fn smaller_limits(&self, queue: &Queue, changed: &Catalog, later: &Queue) -> Vec<String> {
         let pairs = self.limits(queue).into_iter().zip(changed.limits(later));
         let mut limits = Vec::from_iter(pairs.filter_map(|((name, old), (_, new))| {
             let new = new.filter(|new| old.is_none_or(|old| *new < old))?;

@@ -96,7 +96,7 @@ fn setting(name: &str, value: Option<String>) -> SettingChange {
     }
 }
 
-fn steps_of(change: &Change<'_>) -> Vec<Step> {
+pub(super) fn steps_of(change: &Change<'_>) -> Vec<Step> {
     let entry = change.entry;
     let on_cluster = |operation| permission(StepKind::ClusterPermission, operation, "");
     let only = match (entry.kind, change.action) {

@@ -4,6 +4,7 @@
 mod access;
 mod dependents;
 mod dry_run;
+mod effects;
 mod http;
 mod queues;
 mod routing;

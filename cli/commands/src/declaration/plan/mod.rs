@@ -1,9 +1,8 @@
 //! Compares a declaration with a cluster, without I/O. `references` checks the cluster that would
-//! result, and `risks` and `lockout` find the changes that need a further flag.
+//! result, and `lockout` finds the changes that need a further flag.
 
 pub mod lockout;
 mod references;
-pub mod risks;
 #[cfg(test)]
 mod tests;
 

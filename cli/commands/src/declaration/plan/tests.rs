@@ -1,7 +1,6 @@
 //! Tests plans between two declarations, of which one stands for the cluster.
 
 use super::lockout::Caller;
-use super::risks::data_loss;
 use super::*;
 use proptest::prelude::*;
 use std::path::Path;
@@ -64,43 +63,6 @@ fn impossible_changes_are_problems() {
     ] {
         let [old, new] = [old, new].map(|field| format!("{entry};name='a';{field}"));
         assert!(problems(&old, &new).starts_with("a.toml:3: "), "{new}");
-    }
-}
-
-#[test]
-fn only_stricter_limits_risk_data() {
-    for (kind, old, new, is_risky) in [
-        ("topic", "retention.ms='2d'", "retention.ms='1d'", true),
-        ("topic", "retention.ms='2d'", "retention.ms=-1", false),
-        ("topic", "retention.ms=-1", "", true),
-        ("topic", "retention.ms='2d'", "retention.ms='1000 '", true),
-        ("topic", "remote.storage.enable='TRUE'", "", true),
-        (
-            "group",
-            "share.delivery.count.limit=9",
-            "share.delivery.count.limit=2",
-            true,
-        ),
-        (
-            "group",
-            "share.delivery.count.limit=2",
-            "share.delivery.count.limit=9",
-            false,
-        ),
-        ("topic", "", "cleanup.policy='compact'", true),
-        ("queue", "", "max.length=5", true),
-        ("queue", "max.length=5", "", false),
-        ("queue", "dead.letter.exchange='x'", "", true),
-    ] {
-        let [old, new] =
-            [old, new].map(|line| format!("[[{kind}]];name='a';[{kind}.settings];{line}"));
-        let (file, current) = (declared(&new), cluster(&old));
-        let plan = Plan::new(&file, &current, false);
-        assert_eq!(
-            data_loss(&plan.changes[0]).is_some(),
-            is_risky,
-            "{old} {new}"
-        );
     }
 }
 

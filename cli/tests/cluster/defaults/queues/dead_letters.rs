@@ -101,6 +101,7 @@ async fn waiting_dead_letters_outlast_a_typo_a_purge_and_a_deletion() -> Result<
     )?;
     site.fails("queue delete q", "queue purge q --dead-letters")?;
     site.fails("queue delete q --if-unused", "wait for a missing target")?;
+    site.fails("queue delete q --dry-run", "wait for a missing target")?;
     site.fails(
         "queue alter q --delete-config dead.letter.exchange",
         "--allow-data-loss",
@@ -109,7 +110,7 @@ async fn waiting_dead_letters_outlast_a_typo_a_purge_and_a_deletion() -> Result<
     browser
         .get("/ui/queues/q/purge")
         .await?
-        .has(&["Also discard 2 dead letters"])?;
+        .has(&["keeps 2 dead letters", "Also discard the dead letters"])?;
     site.run("queue create failed; queue alter q --dead-letter-queue failed")?;
     site.until_counts("failed", 2, 0).await?;
 

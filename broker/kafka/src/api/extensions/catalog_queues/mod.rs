@@ -1,6 +1,7 @@
 //! The tagged field that manages the queues of the catalog
 //! ([`tidelog_proto_kafka::catalog_queues`]). The messaging core authorizes and audits each action.
 
+pub(super) mod plan;
 pub(super) mod settings;
 mod targets;
 
@@ -13,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
-use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::{Catalog, FORMER_POLICIES};
 use tidelog_broker_metadata::topic_name::check_topic_name;
 use tidelog_broker_queues::redriven::SNAPSHOT;
@@ -22,7 +22,9 @@ use tidelog_messaging::catalog::{
     Subscription, namespace_prefix,
 };
 use tidelog_messaging::filter::Filter;
-use tidelog_messaging::{Client, DeleteConditions, Error, Messaging, SeekTarget, User, Value};
+use tidelog_messaging::{
+    Client, DeleteConditions, Error, Messaging, SeekTarget, Table, User, Value,
+};
 use tidelog_proto_kafka::catalog_queues::{
     ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
     LIST_PAUSED, PAUSE, PURGE, PURGE_WITH_DEAD_LETTERS, QueueDiscards, QueueRequest, QueueResponse,
@@ -105,62 +107,33 @@ pub async fn respond(
             response.removed = deleted.map_err(rejection)?.into();
         }
         (CREATE, false) => {
-            if metadata
-                .load()
-                .catalog
-                .queue(&client.namespace, &name)
-                .is_none()
-            {
-                let topic = request.topic.as_ref().unwrap_or(&request.name);
-                settings::check_effects(
-                    context,
-                    (&client.namespace, topic),
-                    QueueSettings::default(),
-                    &request.settings,
-                )?;
+            let definition = definition_of(context, client, name, &request)?;
+            let declared = core.declare_queue(client, definition.clone()).await;
+            let declared = declared.map_err(rejection)?;
+            if !declared.is_new {
+                check_same(&declared.entry.definition, &definition)?;
             }
-            return create(core, client, &metadata.load_full(), name, &request).await;
+            response.is_new = declared.is_new;
+            response.queues.push(listed(&declared.entry));
         }
-        (ALTER, false)
-            if request
-                .settings
-                .iter()
-                .any(|it| &*it.name == FORMER_POLICIES) =>
-        {
-            // The mark is no setting, so that a change of the settings cannot drop it by the way.
-            if !matches!(&request.settings[..], [it] if it.value.is_none()) {
-                return Err(invalid(
-                    "former.policies can only be deleted, and without another change",
-                ));
-            }
+        (ALTER, false) => {
             let queue = core.queue(client, &name).await.map_err(rejection)?;
-            let mut definition = queue.definition.clone();
-            let removal = (
-                FORMER_POLICIES.to_owned(),
-                tidelog_messaging::Value::Bool(false),
-            );
-            definition.attributes.push(removal);
-            let (settings, attributes) = (definition.settings, definition.attributes);
-            let updated = core
-                .update_queue(client, &queue, settings, attributes)
-                .await;
-            if !updated.map_err(rejection)? {
+            let altered = match alteration_of(context, &queue, &request)? {
+                Alteration::Settings(settings) => core
+                    .alter_queue(client, &name, *settings)
+                    .await
+                    .map(|()| true),
+                Alteration::Attributes(attributes) => {
+                    let settings = queue.definition.settings.clone();
+                    core.update_queue(client, &queue, settings, attributes)
+                        .await
+                }
+            };
+            if !altered.map_err(rejection)? {
                 return Err(invalid(
                     "the queue has just been changed; repeat the request",
                 ));
             }
-        }
-        (ALTER, false) => {
-            let queue = core.queue(client, &name).await.map_err(rejection)?;
-            let settings = settings::changed(queue.definition.settings.clone(), &request.settings)?;
-            settings::check_effects(
-                context,
-                (&client.namespace, queue.topic()),
-                settings.clone(),
-                &request.settings,
-            )?;
-            let altered = core.alter_queue(client, &name, settings).await;
-            altered.map_err(rejection)?;
         }
         (PURGE, false) => {
             response.removed = core.purge(client, &name).await.map_err(rejection)? as i64;
@@ -175,11 +148,9 @@ pub async fn respond(
         }
         (DELETE, false) => {
             core.queue(client, &name).await.map_err(rejection)?;
-            let conditions = DeleteConditions {
-                if_unused: request.if_unused,
-                if_empty: request.if_empty,
-            };
-            let deleted = core.delete_queue(client, &name, conditions).await;
+            let deleted = core
+                .delete_queue(client, &name, conditions_of(&request))
+                .await;
             response.removed = deleted.map_err(rejection)? as i64;
         }
         (action, _) => return Err(invalid(format!("unknown queue action {action}"))),
@@ -251,13 +222,61 @@ fn subscription(request: &QueueRequest) -> Result<Option<Subscription>, ApiError
     }
 }
 
-async fn create(
-    core: &dyn Messaging,
+fn conditions_of(request: &QueueRequest) -> DeleteConditions {
+    DeleteConditions {
+        if_unused: request.if_unused,
+        if_empty: request.if_empty,
+    }
+}
+
+enum Alteration {
+    Settings(Box<QueueSettings>),
+    Attributes(Table),
+}
+
+fn alteration_of(
+    context: &RequestContext,
+    queue: &Queue,
+    request: &QueueRequest,
+) -> Result<Alteration, ApiError> {
+    let (definition, changes) = (&queue.definition, &request.settings);
+    if changes.iter().any(|it| &*it.name == FORMER_POLICIES) {
+        // The mark is no setting, so that a change of the settings cannot drop it by the way.
+        if !matches!(&changes[..], [it] if it.value.is_none()) {
+            return Err(invalid(
+                "former.policies can only be deleted, and without another change",
+            ));
+        }
+        let mut attributes = definition.attributes.clone();
+        attributes.push((FORMER_POLICIES.to_owned(), Value::Bool(false)));
+        return Ok(Alteration::Attributes(attributes));
+    }
+    let settings = settings::changed(definition.settings.clone(), changes)?;
+    settings::check_effects(
+        context,
+        (&definition.namespace, queue.topic()),
+        settings.clone(),
+        changes,
+    )?;
+    Ok(Alteration::Settings(Box::new(settings)))
+}
+
+fn definition_of(
+    context: &RequestContext,
     client: &Client,
-    image: &MetadataImage,
     name: String,
     request: &QueueRequest,
-) -> Result<QueueResponse, ApiError> {
+) -> Result<QueueDefinition, ApiError> {
+    let image = context.broker.cluster.metadata.load_full();
+    if image.catalog.queue(&client.namespace, &name).is_none() {
+        let topic = request.topic.as_ref().unwrap_or(&request.name);
+        settings::check_effects(
+            context,
+            (&client.namespace, topic),
+            QueueSettings::default(),
+            &request.settings,
+        )?;
+    }
     if check_topic_name(&request.name).is_err() {
         return Err(invalid(
             "a queue's name has 1 to 249 letters, digits, periods, underscores and hyphens",
@@ -269,31 +288,27 @@ async fn create(
     // A client names the queue whose progress it is about to save.
     let is_snapshot = subscription.is_some() && request.seek_queue.is_some();
     let attributes = Vec::from_iter(is_snapshot.then(|| (SNAPSHOT.to_owned(), Value::Bool(true))));
-    let definition = QueueDefinition {
+    Ok(QueueDefinition {
+        namespace: client.namespace.clone(),
         name,
         attributes: image.with_awaited_target(attributes, &settings),
-        subscription: subscription.clone(),
+        subscription,
         partitions: partitions.map_err(|_| invalid("the number of partitions is negative"))?,
-        settings: settings.clone(),
+        settings,
         ..QueueDefinition::default()
-    };
-    let partitions = definition.partitions.max(1);
-    let declared = core.declare_queue(client, definition).await;
-    let declared = declared.map_err(rejection)?;
-    let existing = &declared.entry.definition;
-    let is_same = existing.settings == settings
-        && existing.kind == QueueKind::Queue
-        && existing.subscription == subscription
-        && (subscription.is_some() || existing.partitions.max(1) == partitions);
-    if !declared.is_new && !is_same {
-        let message = "the queue exists with other settings";
-        return Err(ApiError::new(ResponseError::TopicAlreadyExists, message));
-    }
-    Ok(QueueResponse {
-        is_new: declared.is_new,
-        queues: vec![listed(&declared.entry)],
-        ..QueueResponse::default()
     })
+}
+
+/// Checks that an existing queue satisfies a request to create it.
+fn check_same(existing: &QueueDefinition, new: &QueueDefinition) -> Result<(), ApiError> {
+    let is_same = existing.settings == new.settings
+        && existing.kind == QueueKind::Queue
+        && existing.subscription == new.subscription
+        && (new.subscription.is_some() || existing.partitions.max(1) == new.partitions.max(1));
+    let message = "the queue exists with other settings";
+    is_same
+        .then_some(())
+        .ok_or_else(|| ApiError::new(ResponseError::TopicAlreadyExists, message))
 }
 
 fn listed(queue: &Queue) -> DescribedQueue {

@@ -21,14 +21,7 @@ pub fn named(catalog: &Catalog, source: &Queue) -> Option<Arc<Queue>> {
 /// Explains a target that leads nowhere. Commands and the console recognize the words before the
 /// colon.
 pub fn missing(image: &MetadataImage, source: &Arc<Queue>) -> Option<String> {
-    image.catalog.without_dead_letter_target([source]).pop()?;
-    let settings = &source.settings;
-    let exchange = settings.dead_letter_exchange.as_deref()?;
-    let cause = match (exchange, settings.dead_letter_routing_key.as_deref()) {
-        ("", Some(key)) => format!("queue '{key}' does not exist"),
-        (_, Some(key)) => format!("no exchange '{exchange}' routes the key '{key}' to a queue"),
-        (_, None) => format!("no exchange '{exchange}' leads to a queue"),
-    };
+    let cause = image.catalog.missing_target_cause(source)?;
     let effect = match image.dead_letters_wait(source) {
         true => "wait",
         false => "are discarded",

@@ -17,7 +17,7 @@ use axum::Router;
 use axum::response::Response;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidelog_client::{Error, ErrorCode, GroupDescription, GroupMember, Operation, ResourceType};
+use tidelog_client::{ErrorCode, GroupDescription, GroupMember, Operation, ResourceType};
 use tidelog_ops::lag::{Progress, total};
 use tidelog_ops::reset::progress;
 use tidelog_ops::{DEAD, Offsets, SHARE};
@@ -113,9 +113,14 @@ impl TargetGroup {
     ) -> Response {
         match result {
             Ok(()) => request.redirect_success(location, text),
-            Err(error) => {
-                request.redirect_failure(&self.url(), failure_message(&error, self.word()))
+            Err(error) if error.code() == Some(ErrorCode::NON_EMPTY_GROUP) => {
+                let text = format!(
+                    "Nothing was changed: the {} has members. Stop them first.",
+                    self.word()
+                );
+                request.redirect_failure(&self.url(), text)
             }
+            Err(error) => request.redirect_error(&self.url(), &error),
         }
     }
 }
@@ -153,17 +158,6 @@ pub async fn describe(request: &PageRequest, name: &str) -> Result<GroupDescript
 
 pub fn missing(name: &str) -> PageError {
     PageError::NotFound(format!("group {name}"))
-}
-
-/// The message for a failed change of a group.
-fn failure_message(error: &Error, word: &str) -> String {
-    match error.code() {
-        Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC) => {
-            format!("Nothing was changed: the {word} has members. Stop them first.")
-        }
-        Some(ErrorCode::GROUP_ID_NOT_FOUND) => format!("The {word} no longer exists."),
-        _ => format!("Nothing was changed: {error}."),
-    }
 }
 
 /// The display name of a member.
@@ -220,21 +214,5 @@ mod tests {
             Some("at least 3".to_owned())
         );
         assert_eq!(lag(&[one(0, Some(3))]).as_deref(), Some("3"));
-    }
-
-    #[test]
-    fn a_failure_message_includes_the_remedy() {
-        let broker_error = |code| Error::Broker {
-            what: "delete group \"g\"".to_owned(),
-            code,
-            message: None,
-        };
-        let message = failure_message(&broker_error(ErrorCode::NON_EMPTY_GROUP), "queue");
-        assert!(message.ends_with("the queue has members. Stop them first."));
-        let message = failure_message(
-            &broker_error(ErrorCode::GROUP_AUTHORIZATION_FAILED),
-            "group",
-        );
-        assert!(message.contains("delete group \"g\""), "{message}");
     }
 }

@@ -1,10 +1,10 @@
 //! Declares a queue or a subscription, after a preview.
 
-use super::declared::DeclaredQueues;
 use super::{own_settings, url};
-use crate::console::format::counted;
 use crate::console::pages::settings::display_value;
-use crate::console::{Console, Frame, Notice, PageRequest, Result, Section, render};
+use crate::console::{
+    Confirmation, Console, Frame, Notice, PageRequest, Result, Section, refusal, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Query};
@@ -13,10 +13,10 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::QueueSettings;
+use tidelog_client::{Admin, QueueSettings};
 use tidelog_messaging::filter::Filter;
-use tidelog_ops::queue_declaration::conflict;
-use tidelog_ops::{DEAD, SHARE};
+use tidelog_ops::plan::Plan;
+use tidelog_ops::plan::queue::{QueueChange, plan};
 
 const EXCHANGE: &str = "dead.letter.exchange";
 
@@ -41,6 +41,7 @@ struct QueueForm {
     settings: String,
     /// `yes` shows the preview instead of the form.
     preview: String,
+    plan: String,
 }
 
 struct NewQueue<'a> {
@@ -112,10 +113,27 @@ impl QueueForm {
     }
 }
 
-struct Plan {
-    /// Where the queue's records come from.
-    source: String,
-    warnings: Vec<String>,
+impl NewQueue<'_> {
+    fn changes(&self) -> QueueSettings {
+        let all = self.settings.iter();
+        all.fold(QueueSettings::default(), |settings, (name, value)| {
+            settings.with(name, value)
+        })
+    }
+
+    async fn plan(&self, admin: &Admin) -> Result<Plan, String> {
+        let change = QueueChange::Create {
+            partitions: self.partitions,
+            topic: self.topic,
+            filter: self.filter,
+            settings: &self.changes(),
+        };
+        plan(admin, self.name, change).await.map_err(refusal)
+    }
+}
+
+struct Planned {
+    effects: Plan,
     settings: BTreeMap<String, String>,
 }
 
@@ -124,92 +142,53 @@ struct Plan {
 struct Page {
     frame: Frame,
     typed: QueueForm,
-    plan: Option<Plan>,
+    plan: Option<Planned>,
 }
 
 fn page(
     request: &PageRequest,
     typed: QueueForm,
-    plan: Result<Option<Plan>, String>,
+    plan: Option<Planned>,
+    failure: Option<String>,
 ) -> Result<Response> {
     let mut frame = request.frame(Section::Queues, "New queue");
-    let plan = plan.unwrap_or_else(|text| {
+    if let Some(text) = failure {
         frame.notice = Some(Notice {
             is_success: false,
             text,
         });
-        None
-    });
+    }
     render(request, &Page { frame, typed, plan })
 }
 
 async fn show(request: PageRequest, Query(typed): Query<QueueForm>) -> Result<Response> {
-    let plan = match typed.preview == "yes" {
-        true => preview(&request, &typed).await.map(Some),
-        false => Ok(None),
-    };
-    page(&request, typed, plan)
+    if typed.preview != "yes" {
+        return page(&request, typed, None, None);
+    }
+    match preview(&*request.admin().await?, &typed).await {
+        Ok(planned) => page(&request, typed, Some(planned), None),
+        Err(failure) => page(&request, typed, None, Some(failure)),
+    }
 }
 
-async fn preview(request: &PageRequest, typed: &QueueForm) -> Result<Plan, String> {
-    let (queue, declared) = (typed.read()?, DeclaredQueues::of(request));
-    let name = queue.name;
-    if declared.get(name).is_some() {
-        return Err(format!("The queue {name} exists already."));
-    }
-    let topics = request.console.broker.topics(&request.user);
-    let exists = |name: &str| topics.iter().any(|topic| topic.name == name);
-    let source = match queue.topic {
-        Some(topic) if !exists(topic) => return Err(format!("There is no topic {topic}.")),
-        Some(_) if exists(name) => return Err(format!("A topic has the name {name} already.")),
-        Some(topic) => {
-            format!("The queue will deliver the records that are produced to {topic} from now on.")
-        }
-        None if exists(name) => format!(
-            "The queue will deliver the records of the existing topic {name}, from the oldest one."
-        ),
-        None => {
-            let partitions = counted(queue.partitions, "partition");
-            format!("The queue will store its records in a new topic {name} with {partitions}.")
-        }
-    };
-    let mut warnings = Vec::new();
-    if is_share_group(request, name).await {
-        warnings.push(format!(
-            "The share group {name} exists already. The queue will continue from its progress."
-        ));
-    }
-    if let Some(target) = given(&typed.target)
-        && !declared.all().any(|queue| queue.definition.name == target)
-    {
-        warnings.push(format!(
-            "There is no queue {target}. Dead letters wait until you create it."
-        ));
-    }
-    Ok(Plan {
-        source,
-        warnings,
+async fn preview(admin: &Admin, typed: &QueueForm) -> Result<Planned, String> {
+    let queue = typed.read()?;
+    Ok(Planned {
+        effects: queue.plan(admin).await?,
         settings: queue.settings,
     })
 }
 
-async fn is_share_group(request: &PageRequest, name: &str) -> bool {
-    let group = super::describe(request, name).await;
-    group.is_ok_and(|group| group.kind == SHARE && group.state != DEAD)
-}
-
 async fn create(request: PageRequest, Form(typed): Form<QueueForm>) -> Result<Response> {
-    let queue = match typed.read() {
-        Ok(queue) => queue,
-        Err(failure) => return page(&request, typed, Err(failure)),
+    let admin = request.admin().await?;
+    let (queue, planned) = match (typed.read(), preview(&admin, &typed).await) {
+        (Ok(queue), Ok(planned)) => (queue, planned),
+        (Err(failure), _) | (_, Err(failure)) => return page(&request, typed, None, Some(failure)),
     };
-    let mut settings = QueueSettings::default();
-    for (name, value) in &queue.settings {
-        settings = settings.with(name, value);
-    }
-    let (admin, name) = (request.admin().await?, queue.name);
-    if let Some(reason) = conflict(&admin, name, queue.topic.unwrap_or(name)).await {
-        return page(&request, typed, Err(format!("The {reason}.")));
+    let (name, settings) = (queue.name, queue.changes());
+    let fields = [("name", name), ("plan", &typed.plan)].map(|(a, b)| (a.to_owned(), b.to_owned()));
+    if let Err(failure) = Confirmation::read(&fields).check(&planned.effects, name) {
+        return page(&request, typed, Some(planned), Some(failure));
     }
     let created = match queue.topic {
         Some(topic) => (admin.create_subscription(name, topic, queue.filter, &settings)).await,
@@ -225,6 +204,6 @@ async fn create(request: PageRequest, Form(typed): Form<QueueForm>) -> Result<Re
             let text = format!("{done} queue {}.", queue.name);
             Ok(request.redirect_success(&url(&queue.name), text))
         }
-        Err(error) => page(&request, typed, Err(format!("{error}."))),
+        Err(error) => Ok(request.redirect_error("/ui/queues", &error)),
     }
 }

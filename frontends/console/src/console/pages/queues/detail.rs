@@ -105,7 +105,11 @@ async fn show(
     let queue = QueueHeader::of(&request, &name, Tab::Overview).await?;
     let (state, dead_letters, depth) = tokio::join!(
         queue.describe(&request),
-        pending(&request, &name, Instant::now() + COUNT_TIMEOUT),
+        pending(
+            &request,
+            (&name, queue.declared.as_ref()),
+            Instant::now() + COUNT_TIMEOUT
+        ),
         request.console.broker.group_lag(&request.user, &name),
     );
     let state = state?;

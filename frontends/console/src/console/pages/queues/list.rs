@@ -76,7 +76,9 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     let (list, groups) = GroupList::load(&admin, Kind::Queues, query, &declared).await?;
     let names: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
     let deadline = Instant::now() + STATS_TIMEOUT;
-    let counts = names.iter().map(|name| pending(&request, name, deadline));
+    let counts = names
+        .iter()
+        .map(|name| pending(&request, (name, declared.get(name)), deadline));
     let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(CONCURRENT_COUNTS);
     let (states, counts) = tokio::join!(
         declared.describe(&admin, &names, deadline),

@@ -3,7 +3,6 @@
 //! letters ([`dead_letters`]) and [`settings`]. [`create`], [`setting`], [`purge`] and [`delete`]
 //! preview a change, and then apply it.
 
-mod confirmation;
 pub mod counts;
 mod create;
 mod dead_letters;
@@ -33,14 +32,11 @@ use tidelog_ops::queue::{
 };
 use tidelog_ops::reader::ClientSettings;
 use tidelog_ops::{DEAD, SHARE};
-use tokio::time::timeout;
 
 /// Maximum size of one request or response; brokers forward at most one mebibyte.
 const BYTES_MAX: usize = 512 << 10;
 /// Maximum bytes prefetched for one page.
 const PREFETCH_BYTES_MAX: usize = 2 << 20;
-/// A preview waits at most this long for counts, so that an unavailable queue can be deleted.
-const COUNTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -129,12 +125,6 @@ impl QueueHeader {
             // Without a metadata quorum, only this broker's copy of the catalog has the queue.
             None => Ok(QueueDescription::of(&admin, self.description.clone()).await?),
         }
-    }
-
-    /// The description for a preview; `None` unless every partition reports in time.
-    async fn describe_completely(&self, request: &PageRequest) -> Option<QueueDescription> {
-        let queue = timeout(COUNTS_TIMEOUT, self.describe(request)).await.ok()?;
-        queue.ok().filter(|queue| queue.partition_errors.is_empty())
     }
 
     /// Whether a coordinator knows the queue's share group.

@@ -1,20 +1,48 @@
 //! Discards the records of a declared queue that are not in flight, after a preview.
 
-use super::confirmation::Confirmation;
 use super::{QueueHeader, Tab, url};
 use crate::console::format::counted;
-use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::console::{
+    Confirmation, Console, Frame, PageRequest, Preview, Result, Section, refusal, render,
+};
 use askama::Template;
 use axum::Router;
-use axum::extract::{Form, Path};
+use axum::extract::{Form, Path, Query};
 use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_ops::queue::QueueDescription;
+use tidelog_ops::plan::queue::{QueueChange, plan};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/queues/{queue}/purge", get(preview).post(purge))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PurgeQuery {
+    /// `yes` also discards the dead letters that wait for their target.
+    dead_letters: String,
+}
+
+impl PurgeQuery {
+    fn includes_dead_letters(&self) -> bool {
+        self.dead_letters == "yes"
+    }
+
+    fn change(&self) -> QueueChange<'static> {
+        QueueChange::Purge {
+            includes_dead_letters: self.includes_dead_letters(),
+        }
+    }
+
+    fn path(&self) -> &'static str {
+        if self.includes_dead_letters() {
+            "purge?dead_letters=yes"
+        } else {
+            "purge"
+        }
+    }
 }
 
 #[derive(Template)]
@@ -22,53 +50,54 @@ pub fn routes() -> Router<Arc<Console>> {
 struct Page {
     frame: Frame,
     queue: QueueHeader,
-    waiting: Option<i64>,
-    in_flight: u64,
-    pending_dead_letters: u64,
+    query: PurgeQuery,
+    preview: Preview,
 }
 
-async fn preview(request: PageRequest, Path(name): Path<String>) -> Result<Response> {
-    let queue = QueueHeader::of(&request, &name, Tab::Overview).await?;
-    let state = queue.describe_completely(&request).await;
-    let count = |of: fn(&QueueDescription) -> Option<u64>| state.as_ref().and_then(of).unwrap_or(0);
+impl Page {
+    fn keeps_dead_letters(&self) -> bool {
+        let mut effects = self.preview.iter().flat_map(|plan| &plan.effects);
+        effects.any(|effect| effect.code == "dead-letters-kept")
+    }
+}
+
+async fn preview(
+    request: PageRequest,
+    Path(name): Path<String>,
+    Query(query): Query<PurgeQuery>,
+) -> Result<Response> {
+    let (queue, admin) = (
+        QueueHeader::of(&request, &name, Tab::Overview).await?,
+        request.admin().await?,
+    );
     let page = Page {
         frame: request.frame(Section::Queues, format!("Purge {name}")),
+        preview: plan(&admin, &name, query.change()).await.map_err(refusal),
         queue,
-        waiting: state.as_ref().and_then(QueueDescription::waiting),
-        in_flight: count(QueueDescription::in_flight),
-        pending_dead_letters: count(QueueDescription::pending_dead_letters),
+        query,
     };
     render(&request, &page)
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct PurgeForm {
-    /// `yes` also discards the dead letters that wait for their target.
-    dead_letters: String,
-    #[serde(flatten)]
-    confirmation: Confirmation,
 }
 
 async fn purge(
     request: PageRequest,
     Path(name): Path<String>,
-    Form(form): Form<PurgeForm>,
+    Query(query): Query<PurgeQuery>,
+    Form(form): Form<Confirmation>,
 ) -> Result<Response> {
-    let preview_url = format!("{}/purge", url(&name));
-    if let Err(reason) = form.confirmation.check(&request, &name) {
-        return Ok(request.redirect_failure(&preview_url, reason));
+    let (admin, url) = (request.admin().await?, url(&name));
+    if let Err(reason) = form.accept(plan(&admin, &name, query.change()).await, &name) {
+        return Ok(request.redirect_failure(&format!("{url}/{}", query.path()), reason));
     }
-    let admin = request.admin().await?;
-    let purged = match form.dead_letters == "yes" {
+    let purged = match query.includes_dead_letters() {
         true => admin.purge_queue_with_dead_letters(&name).await,
         false => admin.purge_queue(&name).await,
     };
     Ok(match purged {
-        Ok(records) => {
-            let text = format!("Purged {} from {name}.", counted(records, "record"));
-            request.redirect_success(&url(&name), text)
-        }
-        Err(error) => request.redirect_failure(&preview_url, format!("{error}.")),
+        Ok(records) => request.redirect_success(
+            &url,
+            format!("Purged {} from {name}.", counted(records, "record")),
+        ),
+        Err(error) => request.redirect_error(&url, &error),
     })
 }

@@ -1,13 +1,12 @@
 //! Changes or removes one setting of a queue, after a preview.
 
-use super::confirmation::Confirmation;
-use super::declared::DeclaredQueues;
 use super::own_settings;
 use super::settings::find;
 use super::{QueueHeader, Tab, url};
-use crate::console::format::counted;
 use crate::console::pages::settings::{display_value, read_change};
-use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
+use crate::console::{
+    Confirmation, Console, Frame, PageError, PageRequest, Result, Section, encoded, refusal, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -15,10 +14,9 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{ConfigChange, ConfigResource, ConfigSource, QueueSettings};
-use tidelog_messaging::catalog::{Overflow, Queue};
-use tidelog_ops::data_loss::of_queue_setting;
-use tidelog_ops::queue::QueueDescription;
+use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource, QueueSettings};
+use tidelog_ops::plan::queue::{self, QueueChange};
+use tidelog_ops::plan::{Plan, group_settings};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -97,12 +95,12 @@ impl SettingForm {
     }
 }
 
-/// The preview of a change.
-struct Plan {
+/// A change that the broker would accept.
+struct Planned {
+    change: ConfigChange,
     /// `None` removes the queue's value.
     value: Option<String>,
-    /// What the change can do to the queue's records. The user must then confirm it.
-    losses: Option<String>,
+    effects: Plan,
 }
 
 #[derive(Template)]
@@ -112,7 +110,7 @@ struct Page {
     queue: QueueHeader,
     setting: Setting,
     typed: String,
-    plan: Option<Plan>,
+    plan: Option<Planned>,
     failure: Option<String>,
 }
 
@@ -125,10 +123,9 @@ async fn show(
     let setting = Setting::find(&request, &queue, setting).await?;
     let (mut plan, mut failure) = (None, None);
     if form.value.is_some() || form.reset == "yes" {
-        match preview(&request, &queue, &setting.name, &form).await {
+        match preview(&*request.admin().await?, &name, &setting.name, &form).await {
             Ok(planned) => plan = Some(planned),
-            Err(PageError::Rejected(reason)) => failure = Some(reason),
-            Err(error) => return Err(error),
+            Err(reason) => failure = Some(reason),
         }
     }
     let page = Page {
@@ -143,87 +140,30 @@ async fn show(
 }
 
 async fn preview(
-    request: &PageRequest,
-    queue: &QueueHeader,
-    name: &str,
+    admin: &Admin,
+    queue: &str,
+    setting: &str,
     form: &SettingForm,
-) -> Result<Plan> {
-    let change = form.read(name).map_err(PageError::Rejected)?;
-    let mut plan = Plan {
-        value: new_value(&change),
-        losses: None,
+) -> Result<Planned, String> {
+    let change = form.read(setting)?;
+    let effects = match is_own(setting) {
+        true => queue::plan(admin, queue, QueueChange::Alter(&own_change(&change))).await,
+        false => group_settings::plan(admin, queue, std::slice::from_ref(&change)).await,
     };
-    if !is_own(name) {
-        let (admin, group) = (
-            request.admin().await?,
-            ConfigResource::Group(queue.name().to_owned()),
-        );
-        let checked = admin.alter_configs(&group, &[change], true).await;
-        checked.map_err(|error| PageError::Rejected(format!("{error}.")))?;
-    } else if let Some(declared) = &queue.declared
-        && can_discard(declared, name, plan.value.as_deref())
-    {
-        let value = plan.value.as_deref().unwrap_or_default();
-        let state = queue.describe_completely(request).await;
-        plan.losses = Some(losses(declared, state.as_ref(), name, value));
-    }
-    Ok(plan)
-}
-
-fn new_value(change: &ConfigChange) -> Option<String> {
-    match change {
-        ConfigChange::Set(_, value) => Some(value.clone()),
-        _ => None,
-    }
-}
-
-/// Whether the new value of one of the queue's own settings can discard records.
-fn can_discard(queue: &Queue, name: &str, new: Option<&str>) -> bool {
-    let own = own_settings::ALL.iter().find(|own| own.name == name);
-    own.is_some_and(|own| {
-        let old = (own.value)(&queue.definition.settings);
-        of_queue_setting(name, old.as_deref(), new).is_some()
+    Ok(Planned {
+        value: match &change {
+            ConfigChange::Set(_, value) => Some(value.clone()),
+            ConfigChange::Delete(_) => None,
+        },
+        effects: effects.map_err(refusal)?,
+        change,
     })
 }
 
-/// Describes the effect of a change that [`can_discard`] records.
-fn losses(queue: &Queue, state: Option<&QueueDescription>, name: &str, value: &str) -> String {
-    let (settings, limit) = (&queue.settings, display_value(name, value));
-    let is_discarded = settings.dead_letter_exchange.is_none()
-        || (name == "message.ttl.ms" && settings.discards_expired);
-    let fate = match is_discarded {
-        true => "are discarded",
-        false => "become dead letters",
-    };
-    let effect = match (name, settings.overflow) {
-        ("idle.expiry.ms", _) => {
-            format!("After {limit} without use, the queue is deleted with its records.")
-        }
-        ("message.ttl.ms", _) => format!("Records that are older than {limit} {fate}."),
-        ("dead.letter.discard", _) => "Dead letters without a target are discarded.".to_owned(),
-        ("dead.letter.exchange", _) => {
-            "Without their target, dead letters can be discarded.".to_owned()
-        }
-        ("delivery.limit", _) => {
-            let fate = if settings.has_dead_letter_target() {
-                "become dead letters"
-            } else {
-                fate
-            };
-            format!("Records with more than {limit} failed deliveries {fate}.")
-        }
-        ("retention.ms", _) => "Finished records are deleted earlier.".to_owned(),
-        (_, None | Some(Overflow::DropOldest)) => {
-            format!("Beyond the limit of {limit}, the oldest records {fate}.")
-        }
-        _ => format!("At the limit of {limit}, the queue refuses further records."),
-    };
-    match state.and_then(QueueDescription::waiting) {
-        Some(waiting) => format!(
-            "The queue has {}. {effect}",
-            counted(waiting, "waiting record")
-        ),
-        None => format!("The queue's records cannot be counted at the moment. {effect}"),
+fn own_change(change: &ConfigChange) -> QueueSettings {
+    match change {
+        ConfigChange::Set(name, value) => QueueSettings::default().with(name, value),
+        ConfigChange::Delete(name) => QueueSettings::default().without(name),
     }
 }
 
@@ -234,34 +174,34 @@ async fn change(
 ) -> Result<Response> {
     let settings = format!("{}/settings", url(&name));
     let url = format!("{settings}/{}", encoded(&setting));
-    let change = match form.read(&setting) {
-        Ok(change) => change,
+    let admin = request.admin().await?;
+    let planned = match preview(&admin, &name, &setting, &form).await {
+        Ok(planned) => planned,
         Err(reason) => return Ok(request.redirect_failure(&url, reason)),
     };
-    let value = new_value(&change);
-    let declared = DeclaredQueues::of(&request).get(&name).cloned();
-    if declared.is_some_and(|queue| can_discard(&queue, &setting, value.as_deref()))
-        && let Err(reason) = form.confirmation.check(&request, &name)
-    {
-        return Ok(request.redirect_failure(&url, reason));
-    }
-    let text = match &value {
-        Some(value) => format!("{setting} is set to {}.", display_value(&setting, value)),
-        None => format!("{setting} is reset to its default."),
+    let (query, text) = match &planned.value {
+        Some(value) => (
+            format!("value={}", encoded(value)),
+            format!("{setting} is set to {}.", display_value(&setting, value)),
+        ),
+        None => (
+            "reset=yes".to_owned(),
+            format!("{setting} is reset to its default."),
+        ),
     };
-    let admin = request.admin().await?;
-    let changed = if is_own(&setting) {
-        let changes = match value {
-            Some(value) => QueueSettings::default().with(setting, value),
-            None => QueueSettings::default().without(setting),
-        };
-        admin.alter_queue(&name, &changes).await
-    } else {
-        let group = ConfigResource::Group(name);
-        admin.alter_configs(&group, &[change], false).await
+    if let Err(reason) = form.confirmation.check(&planned.effects, &name) {
+        return Ok(request.redirect_failure(&format!("{url}?{query}"), reason));
+    }
+    let changed = match is_own(&setting) {
+        true => admin.alter_queue(&name, &own_change(&planned.change)).await,
+        false => {
+            admin
+                .alter_configs(&ConfigResource::Group(name), &[planned.change], false)
+                .await
+        }
     };
     Ok(match changed {
         Ok(()) => request.redirect_success(&settings, text),
-        Err(error) => request.redirect_failure(&url, format!("{error}.")),
+        Err(error) => request.redirect_error(&url, &error),
     })
 }

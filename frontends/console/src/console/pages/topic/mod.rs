@@ -31,8 +31,6 @@ use tidelog_client::{Error, PartitionContents, TieredSize, TopicInfo, TopicParti
 
 /// Statistics that take longer than this are omitted from a page.
 const STATS_TIMEOUT: Duration = Duration::from_secs(1);
-/// A longer timeout for pages that preview a deletion, where the numbers matter more.
-const DELETION_STATS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -90,30 +88,12 @@ impl TopicHeader {
     /// # Errors
     /// Fails if the topic does not exist or the user may not describe it.
     pub async fn of(request: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
-        TopicHeader::with_timeout(STATS_TIMEOUT, request, name, tab).await
-    }
-
-    /// Like [`TopicHeader::of`], but waits longer for statistics, for a page that previews a
-    /// deletion.
-    ///
-    /// # Errors
-    /// See [`TopicHeader::of`].
-    async fn for_deletion(request: &PageRequest, name: &str, tab: Tab) -> Result<TopicHeader> {
-        TopicHeader::with_timeout(DELETION_STATS_TIMEOUT, request, name, tab).await
-    }
-
-    async fn with_timeout(
-        limit: Duration,
-        request: &PageRequest,
-        name: &str,
-        tab: Tab,
-    ) -> Result<TopicHeader> {
         let info = find(request, name).await?;
         let topics = std::slice::from_ref(&info);
         let admin = request.admin().await?;
         let (contents, tiered, subjects) = join3(
-            admin.contents(topics, limit),
-            admin.tiered_sizes(topics, limit),
+            admin.contents(topics, STATS_TIMEOUT),
+            admin.tiered_sizes(topics, STATS_TIMEOUT),
             subjects::links(request, name, STATS_TIMEOUT),
         )
         .await;
@@ -198,18 +178,5 @@ fn error_message(error: &Error) -> String {
             ..
         } => message.clone(),
         _ => error.to_string(),
-    }
-}
-
-/// Checks that the user typed the topic name to confirm an irreversible action.
-///
-/// # Errors
-/// Returns the message to show if the name does not match.
-fn check_confirmation(topic: &str, typed: &str) -> Result<(), String> {
-    match typed.trim() == topic {
-        true => Ok(()),
-        false => Err(format!(
-            "Nothing was changed: to confirm, type the topic name, {topic}."
-        )),
     }
 }

@@ -1,8 +1,8 @@
 //! Adds partitions to a topic.
 
-use super::{Tab, TopicHeader, error_message, url};
+use super::{Tab, TopicHeader, url};
 use crate::console::format::counted;
-use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::console::{Confirmation, Console, Frame, PageRequest, Result, Section, refusal, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -10,6 +10,8 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
+use tidelog_client::{Admin, TopicInfo};
+use tidelog_ops::plan::{Plan, partitions};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics/{topic}/partitions/more", get(preview).post(add))
@@ -20,6 +22,8 @@ pub fn routes() -> Router<Arc<Console>> {
 struct PartitionsForm {
     /// The new total number of partitions.
     total: String,
+    #[serde(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Template)]
@@ -29,7 +33,7 @@ struct Page {
     topic: TopicHeader,
     total: String,
     /// The requested total, once it is valid.
-    planned: Option<i32>,
+    planned: Option<(i32, Plan)>,
     failure: Option<String>,
 }
 
@@ -41,7 +45,7 @@ async fn preview(
     let topic = TopicHeader::of(&request, &name, Tab::Partitions).await?;
     let planned = match form.total.as_str() {
         "" => None,
-        total => Some(read(total, topic.info.partitions.len())),
+        total => Some(plan(&*request.admin().await?, &topic.info, total).await),
     };
     let (planned, failure) = match planned.transpose() {
         Ok(planned) => (planned, None),
@@ -57,17 +61,15 @@ async fn preview(
     render(&request, &page)
 }
 
-/// Parses a partition count, which must exceed the current one.
-fn read(total: &str, present: usize) -> Result<i32, String> {
+async fn plan(admin: &Admin, topic: &TopicInfo, total: &str) -> Result<(i32, Plan), String> {
     let number = total.trim().parse::<i32>();
     let number = number.map_err(|_| format!("“{total}” is not a number of partitions."))?;
-    match usize::try_from(number).is_ok_and(|number| number > present) {
-        true => Ok(number),
-        false => Err(format!(
-            "The topic has {present} already, and partitions cannot be removed: enter a larger \
-             number."
-        )),
-    }
+    Ok((
+        number,
+        partitions::plan(admin, topic, number)
+            .await
+            .map_err(refusal)?,
+    ))
 }
 
 async fn add(
@@ -76,34 +78,20 @@ async fn add(
     Form(form): Form<PartitionsForm>,
 ) -> Result<Response> {
     let url = format!("{}/partitions", url(&name));
-    let present = super::find(&request, &name).await?.partitions.len();
-    let total = match read(&form.total, present) {
+    let (topic, admin) = (super::find(&request, &name).await?, request.admin().await?);
+    let planned = plan(&admin, &topic, &form.total).await;
+    let total = match planned
+        .and_then(|(total, plan)| form.confirmation.check(&plan, &name).map(|()| total))
+    {
         Ok(total) => total,
         Err(failure) => return Ok(request.redirect_failure(&url, failure)),
     };
-    let added = request.admin().await?.add_partitions(&name, total).await;
+    let added = admin.add_partitions(&name, total).await;
     Ok(match added {
         Ok(()) => {
             let partitions = counted(i64::from(total), "partition");
             request.redirect_success(&url, format!("{name} now has {partitions}."))
         }
-        Err(error) => request.redirect_failure(&url, error_message(&error)),
+        Err(error) => request.redirect_error(&url, &error),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_partition_count_can_only_grow() {
-        assert_eq!(read(" 4 ", 3), Ok(4));
-        for wrong in ["3", "-1", "0"] {
-            assert!(
-                read(wrong, 3).is_err_and(|e| e.contains("3 already")),
-                "{wrong}"
-            );
-        }
-        assert!(read("many", 3).is_err_and(|e| e.contains("many")));
-    }
 }

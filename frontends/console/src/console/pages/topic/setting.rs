@@ -1,10 +1,12 @@
 //! Changes or resets one setting of a topic, after previewing the effect.
 
 use super::settings::find;
-use super::{Tab, TopicHeader, check_confirmation, error_message, url};
+use super::{Tab, TopicHeader, error_message, url};
 use crate::console::format::setting_value;
 use crate::console::pages::settings::{display_value, read_change, source_label};
-use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
+use crate::console::{
+    Confirmation, Console, Frame, PageError, PageRequest, Result, Section, encoded, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -13,10 +15,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource};
-use tidelog_ops::plan::topic_settings::{self, SettingsPlan};
-
-const OUTDATED: &str = "Nothing was changed: the topic was recreated, or the change now deletes more than \
-                        its preview said. This is the new preview.";
+use tidelog_ops::plan::topic_settings;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -31,10 +30,8 @@ struct SettingForm {
     value: Option<String>,
     /// `yes` deletes the override and ignores `value`.
     reset: String,
-    /// The topic name, typed as confirmation if records will be deleted.
-    name: String,
-    /// The token of the plan that the user has seen.
-    plan: String,
+    #[serde(flatten)]
+    confirmation: Confirmation,
 }
 
 /// A planned change of a setting.
@@ -44,7 +41,7 @@ struct Plan {
     value: String,
     /// A description of the new retention, if the setting affects it.
     retention: Option<String>,
-    effects: SettingsPlan,
+    effects: tidelog_ops::plan::Plan,
 }
 
 #[derive(Template)]
@@ -64,7 +61,7 @@ async fn preview(
     Path((name, setting)): Path<(String, String)>,
     Query(form): Query<SettingForm>,
 ) -> Result<Response> {
-    let topic = TopicHeader::for_deletion(&request, &name, Tab::Settings).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Settings).await?;
     let settings = find(&request, &name).await?;
     let setting = find_setting(&settings, &setting)?;
     let planned = match form.value.is_some() || form.reset == "yes" {
@@ -117,7 +114,7 @@ async fn plan(
         change,
         value,
         retention: (after != before).then_some(after),
-        effects,
+        effects: effects.plan,
     }))
 }
 
@@ -137,7 +134,7 @@ async fn change(
     Path((name, setting)): Path<(String, String)>,
     Form(form): Form<SettingForm>,
 ) -> Result<Response> {
-    let topic = TopicHeader::for_deletion(&request, &name, Tab::Settings).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Settings).await?;
     let settings = find(&request, &name).await?;
     let setting = find_setting(&settings, &setting)?;
     let setting_url = format!("{}/settings/{}", url(&name), encoded(&setting.entry.name));
@@ -145,12 +142,7 @@ async fn change(
         Ok(plan) => plan,
         Err(failure) => return Ok(request.redirect_failure(&setting_url, failure)),
     };
-    if !plan.effects.losses.is_empty()
-        && let Err(failure) = check_confirmation(&name, &form.name).and_then(|()| {
-            let is_covered = plan.effects.is_covered_by(&form.plan);
-            is_covered.then_some(()).ok_or(OUTDATED.to_owned())
-        })
-    {
+    if let Err(failure) = form.confirmation.check(&plan.effects, &name) {
         let form = match (&*form.reset, &form.value) {
             ("yes", _) => "reset=yes".to_owned(),
             (_, value) => format!("value={}", encoded(value.as_deref().unwrap_or_default())),
@@ -167,6 +159,6 @@ async fn change(
             let url = format!("{}/settings", topic.url());
             request.redirect_success(&url, format!("{name} is now {value}."))
         }
-        Err(error) => request.redirect_failure(&setting_url, error_message(&error)),
+        Err(error) => request.redirect_error(&setting_url, &error),
     })
 }

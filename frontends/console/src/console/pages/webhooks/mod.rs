@@ -1,16 +1,18 @@
 //! Webhooks. These pages call the broker's REST API, which applies the user's ACLs.
 
+mod confirm;
 mod create;
 
 use crate::console::time::Moment;
 use crate::console::{
-    Console, Frame, PageError, PageRequest, Pagination, Result, Section, encoded, render,
+    Confirmation, Console, Frame, PageError, PageRequest, Pagination, Result, Section, encoded,
+    render,
 };
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::get;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,7 +42,10 @@ pub fn routes() -> Router<Arc<Console>> {
         .route(LIST, get(list))
         .route("/ui/new/webhook", get(create::form).post(create::submit))
         .route("/ui/webhooks/{name}", get(show))
-        .route("/ui/webhooks/{name}/{action}", post(act))
+        .route(
+            "/ui/webhooks/{name}/{action}",
+            get(confirm::preview).post(act),
+        )
 }
 
 /// A response of the API.
@@ -108,6 +113,10 @@ async fn call(request: &PageRequest, method: &str, path: &[&str], body: Value) -
         (_, ..300) => Ok(fields),
         ("GET", 403 | 404) => Err(PageError::NotFound(format!("webhook {}", path.concat()))),
         ("GET", _) => Err(PageError::Failed(fields.get("message"))),
+        (_, 500..) => Err(PageError::Rejected(format!(
+            "its outcome is unknown, because {}",
+            fields.get("message")
+        ))),
         _ => Err(PageError::Rejected(fields.get("message"))),
     }
 }
@@ -161,15 +170,24 @@ async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response
 async fn act(
     request: PageRequest,
     Path((name, action)): Path<(String, String)>,
-    Form(typed): Form<Typed>,
+    Form(form): Form<Confirmation>,
 ) -> Result<Response> {
+    if let Some(planned) = confirm::plan(&request, &name, &action).await?
+        && let Err(reason) = form.accept(planned, &name)
+    {
+        return Ok(request.redirect_failure(&format!("{}/{action}", url(&name)), reason));
+    }
     let done = match &*action {
-        "delete" if typed.get("name") == Some(&name) => {
-            call(&request, "DELETE", &[&name], json!({})).await
+        "delete" => call(&request, "DELETE", &[&name], json!({})).await,
+        "secret" => {
+            call(
+                &request,
+                "POST",
+                &[&name, &action],
+                json!({"overlap_ms": confirm::OVERLAP_MS}),
+            )
+            .await
         }
-        "delete" => Err(PageError::Rejected(format!(
-            "the name did not match {name}"
-        ))),
         _ => call(&request, "POST", &[&name, &action], json!({})).await,
     };
     let (url, done) = match done {

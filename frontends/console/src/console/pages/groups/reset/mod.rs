@@ -5,7 +5,9 @@ mod form;
 
 use super::TargetGroup;
 use crate::console::format::counted;
-use crate::console::{Console, Frame, Notice, PageError, PageRequest, Result, render};
+use crate::console::{
+    Confirmation, Console, Frame, Notice, PageError, PageRequest, Result, refusal, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -14,7 +16,6 @@ use axum::routing::get;
 use form::{FormTarget, ResetForm};
 use serde::Deserialize;
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use tidelog_client::{Admin, TopicPartition};
 use tidelog_ops::Offsets;
@@ -31,10 +32,20 @@ pub fn routes() -> Router<Arc<Console>> {
 /// A planned reset.
 struct Change {
     plan: Plan,
+    effects: tidelog_ops::plan::Plan,
     is_queue: bool,
 }
 
 impl Change {
+    async fn of(admin: &Admin, group: &TargetGroup, plan: Plan) -> Result<Change, String> {
+        let effects = tidelog_ops::plan::group::reset(admin, &group.description, &plan).await;
+        Ok(Change {
+            effects: effects.map_err(refusal)?,
+            plan,
+            is_queue: group.is_queue(),
+        })
+    }
+
     fn rows(&self) -> impl Iterator<Item = (&TopicPartition, &OffsetChange)> {
         self.plan.iter().take(ROWS_MAX)
     }
@@ -66,67 +77,34 @@ impl Change {
         }
     }
 
-    /// Describes the effect on all partitions.
-    fn summary(&self) -> String {
-        let sum = |bound: fn(&OffsetChange) -> i64| self.plan.values().map(bound).sum();
-        let bounds = self.bounds(
-            sum(OffsetChange::repeated_max),
-            sum(OffsetChange::skipped_max),
-        );
-        let changed = self.plan.values().filter(|step| step.from != Some(step.to));
-        match (changed.count(), bounds) {
-            (0, _) => "No change: the group is already at these offsets.".to_owned(),
-            (changed, None) => format!("Initial offsets for {}.", counted(changed, "partition")),
-            (changed, Some(bounds)) => {
-                format!("Up to {bounds}, in {}.", counted(changed, "partition"))
-            }
-        }
-    }
-
-    /// The number of partitions in which the members decide where the group would continue.
-    fn unknown_positions(&self) -> usize {
-        let steps = self.plan.values();
-        steps.filter(|step| step.position().is_none()).count()
-    }
-
     fn is_noop(&self) -> bool {
         self.plan.values().all(|step| step.from == Some(step.to))
     }
 
-    /// The plan as the form submits it, one partition per line.
+    /// The new offsets as the form submits them, one partition per line.
     fn text(&self) -> String {
-        self.plan
-            .iter()
-            .fold(String::new(), |mut text, (topic_partition, step)| {
-                let _ = writeln!(
-                    text,
-                    "{} {} {} {}",
-                    topic_partition.topic,
-                    topic_partition.partition,
-                    step.to,
-                    step.from.unwrap_or(-1)
-                );
-                text
-            })
+        let line = |(key, step): (&TopicPartition, &OffsetChange)| {
+            format!("{} {} {}\n", key.topic, key.partition, step.to)
+        };
+        self.plan.iter().map(line).collect()
     }
 }
 
-/// Parses the output of [`Change::text`] into the new offsets, and those that the group had.
-fn read(text: &str) -> Option<(Offsets, Offsets)> {
-    let (mut to, mut from) = (Offsets::new(), Offsets::new());
-    for line in text.lines() {
-        let [topic, partition, new, old] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+/// Parses the output of [`Change::text`].
+fn read(text: &str) -> Option<Offsets> {
+    let offset = |line: &str| {
+        let [topic, partition, offset] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             return None;
         };
-        let key = TopicPartition::new(topic, partition.parse().ok()?);
-        from.extend(
-            Some(old.parse().ok()?)
-                .filter(|it| *it >= 0)
-                .map(|it| (key.clone(), it)),
-        );
-        to.insert(key, new.parse().ok().filter(|it| *it >= 0)?);
-    }
-    (!to.is_empty()).then_some((to, from))
+        Some((
+            TopicPartition::new(topic, partition.parse().ok()?),
+            offset.parse().ok().filter(|it| *it >= 0)?,
+        ))
+    };
+    text.lines()
+        .map(offset)
+        .collect::<Option<Offsets>>()
+        .filter(|all| !all.is_empty())
 }
 
 #[derive(Template)]
@@ -195,10 +173,7 @@ async fn plan(
     if plan.is_empty() {
         return Err("There are no offsets to change: select other topics.".to_owned());
     }
-    Ok(Some(Change {
-        plan,
-        is_queue: group.is_queue(),
-    }))
+    Change::of(&admin, group, plan).await.map(Some)
 }
 
 fn error_message(error: tidelog_client::Error) -> String {
@@ -252,7 +227,9 @@ async fn selected_partitions(
 
 #[derive(Deserialize)]
 struct PlanForm {
-    plan: String,
+    offsets: String,
+    #[serde(flatten)]
+    confirmation: Confirmation,
 }
 
 async fn change(
@@ -261,31 +238,25 @@ async fn change(
     Form(submitted): Form<PlanForm>,
 ) -> Result<Response> {
     let rejected = || PageError::Rejected("No offsets were submitted.".to_owned());
-    let (offsets, shown_from) = read(&submitted.plan).ok_or_else(rejected)?;
+    let offsets = read(&submitted.offsets).ok_or_else(rejected)?;
     let group = TargetGroup::find(&request, &name).await?;
     let admin = request.admin().await?;
     let (partitions, goal) = (
         offsets.keys().cloned().collect(),
         ResetTarget::SameAs(offsets.clone()),
     );
-    let (plan, is_queue) = (
-        reset::plan(&admin, &partitions, &group.offsets, &goal).await?,
-        group.is_queue(),
-    );
-    let is_outdated = offsets.iter().any(|(key, to)| {
-        let shown_from = shown_from.get(key).copied();
-        (plan.get(key)).is_none_or(|step| step.to < *to || step.exceeds(shown_from, is_queue))
-    });
-    if is_outdated {
+    let plan = reset::plan(&admin, &partitions, &group.offsets, &goal).await?;
+    let change = match Change::of(&admin, &group, plan).await {
+        Ok(change) => change,
+        Err(reason) => return Ok(request.redirect_failure(&group.url(), reason)),
+    };
+    if let Err(text) = submitted.confirmation.check_plan(&change.effects, &name) {
         let mut frame = request.frame(group.section(), format!("Reset {name}"));
         frame.notice = Some(Notice {
             is_success: false,
-            text:
-                "Nothing was changed: the group or its topics have changed since the preview. This \
-                   is the new preview."
-                    .to_owned(),
+            text,
         });
-        let (form, change) = (ResetForm::read(&[]), Some(Change { plan, is_queue }));
+        let (form, change) = (ResetForm::read(&[]), Some(change));
         return render(
             &request,
             &Page {
@@ -296,6 +267,11 @@ async fn change(
             },
         );
     }
+    let offsets: Offsets = change
+        .plan
+        .into_iter()
+        .map(|(key, step)| (key, step.to))
+        .collect();
     let done = reset::execute(&admin, &name, &group.description.kind, &offsets).await;
     let partitions = counted(offsets.len(), "partition");
     let text = format!("Reset the offsets of {name} in {partitions}.");
@@ -321,6 +297,7 @@ mod tests {
         });
         Change {
             plan: steps.collect(),
+            effects: tidelog_ops::plan::Plan::new(()),
             is_queue: false,
         }
     }
@@ -341,9 +318,6 @@ mod tests {
             "up to 10 records read again and up to 2,000 records skipped",
         ];
         assert_eq!(effects.collect::<Vec<_>>(), expected);
-        let summary =
-            "Up to 1,510 records read again and up to 2,002 records skipped, in 3 partitions.";
-        assert_eq!(change.summary(), summary);
     }
 
     #[test]
@@ -353,14 +327,13 @@ mod tests {
             .plan
             .iter()
             .map(|(topic_partition, step)| (topic_partition.clone(), step.to));
-        let from = Offsets::from([(TopicPartition::new("orders", 0), 2_000)]);
-        assert_eq!(read(&change.text()), Some((offsets.collect(), from)));
+        assert_eq!(read(&change.text()), Some(offsets.collect()));
         for wrong in [
             "orders",
             "orders 0",
-            "orders x 1 1",
-            "orders 0 -1 1",
-            "orders 0 1 2 3",
+            "orders x 1",
+            "orders 0 -1",
+            "orders 0 1 2",
         ] {
             assert_eq!(read(wrong), None, "{wrong}");
         }

@@ -5,6 +5,9 @@ use crate::console::PageRequest;
 use crate::console::format::at_least;
 use crate::console::pages::queues::client_configs;
 use crate::console::pages::queues::counts::UNKNOWN;
+use std::sync::Arc;
+use tidelog_client::{Operation, ResourceType};
+use tidelog_messaging::catalog::{Queue, resource_name};
 use tidelog_ops::dead_letters::{DeadLetterFilter, DeadLetterSet, Error, topics_of};
 use tokio::time::{Instant, timeout_at};
 
@@ -12,7 +15,11 @@ use tokio::time::{Instant, timeout_at};
 const COUNT_MAX: u64 = 1_000;
 
 /// The count as text: a lower bound if there are too many, or time runs out.
-pub async fn pending(request: &PageRequest, queue: &str, deadline: Instant) -> String {
+pub async fn pending(
+    request: &PageRequest,
+    queue: (&str, Option<&Arc<Queue>>),
+    deadline: Instant,
+) -> String {
     let mut count = 0;
     match timeout_at(deadline, scan(request, queue, &mut count)).await {
         Ok(Some(is_complete)) => at_least(count, !is_complete),
@@ -21,13 +28,35 @@ pub async fn pending(request: &PageRequest, queue: &str, deadline: Instant) -> S
     }
 }
 
+/// Whether the queue may have a dead-letter target that the user cannot see.
+fn may_be_hidden(request: &PageRequest, queue: Option<&Arc<Queue>>) -> bool {
+    let Some(queue) = queue.filter(|it| it.settings.has_dead_letter_target()) else {
+        return false;
+    };
+    let (settings, namespace) = (&queue.settings, queue.dead_letter_namespace());
+    let named = settings
+        .dead_letter_routing_key
+        .clone()
+        .filter(|_| settings.dead_letter_exchange.as_deref() == Some(""));
+    // An exchange can lead to any queue, and no usual ACL names `~`.
+    let target = queue
+        .default_dead_letter_queue()
+        .or(named)
+        .map_or("~".to_owned(), |it| resource_name(namespace, &it));
+    !request.may(Operation::Describe, (ResourceType::Topic, &target))
+}
+
 /// Returns whether all dead letters were read; `None` after an error.
-async fn scan(request: &PageRequest, queue: &str, count: &mut usize) -> Option<bool> {
+async fn scan(
+    request: &PageRequest,
+    (queue, declared): (&str, Option<&Arc<Queue>>),
+    count: &mut usize,
+) -> Option<bool> {
     let admin = request.admin().await.ok()?;
     let topics = topics_of(&admin, queue).await.ok()?;
     // An exchange may copy a dead letter to several topics, so only the first is counted.
     let Some(topic) = topics.first() else {
-        return Some(true);
+        return (!may_be_hidden(request, declared)).then_some(true);
     };
     let is_of_queue = matcher(Some(queue.to_owned()), "");
     let filter = DeadLetterFilter {

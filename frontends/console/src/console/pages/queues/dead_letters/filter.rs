@@ -1,6 +1,6 @@
 //! The selection of dead letters in URLs and forms.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{TopicInfo, TopicPartition};
 use tidelog_ops::dead_letters::{DeadLetter, DeadLetterFilter, OffsetRanges};
 use tidelog_values::cold::CollectMap as _;
@@ -21,6 +21,8 @@ pub struct Selection {
     pub all: bool,
     /// Also redrive dead letters that could harm other records.
     pub force: bool,
+    /// The offset in each partition at which the previewed dead letters end.
+    pub ends: BTreeMap<i32, i64>,
 }
 
 /// Parses `PARTITION:OFFSET`.
@@ -36,6 +38,7 @@ impl Selection {
         for (field, value) in fields {
             match &**field {
                 "letter" => selection.positions.extend(parse_position(value)),
+                "end" => selection.ends.extend(parse_position(value)),
                 "reason" => selection.reason = value.trim().to_owned(),
                 "force" => selection.force = value == "yes",
                 "all" => selection.all = value == "yes",

@@ -4,7 +4,9 @@ use super::filter::{REDRIVE_MAX, Selection};
 use super::{QueuePath, Source, error_message};
 use crate::console::format::{count, counted};
 use crate::console::pages::queues::{QueueHeader, Tab, client_configs};
-use crate::console::{Console, Frame, PageError, PageRequest, Result, render};
+use crate::console::{
+    Confirmation, Console, Frame, Notice, PageError, PageRequest, Result, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path, Query};
@@ -14,6 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_client::Admin;
 use tidelog_ops::dead_letters::{DeadLetterSet, Error, Report};
+use tidelog_ops::plan::Plan;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -83,7 +86,7 @@ async fn redrive_queue(
     Form(fields): Form<FormFields>,
 ) -> Result<Response> {
     let source = queue_source(&request, path).await?;
-    redrive(request, source, &fields).await
+    redrive(request, source, fields).await
 }
 
 async fn redrive_topic(
@@ -91,45 +94,92 @@ async fn redrive_topic(
     Path(name): Path<String>,
     Form(fields): Form<FormFields>,
 ) -> Result<Response> {
-    redrive(request, Source::of_topic(&name), &fields).await
+    redrive(request, Source::of_topic(&name), fields).await
 }
 
-async fn preview(request: PageRequest, source: Source, fields: FormFields) -> Result<Response> {
-    let selection = Selection::read(&fields);
-    if selection.is_empty() {
-        return Ok(request.redirect_failure(&source.url, "Select at least one dead letter."));
+async fn preview(request: PageRequest, source: Source, mut fields: FormFields) -> Result<Response> {
+    fields.retain(|(name, _)| name != "end");
+    match plan(&request, &source, &fields).await? {
+        Ok(planned) => page(&request, source, fields, planned, None),
+        Err(failure) => Ok(request.redirect_failure(&source.url, failure)),
     }
-    let admin = request.admin().await?;
-    let planned = match find(&request, &admin, (&source, &selection)).await {
-        Ok(mut dead_letters) => dead_letters.plan(&mut |_| ()).await,
-        Err(error) => Err(error),
-    };
-    let report = match planned {
-        Ok(report) => report,
-        Err(error) => return Ok(request.redirect_failure(&source.url, error_message(&error))),
-    };
-    let page = Page {
-        frame: request.frame(source.section(), "Redrive dead letters"),
-        source,
-        fields,
-        report,
-    };
-    render(&request, &page)
 }
 
-async fn redrive(request: PageRequest, source: Source, fields: &FormFields) -> Result<Response> {
+struct Planned {
+    dead_letters: DeadLetterSet,
+    report: Report,
+    plan: Plan,
+}
+
+async fn plan(
+    request: &PageRequest,
+    source: &Source,
+    fields: &FormFields,
+) -> Result<Result<Planned, String>> {
     let selection = Selection::read(fields);
     if selection.is_empty() {
-        return Ok(request.redirect_failure(&source.url, "Select at least one dead letter."));
+        return Ok(Err("Select at least one dead letter.".to_owned()));
     }
     let admin = request.admin().await?;
-    let found = find(&request, &admin, (&source, &selection)).await;
-    // Run in a separate task, so that a disconnecting browser does not cancel the redrive halfway.
-    let task = tokio::spawn(async move {
-        let mut dead_letters = found?;
-        dead_letters.plan(&mut |_| ()).await?;
-        dead_letters.redrive(&mut |_| ()).await
+    let planned = async {
+        let topic = admin
+            .describe_topic(source.topic.as_deref().unwrap_or_default())
+            .await?;
+        let mut dead_letters = find(request, &admin, (source, &selection)).await?;
+        let report = dead_letters.plan(&mut |_| ()).await?;
+        Ok(Planned {
+            plan: report.plan(topic.id),
+            dead_letters,
+            report,
+        })
+    };
+    Ok(planned.await.map_err(|error: Error| error_message(&error)))
+}
+
+fn page(
+    request: &PageRequest,
+    source: Source,
+    mut fields: FormFields,
+    planned: Planned,
+    failure: Option<String>,
+) -> Result<Response> {
+    // The confirmation leaves out the dead letters that arrive meanwhile.
+    fields.retain(|(name, _)| name != "end" && name != "plan");
+    fields.extend(
+        planned
+            .dead_letters
+            .ends()
+            .map(|(partition, end)| ("end".to_owned(), format!("{partition}:{end}"))),
+    );
+    fields.push(("plan".to_owned(), planned.plan.token()));
+    let mut frame = request.frame(source.section(), "Redrive dead letters");
+    frame.notice = failure.map(|text| Notice {
+        is_success: false,
+        text,
     });
+    render(
+        request,
+        &Page {
+            frame,
+            source,
+            fields,
+            report: planned.report,
+        },
+    )
+}
+
+async fn redrive(request: PageRequest, source: Source, fields: FormFields) -> Result<Response> {
+    let planned = match plan(&request, &source, &fields).await? {
+        Ok(planned) => planned,
+        Err(failure) => return Ok(request.redirect_failure(&source.url, failure)),
+    };
+    let topic = source.topic.as_deref().unwrap_or_default();
+    if let Err(failure) = Confirmation::read(&fields).check_plan(&planned.plan, topic) {
+        return page(&request, source, fields, planned, Some(failure));
+    }
+    // Run in a separate task, so that a disconnecting browser does not cancel the redrive halfway.
+    let dead_letters = planned.dead_letters;
+    let task = tokio::spawn(async move { dead_letters.redrive(&mut |_| ()).await });
     let result = task
         .await
         .map_err(|error| PageError::Failed(error.to_string()))?;
@@ -154,6 +204,9 @@ async fn find(
     let choice = selection.to_filter(source.queue.clone(), topic);
     let mut dead_letters =
         DeadLetterSet::find(admin, client_configs(request), topic, choice).await?;
+    if !selection.ends.is_empty() {
+        dead_letters.end_at(&selection.ends);
+    }
     dead_letters.force(selection.force);
     dead_letters.trust_queue(source.queue.clone());
     Ok(dead_letters)

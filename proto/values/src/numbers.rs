@@ -2,6 +2,7 @@
 
 /// Any integer type or a reference to one, as passed by templates.
 pub trait Number {
+    /// The value, for formatting.
     fn number(&self) -> i64;
 }
 
