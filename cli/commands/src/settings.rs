@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use std::io::Write;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
-use tidelog_ops::plan::group_settings;
+use tidelog_ops::plan::{broker_settings, group_settings};
 use tidelog_values::units::plain_number;
 
 /// A setting with its new value, from `NAME=VALUE`.
@@ -66,7 +66,7 @@ pub struct Changes {
     /// Reset a setting to its default. Can be repeated
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
-    /// Only validate the changes
+    /// Only validate the changes, and say which records they can discard
     #[arg(long)]
     dry_run: bool,
 }
@@ -86,8 +86,14 @@ impl Changes {
         admin
             .alter_configs(resource, &changes, self.dry_run)
             .await?;
-        if let (ConfigResource::Group(group), true) = (resource, self.dry_run) {
-            for effect in group_settings::plan(admin, group, &changes).await?.effects {
+        if self.dry_run {
+            let plan = match resource {
+                ConfigResource::Group(group) => {
+                    group_settings::plan(admin, group, &changes).await?
+                }
+                _ => broker_settings::plan(admin, resource, &changes).await?,
+            };
+            for effect in plan.effects {
                 eprintln!("tidelog: {}", crate::color::plain(&effect.text));
             }
         }

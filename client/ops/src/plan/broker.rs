@@ -5,12 +5,19 @@ use crate::acl::visibility::{all_topics, hidden};
 use crate::boxed;
 use crate::validation::{Problem, Step, StepKind, problems};
 use prost::Message as _;
-use tidelog_client::{Admin, Destination, Error, ErrorCode, Operation, Result};
+use std::time::Duration;
+use tidelog_client::{
+    AclBindingFilter, Admin, Destination, Error, ErrorCode, Operation, ResourceType, Result,
+};
 use tidelog_proto_inspection::plans::{
     PlanRequest, PlanResponse, PlannedEffect, QUEUE_DELETED, TAG,
 };
+use tokio::time::timeout;
 
-pub(super) fn refusal(what: &str, problem: Problem) -> Error {
+/// A check that precedes a change delays it for at most this long.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn refusal(what: &str, problem: Problem) -> Error {
     Error::Broker {
         what: what.to_owned(),
         code: ErrorCode(problem.error_code as i16),
@@ -33,10 +40,14 @@ pub(super) fn permission(kind: StepKind, operation: Operation, name: &str) -> St
     }
 }
 
-/// Fails with the first refusal of the steps. Apache Kafka reports none.
+/// Fails with the first refusal of the steps. Apache Kafka reports none, and neither does a broker
+/// without current metadata, so that only the change itself can be refused there.
 pub(super) async fn check(admin: &Admin, what: &str, steps: &[Step]) -> Result<()> {
-    let first = problems(admin, steps).await?.into_iter().next();
-    first.map_or(Ok(()), |problem| Err(refusal(what, problem)))
+    let found = timeout(CHECK_TIMEOUT, problems(admin, steps)).await;
+    match found.into_iter().flatten().flatten().next() {
+        Some(problem) => Err(refusal(what, problem)),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn request_of(steps: &[Step]) -> PlanRequest {
@@ -52,10 +63,12 @@ pub(super) fn request_of(steps: &[Step]) -> PlanRequest {
 /// Returns the effects on queues, without the slower look-up of a topic's readers. A request that the
 /// broker refuses has none.
 pub(super) async fn effects_on_queues(admin: &Admin, request: &PlanRequest) -> Vec<Effect> {
-    let response = send(admin, "", request)
-        .await
-        .ok()
+    let response = timeout(CHECK_TIMEOUT, send_once(admin, "", request)).await;
+    let response = response
+        .into_iter()
         .flatten()
+        .flatten()
+        .next()
         .unwrap_or_default();
     response.effects.into_iter().map(effect).collect()
 }
@@ -104,6 +117,18 @@ pub(super) async fn send(
     what: &str,
     request: &PlanRequest,
 ) -> Result<Option<PlanResponse>> {
+    // The broker waits for a new metadata leader, and a second attempt outlasts the death of a broker.
+    match send_once(admin, what, request).await {
+        Err(error) if error.is_transient() => send_once(admin, what, request).await,
+        sent => sent,
+    }
+}
+
+async fn send_once(
+    admin: &Admin,
+    what: &str,
+    request: &PlanRequest,
+) -> Result<Option<PlanResponse>> {
     let sent = admin.send_tagged(Destination::Any, true, TAG, request.encode_to_vec().into());
     let Some(field) = sent.await? else {
         return Ok(None);
@@ -139,15 +164,31 @@ pub(super) async fn completed(admin: &Admin, response: PlanResponse) -> Result<V
 
 /// Marks the plan of a user from whom ACLs can hide something, whether or not they do.
 pub(super) async fn unseen(admin: &Admin) -> Option<Effect> {
-    // No usual ACL names this group, so only a permission for all groups covers it.
-    let any_group = [permission(
-        StepKind::GroupPermission,
-        Operation::Describe,
-        "~",
-    )];
-    let sees_all = matches!(hidden(admin, &all_topics()).await, Ok(None))
-        && check(admin, "", &any_group).await.is_ok();
+    let sees_all = sees_all(admin).await.unwrap_or(false);
     let text =
         "the plan omits the queues and groups that you may not see, which can be affected too";
     (!sees_all).then(|| Effect::note("plan-incomplete", text))
+}
+
+async fn sees_all(admin: &Admin) -> Result<bool> {
+    let describe = |kind, name: &str| permission(kind, Operation::Describe, name);
+    // Unlike a request for the ACLs, these steps leave no denial in the audit log. No usual ACL names
+    // `~`, so only a permission for all groups covers it.
+    let steps = [
+        describe(StepKind::ClusterPermission, ""),
+        describe(StepKind::GroupPermission, "~"),
+    ];
+    if !problems(admin, &steps).await?.is_empty() || hidden(admin, &all_topics()).await?.is_some() {
+        return Ok(false);
+    }
+    let acls = admin
+        .describe_acls(&AclBindingFilter::default())
+        .await
+        .unwrap_or_default();
+    let denials = acls
+        .iter()
+        .filter(|acl| acl.denies && acl.kind == ResourceType::Group);
+    let steps =
+        Vec::from_iter(denials.map(|acl| describe(StepKind::GroupPermission, acl.names.name())));
+    Ok(steps.is_empty() || problems(admin, &steps).await?.is_empty())
 }

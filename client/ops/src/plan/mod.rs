@@ -7,6 +7,7 @@
 //! it. The other modules add what Kafka's own requests tell, so they also work against Apache Kafka.
 
 pub mod broker;
+pub mod broker_settings;
 mod effects;
 pub mod group;
 pub mod group_settings;

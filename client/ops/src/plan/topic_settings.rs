@@ -54,7 +54,15 @@ pub async fn plan(
     let settings = admin.explain_configs(&resource).await?;
     let after = changed(&settings, changes);
     let has_queue = declaration(admin, &topic.name).await.is_some();
-    let rules = stricter_rules(&settings, changes, &after, has_queue);
+    // An inherited limit spares the unfinished jobs of the topic's queue, and an own one does not.
+    let becomes_own = |name: &str| {
+        let is_own = |it: &ConfigDescription| {
+            it.entry.name == name && it.entry.source == ConfigSource::Topic
+        };
+        let sets = |change: &ConfigChange| matches!(change, ConfigChange::Set(it, _) if it == name);
+        has_queue && changes.iter().any(sets) && !settings.iter().any(is_own)
+    };
+    let rules = stricter_rules(&values(&settings), &after, becomes_own);
     let mut plan = Plan::new(topic.id);
     if rules.is_empty() {
         return Ok(SettingsPlan { after, plan });
@@ -162,12 +170,10 @@ fn rules(values: &Values) -> Vec<Rule> {
 
 /// The rules that the changes introduce or tighten.
 fn stricter_rules(
-    settings: &[ConfigDescription],
-    changes: &[ConfigChange],
+    before: &Values,
     after: &Values,
-    has_queue: bool,
+    becomes_own: impl Fn(&str) -> bool,
 ) -> Vec<Rule> {
-    let before = values(settings);
     let is_tightened = |name: &str| {
         limit(after.get(name).map(|it| &**it)) < limit(before.get(name).map(|it| &**it))
     };
@@ -175,14 +181,6 @@ fn stricter_rules(
         values
             .get(TIERING)
             .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
-    };
-    // An inherited limit spares the unfinished jobs of the topic's queue, and an own one does not.
-    let becomes_own = |name: &str| {
-        let is_own = |it: &ConfigDescription| {
-            it.entry.name == name && it.entry.source == ConfigSource::Topic
-        };
-        let sets = |change: &ConfigChange| matches!(change, ConfigChange::Set(it, _) if it == name);
-        has_queue && changes.iter().any(sets) && !settings.iter().any(is_own)
     };
     let is_new = |policy| !has_policy(before.get(CLEANUP_POLICY).map(|it| &**it), policy);
     let is_stricter = |name| is_new("delete") || is_tightened(name) || becomes_own(name);
@@ -194,8 +192,13 @@ fn stricter_rules(
         Rule::Consumption { .. } => is_new("consumed") || is_tightened(CONSUMED_MS),
         Rule::EndOfTiering => false,
     });
-    found.extend((is_tiered(&before) && !is_tiered(after)).then_some(Rule::EndOfTiering));
+    found.extend((is_tiered(before) && !is_tiered(after)).then_some(Rule::EndOfTiering));
     found
+}
+
+/// Whether a topic with the values `after` deletes records that it would keep with those `before`.
+pub(super) fn is_stricter(before: &Values, after: &Values) -> bool {
+    !stricter_rules(before, after, |_| false).is_empty()
 }
 
 /// Says in whole sentences how long a topic with these values keeps its records.
