@@ -115,6 +115,11 @@ compare() {
   TIDELOG_BIN=$TIDELOG tests/compare/run.py "$@"
 }
 
+# plans OPTION...: compares previews and explanations with what clients observe.
+plans() {
+  tests/differential/plans/run.py "$@" --binary "$TIDELOG"
+}
+
 # teams OPTION...: runs generated scripts of users who share names through all protocols.
 teams() {
   tests/differential/teams/run.py "$@" --binary "$TIDELOG"

@@ -16,7 +16,7 @@ install_clients() {
       console) install_console ;;
       compare) tests/compare/run.py --build ;;
       upstream:*) tests/upstream/run --build ;;
-      teams) tests/differential/teams/run.py --install ;;
+      teams | plans) tests/differential/teams/run.py --install ;;
       differential) system_packages libfaketime && tests/differential/run "${DIFFERENTIAL_SUITES[@]}" --install ;;
     esac || return 1
   done

@@ -9,7 +9,7 @@ CLUSTER_SHARDS=(slow largest-requests large-group returning balancing years queu
 UPSTREAM_SHARDS=(requests clients admin tools security streams streams-stores quotas connect mirror-maker)
 
 RELEASE_CHECKS=(workflow links alerts features portable macos readme "${CLUSTER_SHARDS[@]/#/cluster:}" model mutants
-  simulation upgrades schemas s3 azure gcs clients applications shop console traces compare teams
+  simulation upgrades schemas s3 azure gcs clients applications shop console traces compare teams plans
   "${UPSTREAM_SHARDS[@]/#/upstream:}" large-cluster large-start availability crash-reads repairs helm images systemd
   runbooks power-loss packages)
 SEARCHES=(properties simulation-seeds fuzz differential observed faults storage-faults liveness life tight)

@@ -68,3 +68,9 @@ part_teams() {
   step "the fixed cases of teams that share a cluster" teams --scenarios --crashes
   count_checks
 }
+
+part_plans() {
+  release_build
+  step "previews and explanations against what clients observe" plans --seeds 0-107
+  count_checks
+}

@@ -57,6 +57,8 @@ part_differential() {
   step "the installation of libfaketime" system_packages libfaketime
   step "100 seeds of teams that share a cluster" teams --seeds "$seeds"
   count_checks
+  step "100 seeds of previews and explanations" plans --seeds "$seeds"
+  count_checks
   for suite in "${DIFFERENTIAL_SUITES[@]}"; do
     step "100 scripts of the differential suite $suite" differential "$suite" --seeds "$seeds"
     count_checks

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -29,6 +30,21 @@ def install(name: str) -> Path:
         if (installer := SUITES / name / "install").exists():
             _run(installer, directory)
     return python
+
+
+def enter(name: str) -> None:
+    """Runs this program again with the suite's Python, unless that runs it already."""
+    python = install(name)
+    if Path(sys.executable) != python:
+        environment = {**os.environ, "AWS_EC2_METADATA_DISABLED": "true"}
+        os.execve(python, [str(python), *sys.argv], environment)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+
+def seeds_in(text: str) -> list[int]:
+    """Expands a list such as 1-4,17."""
+    ranges = (part.split("-") for part in text.split(",") if part)
+    return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
 
 
 def _install_requirements(requirements: Path, directory: Path) -> Path:

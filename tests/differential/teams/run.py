@@ -3,9 +3,7 @@
 
 import argparse
 import importlib
-import os
 import random
-import signal
 import sys
 from pathlib import Path
 
@@ -28,20 +26,12 @@ def main() -> int:
         str(Path(__file__).resolve().parents[2]),
         True,
     )
-    python = importlib.import_module("differential.framework.installation").install(
-        "teams"
-    )
+    installation = importlib.import_module("differential.framework.installation")
     if options.install:
+        installation.install("teams")
         return 0
-    if Path(sys.executable) != python:
-        os.execve(
-            python,
-            [str(python), *sys.argv],
-            {**os.environ, "AWS_EC2_METADATA_DISABLED": "true"},
-        )
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    ranges = (part.split("-") for part in options.seeds.split(",") if part)
-    seeds = [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
+    installation.enter("teams")
+    seeds = installation.seeds_in(options.seeds)
     seeds += random.sample(range(10**9), options.new)
     return int(
         importlib.import_module("differential.teams.runner").main(options, seeds)

@@ -1,0 +1,1 @@
+"""Compares what the console and the commands predict with what clients then observe. See run.py."""
