@@ -10,11 +10,17 @@ use tidelog_broker_cluster::controller::changes::{NewTopic, create_topic};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::config::table::FixedValues;
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
-use tidelog_broker_metadata::topic_name::TRANSACTION_STATE;
+use tidelog_broker_metadata::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use tidelog_replication::BrokerId;
 
 /// How long topic creation waits for leaders. Clients retry anyway.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
+
+/// The settings of every compacted topic that a broker creates.
+const COMPACTED: [(&str, &str); 2] = [
+    ("cleanup.policy", "compact"),
+    ("compression.type", "producer"),
+];
 
 /// Whether a seed broker has yet to register. Brokers that have left the cluster are not waited
 /// for.
@@ -73,6 +79,60 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, ApiErro
     create_compacted(cluster, name, (partitions, replicas), &settings).await
 }
 
+/// Completes a client's request to create a coordinator's topic, which Kafka allows too. The topic
+/// can be neither deleted nor extended, so whatever the request omits is taken from [`ensure`]
+/// instead of the defaults of ordinary topics. Requests for other topics stay unchanged.
+///
+/// # Errors
+/// `INVALID_CONFIG` if the topic would not be compacted; `COORDINATOR_NOT_AVAILABLE` if the
+/// replication factor cannot be chosen yet.
+pub fn complete_request(cluster: &Cluster, new: &mut NewTopic) -> Result<(), ApiError> {
+    if ![CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&&*new.name) {
+        return Ok(());
+    }
+    let (partitions, replicas, segment_bytes) = layout(&cluster.config.fixed, &new.name);
+    if new.assignments.is_none() {
+        new.partitions.get_or_insert(partitions);
+        if new.replication_factor.is_none() {
+            new.replication_factor = Some(available_replicas(cluster, replicas)?);
+        }
+    }
+    let segment_bytes = segment_bytes.to_string();
+    for &(name, value) in COMPACTED
+        .iter()
+        .chain(&[("segment.bytes", &*segment_bytes)])
+    {
+        let setting = new.configs.entry(name.to_owned());
+        setting.or_insert_with(|| value.to_owned());
+    }
+    if new.configs["cleanup.policy"] != "compact" {
+        let message = format!(
+            "The internal topic {} needs cleanup.policy=compact.",
+            new.name
+        );
+        return Err(ApiError::new(ResponseError::InvalidConfig, message));
+    }
+    Ok(())
+}
+
+/// Limits a replication factor to the brokers that stay in the cluster.
+fn available_replicas(cluster: &Cluster, replicas: usize) -> Result<i16, ApiError> {
+    let image = cluster.metadata.load_full();
+    let seeds = cluster.config.seeds();
+    let forming = is_forming(&image, seeds.iter().map(|s| s.broker));
+    if image.brokers.is_empty() || forming {
+        // If created now, the topic would permanently have too few replicas.
+        return Err(ApiError::new(
+            ResponseError::CoordinatorNotAvailable,
+            "not all brokers have registered yet",
+        ));
+    }
+    let leaving = image.decommissioning();
+    let stays = |id: &&BrokerId| !leaving.contains(*id);
+    let staying = image.brokers.keys().filter(stays).count();
+    Ok(staying.min(replicas) as i16)
+}
+
 /// Creates a compacted topic with `replicas` replicas, or one on each broker if there are fewer.
 /// Succeeds if another broker has just created it.
 ///
@@ -85,29 +145,12 @@ pub async fn create_compacted(
     (partitions, replicas): (i32, usize),
     settings: &[(&str, &str)],
 ) -> Result<Arc<Topic>, ApiError> {
-    let image = cluster.metadata.load_full();
-    let seeds = cluster.config.seeds();
-    let forming = is_forming(&image, seeds.iter().map(|s| s.broker));
-    if image.brokers.is_empty() || forming {
-        // If created now, the topic would permanently have too few replicas.
-        return Err(ApiError::new(
-            ResponseError::CoordinatorNotAvailable,
-            "not all brokers have registered yet",
-        ));
-    }
-    let compacted = [
-        ("cleanup.policy", "compact"),
-        ("compression.type", "producer"),
-    ];
-    let leaving = image.decommissioning();
-    let stays = |id: &&BrokerId| !leaving.contains(*id);
-    let staying = image.brokers.keys().filter(stays).count();
     let new = NewTopic {
         name: name.to_owned(),
         partitions: Some(partitions),
-        replication_factor: Some(staying.min(replicas) as i16),
+        replication_factor: Some(available_replicas(cluster, replicas)?),
         assignments: None,
-        configs: compacted
+        configs: COMPACTED
             .iter()
             .chain(settings)
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))

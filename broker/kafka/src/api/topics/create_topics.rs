@@ -19,6 +19,7 @@ use std::sync::Arc;
 use tidelog_broker_cluster::controller::changes::{
     NewTopic, begin_topic, leader_wait_limit, plan_topic, wait_for_leaders, with_current_metadata,
 };
+use tidelog_broker_coordinator::topic::complete_request;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::config::topic::{TopicSource, effective, listed};
@@ -178,6 +179,7 @@ async fn create(
         let topic = image.topic_by_id(result.topic_id).cloned();
         return Ok((result.with_name(requested.name.clone()), topic));
     }
+    complete_request(cluster, &mut new)?;
     charge_topic(context, &new, version >= FIRST_WITH_QUOTA_ERROR).await?;
     let (topic, id, partitions, factor) = if validate_only {
         let plan =
