@@ -18,7 +18,7 @@ use std::time::Duration;
 use tidelog_client::Admin;
 use tidelog_client::schemas::Part;
 use tidelog_ops::dead_letters::deaths;
-use tidelog_ops::search::{self, Criteria, Hit, Limits, Progress, Timeline, criteria};
+use tidelog_ops::search::{self, Criteria, Hit, Limits, Progress, Schemas, Timeline, criteria};
 
 /// The exit code for an incomplete result. An error has 1, and a wrong option has 2.
 const INCOMPLETE: i32 = 3;
@@ -36,10 +36,10 @@ pub struct Search {
     /// Topics and queues; in a quoted name, * matches any characters and ? matches one
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Only records with exactly this key; \xHH stands for a byte, and \\ for a backslash
+    /// Only records with this key, as text, a number or decoded JSON; \xHH stands for a byte, and \\ for a backslash
     #[arg(long, short, group = "condition")]
     key: Option<String>,
-    /// Only records with exactly this header. Can be repeated
+    /// Only records with this header. Can be repeated
     #[arg(long, short = 'H', group = "condition", value_name = "NAME=VALUE", value_parser = name_value)]
     header: Vec<(String, String)>,
     /// Only records with this trace id in their traceparent header
@@ -104,7 +104,11 @@ impl Search {
             hits: self.max_records as usize,
             bytes: HIT_BYTES_MAX,
         };
-        let search = search::Search::new(criteria.clone(), limits);
+        let schemas = match self.target.registry() {
+            Ok(registry) => Schemas::Registry(registry),
+            Err(error) => Schemas::Unavailable(format!("{error:#}")),
+        };
+        let search = search::Search::with_schemas(criteria.clone(), limits, schemas);
         let mut running = pin!(search::run(search.clone(), admin, &self.topics));
         let (line, mut is_interrupted) = (ProgressLine::new(), false);
         loop {

@@ -24,12 +24,17 @@ pub enum Position {
     Ago(i64),
 }
 
-/// Parses a position.
+/// Parses a position. A time may also have the form in which the console prints it, with `UTC` or
+/// a zone such as `GMT+9` at its end.
 ///
 /// # Errors
 /// Fails with a message that lists the accepted forms.
 pub fn position(text: &str) -> Result<Position, String> {
-    Ok(match parse_position(text)? {
+    let parsed = match printed_time(text) {
+        Some(ms) => Parsed::Time(ms),
+        None => parse_position(text)?,
+    };
+    Ok(match parsed {
         Parsed::Earliest => Position::At(StartPosition::Earliest),
         Parsed::Latest => Position::At(StartPosition::Latest),
         Parsed::Offset(offset) => Position::At(StartPosition::Offset(offset)),
@@ -38,6 +43,34 @@ pub fn position(text: &str) -> Result<Position, String> {
         Parsed::Back(count) => Position::Back(count),
         Parsed::Ago(ms) => Position::Ago(ms),
     })
+}
+
+/// Parses `2026-12-20 13:30:00 UTC` or `2026-12-20 19:00 GMT+5:30`.
+fn printed_time(text: &str) -> Option<i64> {
+    let (time, zone) = text.rsplit_once(' ')?;
+    let zone = zone.to_ascii_uppercase();
+    let offset = match zone.strip_prefix("UTC").or(zone.strip_prefix("GMT"))? {
+        "" => "Z".to_owned(),
+        offset => {
+            let (sign, rest) = offset.split_at_checked(1)?;
+            let (hours, minutes) = rest.split_once(':').unwrap_or((rest, "00"));
+            (matches!(sign, "+" | "-") && !hours.is_empty())
+                .then(|| format!("{sign}{hours:0>2}:{minutes}"))?
+        }
+    };
+    let midnight = if time.contains(':') { "" } else { " 00:00" };
+    date_time::parse_ms(&format!("{time}{midnight}{offset}")).filter(|&ms| ms >= 0)
+}
+
+impl Position {
+    /// Milliseconds since the Unix epoch, if the position is a time or an age.
+    pub fn time_ms(self) -> Option<i64> {
+        match self {
+            Position::At(StartPosition::Timestamp(ms)) => Some(ms.max(0)),
+            Position::Ago(ms) => Some(now_ms().saturating_sub(ms).max(0)),
+            _ => None,
+        }
+    }
 }
 
 /// The timestamp `ms` milliseconds ago. It is clamped to 0, because negative timestamps have
@@ -184,6 +217,10 @@ mod tests {
             ("@17", at_time(17)),
             ("2026-12-20", at_time(1_797_724_800_000)),
             ("2026-11-25T14:30:36+01:00", at_time(1_795_613_436_000)),
+            ("2026-11-25 13:30:36.120 UTC", at_time(1_795_613_436_120)),
+            ("2026-11-25 22:30:36 GMT+9", at_time(1_795_613_436_000)),
+            ("2026-11-25 10:00:36 GMT-3:30", at_time(1_795_613_436_000)),
+            ("2026-12-20 utc", at_time(1_797_724_800_000)),
             ("5m", Position::Ago(300_000)),
             ("1h30m", Position::Ago(5_400_000)),
             ("1w", Position::Ago(604_800_000)),
@@ -201,6 +238,9 @@ mod tests {
             "h",
             "-2h",
             "1969-12-31",
+            "2026-11-25 13:30 EST",
+            "2026-11-25 13:30 GMT+",
+            "2026-11-25 13:30+01:00 UTC",
             "99999999999999999d",
             "9223372036854775808",
         ] {

@@ -1,12 +1,12 @@
 //! The conditions that a record must meet.
 
 use crate::position::{Position, position};
-use tidelog_client::{RecordHead, StartPosition};
-use tidelog_values::clock::now_ms;
+use tidelog_client::RecordHead;
 
 /// A record matches if it meets all conditions that are set.
 #[derive(Debug, Clone, Default)]
 pub struct Criteria {
+    /// The key's bytes, or the text that lists show for it.
     pub key: Option<Vec<u8>>,
     /// Names and values. Of a record's headers with the same name, any may have the value.
     pub headers: Vec<(String, String)>,
@@ -30,16 +30,21 @@ impl Criteria {
         }
     }
 
-    pub(super) fn covers(&self, timestamp_ms: i64) -> bool {
+    /// Whether the timestamp is in the range of time.
+    pub fn covers(&self, timestamp_ms: i64) -> bool {
         self.since_ms.is_none_or(|since| timestamp_ms >= since)
             && self.until_ms.is_none_or(|until| timestamp_ms < until)
     }
 
-    /// Checks all conditions but the time.
+    /// Checks the headers and the trace id.
     pub(super) fn matches(&self, head: &RecordHead<'_>) -> bool {
         let has_header = |(name, value): &(String, String)| {
+            let sought = (
+                name.as_bytes().trim_ascii(),
+                Some(value.as_bytes().trim_ascii()),
+            );
             head.headers()
-                .any(|header| header == (name.as_bytes(), Some(value.as_bytes())))
+                .any(|(name, value)| (name.trim_ascii(), value.map(<[u8]>::trim_ascii)) == sought)
         };
         // W3C Trace Context: the id follows a version of two digits and a hyphen.
         let has_trace = |id: &str| {
@@ -49,9 +54,7 @@ impl Criteria {
                     && found.is_some_and(|found| found.eq_ignore_ascii_case(id.as_bytes()))
             })
         };
-        self.key.as_deref().is_none_or(|key| head.key == Some(key))
-            && self.headers.iter().all(has_header)
-            && self.trace_id.as_deref().is_none_or(has_trace)
+        self.headers.iter().all(has_header) && self.trace_id.as_deref().is_none_or(has_trace)
     }
 }
 
@@ -72,12 +75,8 @@ pub fn trace_id(text: &str) -> Result<String, String> {
 /// # Errors
 /// Returns a message with the accepted forms. An offset has no meaning across partitions.
 pub fn time(text: &str) -> Result<i64, String> {
-    match position(text) {
-        Ok(Position::At(StartPosition::Timestamp(ms))) => Ok(ms.max(0)),
-        Ok(Position::Ago(ms)) => Ok(now_ms().saturating_sub(ms).max(0)),
-        _ if text == "now" => Ok(now_ms()),
-        _ => Err("expected a time such as 2026-12-20T13:30Z, or an age such as 5m".to_owned()),
-    }
+    let time = position(text).ok().and_then(Position::time_ms);
+    time.ok_or_else(|| "expected a time such as 2026-12-20T13:30Z, or an age such as 5m".to_owned())
 }
 
 #[cfg(test)]

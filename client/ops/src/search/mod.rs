@@ -1,22 +1,25 @@
 //! Finds records across topics and queues without an index, and puts them on one timeline.
 //!
 //! `scope` resolves names to topics, and `scan` reads their partitions with a [`cursor`] and keeps
-//! the records that meet the [`criteria`]. `readers` finds the groups that have not passed them.
-//! Every request has the user's own permissions.
+//! the records that meet the [`criteria`], of which `keys` compares the key. `readers` finds the
+//! groups that have not passed them. Every request has the user's own permissions.
 
 pub mod criteria;
 pub mod cursor;
+mod keys;
 mod readers;
 mod scan;
 mod scope;
 
 pub use criteria::Criteria;
+pub use keys::{Schemas, is_text};
 pub use readers::{Pending, PendingState};
 
 use crate::boxed;
 use crate::dead_letters::DeadLetter;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
+use keys::KeyMatcher;
 use readers::Readers;
 use scan::Pass;
 use scope::Scope;
@@ -102,6 +105,7 @@ pub struct Timeline {
 /// A search that runs once. Its owner can watch and stop it meanwhile.
 pub struct Search {
     criteria: Criteria,
+    key: Option<KeyMatcher>,
     limits: Limits,
     kept: AtomicUsize,
     kept_bytes: AtomicUsize,
@@ -112,7 +116,16 @@ pub struct Search {
 
 impl Search {
     pub fn new(criteria: Criteria, limits: Limits) -> Arc<Search> {
+        Search::with_schemas(criteria, limits, Schemas::Off)
+    }
+
+    /// A search that also compares the decoded form of keys.
+    pub fn with_schemas(criteria: Criteria, limits: Limits, schemas: Schemas) -> Arc<Search> {
         Arc::new(Search {
+            key: criteria
+                .key
+                .as_ref()
+                .map(|key| KeyMatcher::new(key, schemas)),
             criteria,
             limits,
             kept: AtomicUsize::new(0),

@@ -1,16 +1,18 @@
 //! Reads partitions concurrently, each up to the end that it had when the pass began.
 
 use super::cursor::{Cursor, Direction, Step};
+use super::keys::Comparison;
 use super::scope::Scope;
 use super::{Hit, PATIENCE, Search, concurrently, lock, with_timeout};
 use crate::dead_letters::DeadLetter;
 use crate::{boxed, offsets};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
+use tidelog_client::schemas::SchemaId;
 use tidelog_client::{
     Admin, ErrorCode, Header, RecordFilter, RecordHead, Result, StartPosition, TopicInfo,
     TopicPartition,
@@ -25,6 +27,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const TRANSACTION_WAIT: Duration = Duration::from_secs(2);
 /// How long a pass waits for the ends of all its partitions.
 const ENDS_WAIT: Duration = Duration::from_secs(3);
+/// After decoding keys for this long, a fetch is cut short, so that the search can be stopped.
+const DECODING_SLICE: Duration = Duration::from_millis(200);
 
 /// The matches of the first pass in one topic.
 #[derive(Default)]
@@ -118,6 +122,41 @@ struct FetchFilter {
     aborted: Mutex<BTreeSet<i64>>,
     /// The offsets of the dead letters that were kept only because they refer to a match.
     referring: Mutex<BTreeSet<i64>>,
+    /// The first offset that is left to the next fetch.
+    end: AtomicI64,
+    /// The schemas that the keys from `end` on need.
+    missing: Mutex<HashSet<SchemaId>>,
+    first_decoded: OnceLock<Instant>,
+}
+
+impl FetchFilter {
+    /// Whether the record has the key, or `None` if it is left to the next fetch.
+    fn has_key(&self, head: &RecordHead<'_>) -> Option<bool> {
+        let search = &self.pass.search;
+        let Some(key) = &search.key else {
+            return Some(true);
+        };
+        let is_spent = |began: &Instant| began.elapsed() >= DECODING_SLICE;
+        if self.first_decoded.get().is_some_and(is_spent) {
+            return None;
+        }
+        match key.compare(head) {
+            Comparison::Plain(is_equal) => Some(is_equal),
+            Comparison::Decoded(is_equal) => {
+                self.first_decoded.get_or_init(Instant::now);
+                Some(is_equal)
+            }
+            Comparison::NeedsSchema(id) => {
+                lock(&self.missing).insert(id);
+                None
+            }
+            Comparison::Unknown(reason) => {
+                let topic = &self.name.topic;
+                search.add_gap(format!("keys of topic {topic} were not decoded: {reason}"));
+                Some(false)
+            }
+        }
+    }
 }
 
 impl RecordFilter for FetchFilter {
@@ -125,10 +164,17 @@ impl RecordFilter for FetchFilter {
         if !self.offsets.contains(&head.offset) {
             return false;
         }
+        let (pass, criteria) = (&self.pass, &self.pass.search.criteria);
+        let is_match = match criteria.covers(head.timestamp_ms) && criteria.matches(head) {
+            true => self.has_key(head),
+            false => Some(false),
+        };
+        let Some(is_match) = is_match.filter(|_| head.offset < self.end.load(Relaxed)) else {
+            self.end.fetch_min(head.offset, Relaxed);
+            return false;
+        };
         self.records.fetch_add(1, Relaxed);
         self.bytes.fetch_add(head.bytes, Relaxed);
-        let (pass, criteria) = (&self.pass, &self.pass.search.criteria);
-        let is_match = criteria.matches(head);
         let refers_to_match = !pass.originals.is_empty()
             && DeadLetter::reference(head).is_some_and(|original| pass.has_found(original));
         let is_kept = (is_match || refers_to_match)
@@ -266,6 +312,24 @@ impl PartitionScan {
 
     /// Searches one fetch, and returns the offset after it.
     async fn step(&mut self, admin: &Admin, offsets: Range<i64>) -> Result<i64> {
+        loop {
+            let (reached, missing) = self.fetch(admin, offsets.clone()).await?;
+            let is_stuck = reached == offsets.start && !missing.is_empty();
+            if let Some(key) = &self.pass.search.key {
+                key.load(missing).await;
+            }
+            if !is_stuck {
+                return Ok(reached);
+            }
+        }
+    }
+
+    /// Returns the offset after the searched records, and the schemas that the next ones need.
+    async fn fetch(
+        &mut self,
+        admin: &Admin,
+        offsets: Range<i64>,
+    ) -> Result<(i64, HashSet<SchemaId>)> {
         let mut cursor = Cursor::new(Direction::Forward, STEP, offsets.clone());
         let filter = Arc::new(FetchFilter {
             pass: self.pass.clone(),
@@ -275,6 +339,9 @@ impl PartitionScan {
             bytes: AtomicUsize::new(0),
             aborted: Mutex::default(),
             referring: Mutex::default(),
+            end: AtomicI64::new(i64::MAX),
+            missing: Mutex::default(),
+            first_decoded: OnceLock::new(),
         });
         let from = [(self.name.partition, cursor.next_offset())];
         let read = admin.read_filtered(&self.name.topic, &from, STEP.bytes, Some(filter.clone()));
@@ -303,7 +370,8 @@ impl PartitionScan {
         progress.hits += self.hits.len() - before;
         progress.records += filter.records.load(Relaxed);
         progress.bytes += filter.bytes.load(Relaxed);
-        Ok(cursor.next_offset())
+        let missing = std::mem::take(&mut *lock(&filter.missing));
+        Ok((cursor.next_offset().min(filter.end.load(Relaxed)), missing))
     }
 
     /// Lets the leader check the signatures of dead letters, and parse those of declared queues.
