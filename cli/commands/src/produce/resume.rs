@@ -19,6 +19,8 @@ pub struct LineTracker {
     failure: Option<FailedLine>,
     /// The number of lines that failed because of their own content.
     invalid_lines: u64,
+    /// The number of failed lines that may have been written all the same.
+    uncertain_lines: u64,
 }
 
 /// A line that was not written.
@@ -44,6 +46,7 @@ impl LineTracker {
             lines: VecDeque::new(),
             failure: None,
             invalid_lines: 0,
+            uncertain_lines: 0,
         }
     }
 
@@ -83,6 +86,9 @@ impl LineTracker {
             if next.is_empty() {
                 self.lines.pop_front();
             }
+            if matches!(outcome, Err(Error::Uncertain { .. })) {
+                self.uncertain_lines += lines.end - lines.start;
+            }
             match outcome {
                 Ok(()) => self.done.insert(lines),
                 Err(error) => self.record_failure(lines.start, error),
@@ -107,6 +113,7 @@ impl LineTracker {
     /// The message for a run that ended early: how many records were written, and how to resume.
     pub fn advice(&self, written_records: u64) -> String {
         let mut duplicates: u64 = self.lines.iter().map(|range| range.end - range.start).sum();
+        duplicates += self.uncertain_lines;
         let mut left = self.selected.without(&self.done);
         if left.range_count() > RANGES_MAX {
             let before = LineSet::from(left.first().unwrap_or(1));
