@@ -40,6 +40,7 @@ mod console_access;
 mod console_groups;
 mod console_messages;
 mod console_plans;
+mod console_records;
 mod console_schemas;
 mod console_stats;
 mod console_topics;

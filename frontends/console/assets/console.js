@@ -20,6 +20,16 @@ jump.addEventListener("click", (event) => {
 });
 listen(document.querySelector("[data-keys]"));
 
+// Typing into the field of a choice selects it, and selecting a choice clears the other fields.
+document.addEventListener("input", ({ target }) => {
+  const radio = target.type === "radio" ? target : target.closest(".choice")?.querySelector("[type=radio]");
+  if (!radio) return;
+  radio.checked = true;
+  for (const field of radio.closest("fieldset")?.querySelectorAll(".choice:has([type=radio]) > input:not([type])") ?? []) {
+    if (!field.parentElement.contains(radio)) field.value = "";
+  }
+});
+
 // Prevents a double click from submitting a form twice.
 const sent = new WeakMap();
 document.addEventListener("submit", (event) => {

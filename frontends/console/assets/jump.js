@@ -2,14 +2,25 @@
 
 import { make } from "./make.js";
 
-/** The pages, topics and groups with `find` in their names, and whether some may be missing. */
+/** The pages, topics and groups with `find` in their names, and the status line for them. */
 const search = async (find, signal) => {
   const address = `/ui/jump?find=${encodeURIComponent(find)}`;
   try {
     const response = await fetch(address, { headers: { accept: "application/json" }, signal });
-    return { found: await response.json(), isIncomplete: response.headers.get("tidelog-incomplete") === "1" };
+    if (response.redirected) {
+      const place = `/ui/login?next=${encodeURIComponent(location.pathname + location.search)}`;
+      return { found: [{ kind: "page", name: "Log in", place }], hint: "Your session has ended." };
+    }
+    const found = await response.json();
+    const omitted = Number(response.headers.get("tidelog-omitted"));
+    const hints = [
+      found.length ? "Enter opens the first result, ↓ selects another." : "No matches.",
+      omitted > 0 && `Showing ${found.length} of ${(found.length + omitted).toLocaleString("en")} matches.`,
+      response.headers.get("tidelog-incomplete") === "1" && "Some brokers did not respond, so results may be missing.",
+    ];
+    return { found, hint: hints.filter(Boolean).join(" ") };
   } catch {
-    return { found: [], isIncomplete: true };
+    return { found: [], hint: "The console did not respond." };
   }
 };
 
@@ -31,11 +42,10 @@ const build = () => {
   const find = async () => {
     pending.abort();
     const { signal } = (pending = new AbortController());
-    const { found, isIncomplete } = await search(input.value, signal);
+    const { found, hint } = await search(input.value, signal);
     if (signal.aborted) return;
     list.replaceChildren(...found.map(item));
-    const hint = found.length ? "Enter opens the first result, ↓ selects another" : "No matches";
-    status.textContent = isIncomplete ? `${hint}. Some brokers did not respond, so results may be missing.` : hint;
+    status.textContent = hint;
   };
   input.addEventListener("input", find);
   form.addEventListener("submit", async (event) => {

@@ -17,6 +17,7 @@ let source;
 let after = table.dataset.after;
 let seen = 0;
 let skipped = 0;
+let hasGap = false;
 
 const none = () => make("span", { className: "hint" }, "none");
 
@@ -49,11 +50,12 @@ const rowOf = ({ partition, offset, time, key, value, kind, notes }) => {
 
 const showStatus = (state) => {
   const left = skipped > 0 ? `, ${format.format(skipped)} of them skipped to keep up` : "";
-  status.textContent = `${state}. ${format.format(seen)} messages since this page was opened${left}.`;
+  status.textContent = `${state}. ${hasGap ? "At least " : ""}${format.format(seen)} messages since this page was opened${left}.`;
 };
 
 const show = (event) => {
-  const { rows, skipped: more } = JSON.parse(event.data);
+  const { rows, skipped: more, has_gap } = JSON.parse(event.data);
+  hasGap ||= has_gap;
   after = event.lastEventId;
   seen += rows.length + more;
   skipped += more;
@@ -65,7 +67,7 @@ const show = (event) => {
 };
 
 const start = () => {
-  source = new EventSource(`${address}/tail/events?after=${after}`);
+  source = new EventSource(`${address}/tail/events?after=${after}&partitions=${table.dataset.partitions}`);
   source.addEventListener("message", show);
   source.addEventListener("open", () => showStatus("Live"));
   // The browser stops reconnecting when the broker rejects the stream, as after a logout.

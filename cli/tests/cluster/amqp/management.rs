@@ -151,6 +151,8 @@ async fn console(cluster: &Cluster) -> Result<()> {
     let mut browser = Browser::new(cluster.broker(2).http);
     let list = browser.get("/ui/exchanges?find=even").await?;
     list.has(&["name=events", "topic"])?;
+    let queues = browser.get("/ui/queues?find=b%3Epaid").await?;
+    queues.has(&[">&#60;b&#62;paid</a>"])?;
     let page = browser.get("/ui/exchange?name=events&key=a.paid").await?;
     page.has(&["<svg", "key *.paid", "The message reaches &#60;b&#62;paid."])?;
     ensure!(!page.text.contains("<b>paid"));

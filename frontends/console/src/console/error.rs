@@ -1,9 +1,12 @@
 //! Console errors, rendered as a page that explains the problem.
 
-use super::{Frame, encoded};
+use super::{Console, Frame, PageRequest, Section, encoded};
 use askama::Template;
-use axum::http::StatusCode;
+use axum::extract::{FromRequestParts as _, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use std::sync::Arc;
 use tidelog_client::{Error, ErrorCode, schemas};
 
 pub type Result<T, E = PageError> = std::result::Result<T, E>;
@@ -22,6 +25,8 @@ pub enum PageError {
     Rejected(String),
     /// The cluster returned an error or did not respond.
     Cluster(Error),
+    /// The cluster is unavailable, with the text that says what became of the request.
+    Unavailable(String),
     /// The page needs the schema registry, which is off.
     NoRegistry,
     /// The schema registry returned an error or did not respond.
@@ -65,6 +70,12 @@ impl PageError {
             PageError::Rejected(reason) => (StatusCode::FORBIDDEN, "Request rejected", reason),
             PageError::Cluster(error) if error.code().is_some_and(is_authorization_error) => {
                 (StatusCode::FORBIDDEN, "Not authorized", error.to_string())
+            }
+            PageError::Cluster(
+                error @ (Error::UnknownTopic { .. } | Error::UnknownPartition { .. }),
+            ) => (StatusCode::NOT_FOUND, "Not found", error.to_string()),
+            PageError::Unavailable(text) => {
+                (StatusCode::BAD_GATEWAY, "Cluster request failed", text)
             }
             PageError::Cluster(error) => {
                 let text = error.to_string();
@@ -112,9 +123,71 @@ impl IntoResponse for PageError {
             return Html(page.render().unwrap_or_default()).into_response();
         }
         let (status, title, text) = self.describe();
-        let frame = Frame::anonymous(title);
-        let page = Page { frame, text };
-        let text = page.render().unwrap_or(page.text);
-        (status, Html(text)).into_response()
+        let problem = Problem {
+            status,
+            title,
+            text,
+        };
+        let mut response = problem.clone().page(Frame::anonymous(title));
+        response.extensions_mut().insert(problem);
+        response
     }
+}
+
+/// The content of an error page.
+#[derive(Clone)]
+struct Problem {
+    status: StatusCode,
+    title: &'static str,
+    text: String,
+}
+
+impl Problem {
+    /// Describes the response of an extractor that has rejected a request, which is in plain text.
+    fn of_rejection(response: &Response) -> Option<Problem> {
+        let (status, kind) = (
+            response.status(),
+            response.headers().get(header::CONTENT_TYPE)?,
+        );
+        let text = match status {
+            _ if !kind.as_bytes().starts_with(b"text/plain") => return None,
+            StatusCode::BAD_REQUEST => {
+                "A part of this address is missing or invalid. Check the link."
+            }
+            StatusCode::PAYLOAD_TOO_LARGE => "The form is too large. Nothing was changed.",
+            StatusCode::UNPROCESSABLE_ENTITY | StatusCode::UNSUPPORTED_MEDIA_TYPE => {
+                "A field of the form is missing or invalid. Nothing was changed."
+            }
+            _ => return None,
+        };
+        Some(Problem {
+            status,
+            title: "Invalid request",
+            text: text.to_owned(),
+        })
+    }
+
+    fn page(self, frame: Frame) -> Response {
+        let page = Page {
+            frame,
+            text: self.text,
+        };
+        (self.status, Html(page.render().unwrap_or_default())).into_response()
+    }
+}
+
+/// Middleware that gives every error page the frame of its user, including the outcome of a change
+/// that has led to the page.
+pub async fn frame(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let mut response = next.run(Request::from_parts(parts.clone(), body)).await;
+    let problem = response.extensions_mut().remove::<Problem>();
+    let Some(problem) = problem.or_else(|| Problem::of_rejection(&response)) else {
+        return response;
+    };
+    let frame = match PageRequest::from_request_parts(&mut parts, &console).await {
+        Ok(request) => request.frame(Section::None, problem.title),
+        Err(_) => Frame::anonymous(problem.title),
+    };
+    problem.page(frame)
 }

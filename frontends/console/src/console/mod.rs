@@ -10,6 +10,7 @@ mod chart;
 mod confirmation;
 mod cookie;
 mod csrf;
+mod dot_names;
 mod error;
 mod flash;
 mod format;
@@ -31,7 +32,7 @@ pub use request::PageRequest;
 
 use crate::BrokerHandle;
 use axum::Router;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::Redirect;
 use axum::routing::get;
 use flash::FlashStore;
@@ -59,12 +60,17 @@ pub fn routes(broker: Arc<dyn BrokerHandle>, messaging: Option<Arc<dyn Messaging
         admins: AdminCache::default(),
     });
     let to_console = || async { Redirect::temporary("/ui/") };
-    Router::new()
+    let routes = Router::new()
         .merge(pages::routes())
+        .layer(from_fn_with_state(console.clone(), error::frame))
         .layer(from_fn_with_state(console.clone(), revocation::watch))
         .layer(from_fn_with_state(console.clone(), csrf::check))
         .merge(assets::routes())
         .route("/", get(to_console))
         .route("/ui", get(to_console))
-        .with_state(console)
+        .with_state(console);
+    // The outer router lets the middleware change a path before it is routed.
+    Router::new()
+        .fallback_service(routes)
+        .layer(from_fn(dot_names::translate))
 }

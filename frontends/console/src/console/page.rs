@@ -1,6 +1,6 @@
 //! Types and helpers shared by all pages.
 
-use super::{PageError, PageRequest, Result, assets};
+use super::{PageError, PageRequest, Result, assets, dot_names};
 use askama::Template;
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
@@ -119,6 +119,7 @@ pub fn render(request: &PageRequest, page: &impl Template) -> Result<Response> {
     let text = page
         .render()
         .map_err(|error| PageError::Failed(error.to_string()))?;
+    let text = dot_names::escape_links(text);
     if !request.accepts_gzip {
         return Ok(Html(text).into_response());
     }

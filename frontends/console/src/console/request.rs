@@ -1,7 +1,7 @@
 //! A page request: the user, and access to the cluster on that user's behalf.
 
 use super::csrf::is_cross_site;
-use super::{Console, Frame, PageError, Section, assets, cookie};
+use super::{Console, Frame, PageError, Section, assets, cookie, dot_names};
 use crate::{BrokerHandle, Caller, User};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -108,7 +108,7 @@ impl FromRequestParts<Arc<Console>> for PageRequest {
             None if console.broker.needs_login(address.ip()) => {
                 return Err(match parts.method {
                     Method::GET if is_cross_site(&parts.headers) => {
-                        PageError::Again(url.to_owned())
+                        PageError::Again(dot_names::escape(url))
                     }
                     Method::GET => PageError::NeedsLogin(url.to_owned()),
                     // A form submission is not replayed after login.

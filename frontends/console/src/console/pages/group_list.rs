@@ -24,14 +24,27 @@ pub struct ListQuery {
 }
 
 impl ListQuery {
-    fn filter(&self, kind: Kind, mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
+    fn filter(
+        &self,
+        kind: Kind,
+        mut groups: Vec<GroupListing>,
+        declared: &DeclaredQueues,
+    ) -> Vec<GroupListing> {
         let find = self.find.trim().to_lowercase();
         groups.retain(|group| {
+            let real = declared_name(declared, &group.group_id).filter(|_| kind == Kind::Queues);
+            let mut names = real.into_iter().chain([&*group.group_id]);
             (group.kind == SHARE) == (kind == Kind::Queues)
-                && group.group_id.to_lowercase().contains(&find)
+                && names.any(|name| name.to_lowercase().contains(&find))
         });
         groups
     }
+}
+
+/// The name under which a queue was declared, if its group has an encoded form of it.
+pub fn declared_name<'a>(declared: &'a DeclaredQueues, group: &str) -> Option<&'a str> {
+    let name = &*declared.get(group)?.definition.name;
+    (name != group).then_some(name)
 }
 
 /// The `list` field of a page that extends `group_list.html`.
@@ -57,7 +70,7 @@ impl GroupList {
         };
         let (mut groups, gap) = listing::groups(admin).await?;
         declared.add_to(&mut groups);
-        let groups = query.filter(kind, groups);
+        let groups = query.filter(kind, groups, declared);
         let base = format!("/ui/{noun}s?find={}&", encoded(&query.find));
         let pagination = Pagination::new(groups.len(), query.page, base);
         let shown = pagination.select(groups);
@@ -92,7 +105,9 @@ mod tests {
         let find = "billing ".to_owned();
         let query = ListQuery { find, page: None };
         let names = |kind| {
-            let found = query.filter(kind, groups.to_vec()).into_iter();
+            let found = query
+                .filter(kind, groups.to_vec(), &DeclaredQueues::default())
+                .into_iter();
             found.map(|group| group.group_id).collect::<Vec<_>>()
         };
         assert_eq!(names(Kind::Groups), ["Billing", "billing-eu"]);

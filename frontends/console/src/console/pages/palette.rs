@@ -1,9 +1,12 @@
 //! Finds pages, topics, groups and subjects by a part of their name. Serves an HTML page, and JSON for the
 //! command palette.
 
+use super::group_list::declared_name;
 use super::queues::declared::DeclaredQueues;
 use super::schemas::subject_url;
-use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
+use crate::console::{
+    Console, Frame, PageError, PageRequest, Result, Section, dot_names, encoded, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -14,9 +17,9 @@ use futures_util::future::join;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::GroupListing;
 use tidelog_client::schemas::Deleted;
-use tidelog_ops::listing;
+use tidelog_ops::{SHARE, listing};
+use tidelog_values::cold::ColdSort as _;
 use tokio::time::timeout;
 
 /// Maximum number of results, for topics, groups and subjects separately.
@@ -50,7 +53,9 @@ struct Page {
     frame: Frame,
     find: String,
     found: Vec<SearchResult>,
-    lacks_groups: bool,
+    /// The number of further matches.
+    omitted: usize,
+    is_incomplete: bool,
 }
 
 async fn find(
@@ -60,28 +65,30 @@ async fn find(
 ) -> Result<Response> {
     let search = find.trim().to_lowercase();
     let mut found = pages(&search, request.has_registry(), request.has_webhooks());
-    let mut lacks_groups = false;
+    let (mut omitted, mut is_incomplete) = (0, false);
     if !search.is_empty() {
-        let topics = request.console.broker.topics(&request.user);
-        let topics = best_matches(&search, topics.into_iter().map(|topic| topic.name));
-        found.extend(topics.into_iter().map(|name| SearchResult {
-            url: format!("/ui/topics/{}", encoded(&name)),
+        let topics = request.console.broker.topics(&request.user).into_iter();
+        let topics = topics.map(|topic| SearchResult {
+            url: format!("/ui/topics/{}", encoded(&topic.name)),
             kind: "topic",
-            name,
-        }));
-        let ((listed, is_complete), subjects) =
-            join(list_groups(&request), subjects(&request, &search)).await;
-        lacks_groups = !is_complete;
-        found.extend(groups(&listed, &search));
-        found.extend(subjects);
+            name: topic.name,
+        });
+        let ((groups, has_all_groups), subjects) = join(groups(&request), subjects(&request)).await;
+        is_incomplete = !has_all_groups || subjects.is_none();
+        for all in [topics.collect(), groups, subjects.unwrap_or_default()] {
+            let matches = matches(&search, all);
+            omitted += matches.len().saturating_sub(FOUND_MAX);
+            found.extend(matches.into_iter().take(FOUND_MAX));
+        }
     }
     let accepted = request_headers.get(header::ACCEPT);
     if accepted.is_some_and(|accepted| accepted == "application/json") {
         let text = serde_json::to_string(&found);
         let text = text.map_err(|error| PageError::Failed(error.to_string()))?;
         let headers = [
-            (header::CONTENT_TYPE.as_str(), "application/json"),
-            ("tidelog-incomplete", if lacks_groups { "1" } else { "0" }),
+            ("content-type", "application/json".to_owned()),
+            ("tidelog-incomplete", u8::from(is_incomplete).to_string()),
+            ("tidelog-omitted", omitted.to_string()),
         ];
         return Ok((headers, text).into_response());
     }
@@ -92,7 +99,8 @@ async fn find(
             frame,
             find,
             found,
-            lacks_groups,
+            omitted,
+            is_incomplete,
         },
     )
 }
@@ -109,65 +117,55 @@ fn pages(search: &str, has_registry: bool, has_webhooks: bool) -> Vec<SearchResu
     found.collect()
 }
 
-async fn subjects(request: &PageRequest, search: &str) -> Vec<SearchResult> {
+/// The subjects, or `None` if the registry does not list them in time.
+async fn subjects(request: &PageRequest) -> Option<Vec<SearchResult>> {
     let Ok(registry) = request.registry() else {
-        return Vec::new();
+        return Some(Vec::new());
     };
-    let Ok(Ok(names)) = timeout(SUBJECTS_TIMEOUT, registry.subjects(Deleted::Exclude)).await else {
-        return Vec::new();
-    };
-    let names = best_matches(search, names.into_iter()).into_iter();
-    let found = names.map(|name| SearchResult {
+    let names = timeout(SUBJECTS_TIMEOUT, registry.subjects(Deleted::Exclude)).await;
+    let found = names.ok()?.ok()?.into_iter().map(|name| SearchResult {
         url: subject_url(&name),
         kind: "subject",
         name,
     });
-    found.collect()
+    Some(found.collect())
 }
 
 /// The groups and queues listed before the timeout, and whether the list is complete.
-async fn list_groups(request: &PageRequest) -> (Vec<GroupListing>, bool) {
+async fn groups(request: &PageRequest) -> (Vec<SearchResult>, bool) {
     let listed = async { listing::groups(&*request.admin().await.ok()?).await.ok() };
-    match timeout(GROUPS_TIMEOUT, listed).await {
-        Ok(Some((mut groups, gap))) => {
-            DeclaredQueues::of(request).add_to(&mut groups);
-            (groups, gap.is_none())
-        }
-        _ => (Vec::new(), false),
-    }
-}
-
-fn groups(listed: &[GroupListing], search: &str) -> Vec<SearchResult> {
-    let is_queue = |name: &String| {
-        let mut same = listed.iter().filter(|group| group.group_id == *name);
-        same.any(|group| group.kind == "share")
+    let Ok(Some((mut groups, gap))) = timeout(GROUPS_TIMEOUT, listed).await else {
+        return (Vec::new(), false);
     };
-    let names = listed.iter().map(|group| group.group_id.clone());
-    let found = best_matches(search, names).into_iter().map(|name| {
-        let (kind, section) = match is_queue(&name) {
-            true => ("queue", "queues"),
-            false => ("group", "groups"),
-        };
-        SearchResult {
-            url: format!("/ui/{section}/{}", encoded(&name)),
-            kind,
-            name,
+    let declared = DeclaredQueues::of(request);
+    declared.add_to(&mut groups);
+    let found = groups.into_iter().map(|group| {
+        let (kind, mut name) = (
+            if group.kind == SHARE {
+                "queue"
+            } else {
+                "group"
+            },
+            group.group_id,
+        );
+        let url = dot_names::escape(&format!("/ui/{kind}s/{}", encoded(&name)));
+        if let Some(real) = declared_name(&declared, &name).filter(|_| group.kind == SHARE) {
+            name = format!("{real} ({name})");
         }
+        SearchResult { kind, name, url }
     });
-    found.collect()
+    (found.collect(), gap.is_none())
 }
 
-/// The best matches: the exact name, then names with that prefix, then names that contain it,
-/// shorter names first.
-fn best_matches(search: &str, names: impl Iterator<Item = String>) -> Vec<String> {
-    let rank = |name: String| {
-        let at = name.to_lowercase().find(search)?;
-        Some((at > 0, name.len(), name))
-    };
-    let mut found: Vec<_> = names.filter_map(rank).collect();
-    found.sort_unstable();
-    found.truncate(FOUND_MAX);
-    found.into_iter().map(|(_, _, name)| name).collect()
+/// The matches, best first: the exact name, then names with that prefix, then names that contain
+/// it, shorter names first.
+fn matches(search: &str, all: Vec<SearchResult>) -> Vec<SearchResult> {
+    let rank = |found: SearchResult| Some((found.name.to_lowercase().find(search)? > 0, found));
+    let mut ranked: Vec<_> = all.into_iter().filter_map(rank).collect();
+    ranked.cold_sort_by(|(a_inside, a), (b_inside, b)| {
+        (a_inside, a.name.len(), &a.name).cmp(&(b_inside, b.name.len(), &b.name))
+    });
+    ranked.into_iter().map(|(_, found)| found).collect()
 }
 
 #[cfg(test)]
@@ -177,14 +175,23 @@ mod tests {
     #[test]
     fn the_best_match_comes_first() {
         let names = ["reorders", "orders.dlq", "Orders", "payments", "b-orders"];
-        let names = || names.into_iter().map(str::to_owned);
+        let best = |search| {
+            let all = names.map(|name| SearchResult {
+                kind: "topic",
+                name: name.to_owned(),
+                url: String::new(),
+            });
+            Vec::from_iter(
+                matches(search, all.into())
+                    .into_iter()
+                    .map(|found| found.name),
+            )
+        };
         assert_eq!(
-            best_matches("orders", names()),
+            best("orders"),
             ["Orders", "orders.dlq", "b-orders", "reorders"]
         );
-        assert!(best_matches("invoices", names()).is_empty());
-        let many = (0..1000).map(|number| format!("topic-{number}"));
-        assert_eq!(best_matches("topic", many).len(), FOUND_MAX);
+        assert!(best("invoices").is_empty());
     }
 
     #[test]

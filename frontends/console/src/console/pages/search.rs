@@ -22,7 +22,9 @@ use serde::Deserialize;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidelog_ops::search::{self, Criteria, Limits, Pending, Progress, Search, Timeline, criteria};
+use tidelog_ops::search::{
+    self, Criteria, Limits, Pending, Progress, Schemas, Search, Timeline, criteria,
+};
 
 const LIMITS: Limits = Limits {
     hits: 200,
@@ -148,7 +150,8 @@ async fn show(
         }
     };
     let (admin, decoder) = (request.admin().await?, Decoder::of(&request));
-    let search = Search::new(criteria, LIMITS);
+    let schemas = request.registry().map_or(Schemas::Off, Schemas::Registry);
+    let search = Search::with_schemas(criteria, LIMITS, schemas);
     let running = search.clone();
     let outcome = Box::pin(async move {
         let _permit = permit;

@@ -3,11 +3,13 @@
 
 use super::RecordEntry;
 use super::decode::Decoding;
+use super::escapes::unescaped;
 use super::path::Path;
 use super::render::{Part, Rendered, around, rendered, text_around, without_schema_id};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::ops::Range;
+use tidelog_ops::search::Criteria;
 
 /// Maximum size of a compiled pattern, and of its matching cache.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -16,7 +18,7 @@ const PATTERN_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// Literal text, ignoring case.
+    /// Literal text, ignoring case and the spaces around it.
     #[default]
     Text,
     /// A regular expression.
@@ -53,6 +55,8 @@ pub struct Filter {
     pub in_keys: bool,
     pub in_values: bool,
     pub in_headers: bool,
+    /// Only its range of time applies.
+    pub times: Criteria,
 }
 
 /// The part of a record that matched, with surrounding text.
@@ -84,7 +88,12 @@ impl Filter {
             })
         };
         let matcher = match kind {
-            Kind::Text => Matcher::Pattern(pattern(&regex::escape(text), true)?),
+            Kind::Text => {
+                let text = Some(text.trim())
+                    .filter(|it| !it.is_empty())
+                    .unwrap_or(text);
+                Matcher::Pattern(pattern(&regex::escape(text), true)?)
+            }
             Kind::Pattern => Matcher::Pattern(pattern(text, false)?),
             Kind::Json => Matcher::Value(Path::parse(text)?),
         };
@@ -93,12 +102,16 @@ impl Filter {
             in_keys: true,
             in_values: true,
             in_headers: true,
+            times: Criteria::default(),
         })
     }
 
     /// The first match in a record. `decodings` are those of the key and the value.
     pub fn find(&self, found: &RecordEntry, decodings: &[Option<Decoding>; 2]) -> Option<Hit> {
         let record = &found.record;
+        if !self.times.covers(record.timestamp_ms) {
+            return None;
+        }
         let key = record.key.as_ref().filter(|_| self.in_keys);
         let value = record.value.as_ref().filter(|_| self.in_values);
         let headers = record.headers.iter().filter(|_| self.in_headers);
@@ -111,11 +124,10 @@ impl Filter {
             headers.into_iter().find_map(|header| {
                 let value = header.value.as_deref().unwrap_or_default();
                 let by_name = || {
-                    self.match_range(header.key.as_bytes(), Part::Value)
-                        .map(|_| 0..0)
+                    self.match_range(header.key.as_bytes(), Part::Value)?;
+                    Some(around(value, Part::Value, 0..0))
                 };
-                let range = self.match_range(value, Part::Value).or_else(by_name)?;
-                let shown = around(value, Part::Value, range);
+                let shown = self.find_in(value, Part::Value, &None).or_else(by_name)?;
                 Some(Hit::Header(header.key.clone(), shown))
             })
         };
@@ -125,20 +137,48 @@ impl Filter {
     /// Searches the decoded JSON if there is any, and otherwise the bytes.
     fn find_in(&self, bytes: &[u8], part: Part, decoding: &Option<Decoding>) -> Option<Rendered> {
         let json = decoding.as_ref().and_then(|one| one.json.as_deref().ok());
-        let (range, mut shown) = match json {
-            Some(json) => {
-                let range = match &self.matcher {
-                    Matcher::Pattern(pattern) => pattern.find(json.as_bytes())?.range(),
-                    Matcher::Value(path) => path.matches(json.as_bytes()).then_some(0..0)?,
-                };
-                (range, around(bytes, part, 0..0))
-            }
-            None => (0..0, around(bytes, part, self.match_range(bytes, part)?)),
+        let excerpt = match json {
+            Some(json) => Some(self.find_in_json(json.as_bytes())?),
+            None => None,
+        };
+        let mut shown = match json {
+            Some(_) => around(bytes, part, 0..0),
+            None => match self.match_range(bytes, part) {
+                Some(range) => around(bytes, part, range),
+                None => {
+                    let excerpt = self.find_unescaped(without_schema_id(bytes))?;
+                    let Rendered { form, bytes, .. } = around(bytes, part, 0..0);
+                    Rendered {
+                        form,
+                        bytes,
+                        ..excerpt
+                    }
+                }
+            },
         };
         if let Some(decoding) = decoding {
-            decoding.apply(&mut shown, |json| text_around(json.as_bytes(), range));
+            decoding.apply(&mut shown, |_| excerpt.unwrap_or_default());
         }
         Some(shown)
+    }
+
+    fn find_in_json(&self, json: &[u8]) -> Option<Rendered> {
+        let range = match &self.matcher {
+            Matcher::Pattern(pattern) => pattern.find(json).map(|found| found.range()),
+            Matcher::Value(path) => path.matches(json).then_some(0..0),
+        };
+        let found = range.map(|range| text_around(json, range));
+        found.or_else(|| self.find_unescaped(json))
+    }
+
+    /// Searches JSON for text that it spells with escapes.
+    fn find_unescaped(&self, json: &[u8]) -> Option<Rendered> {
+        let Matcher::Pattern(pattern) = &self.matcher else {
+            return None;
+        };
+        let text = unescaped(json)?;
+        let found = pattern.find(text.as_bytes())?;
+        Some(text_around(text.as_bytes(), found.range()))
     }
 
     fn match_range(&self, bytes: &[u8], part: Part) -> Option<Range<usize>> {
@@ -216,6 +256,22 @@ mod tests {
         let mut framed = record();
         framed.record.value = Some(b"\0\0\0\0\x07{\"id\":17}".as_slice().into());
         assert!(hit(Kind::Json, "id = 17", &framed).is_some());
+    }
+
+    #[test]
+    fn json_is_found_by_the_text_that_its_escapes_stand_for() {
+        let mut found = record();
+        found.record.value = Some(r#"{"to":"Z\u00fcrich \ud83d\ude00","url":"a\/b"}"#.into());
+        for text in ["zürich 😀", " a/b ", r"Z\u00fc"] {
+            let hit = Filter::new(Kind::Text, text)
+                .expect(text)
+                .find(&found, &[None, None]);
+            let is_marked = |hit: &str| hit.to_lowercase() == text.trim().to_lowercase();
+            assert!(
+                matches!(hit, Some(Hit::Value(shown)) if is_marked(&shown.hit)),
+                "{text}"
+            );
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod condition;
 #[cfg(test)]
 mod cursor_tests;
 pub mod decode;
+mod escapes;
 pub mod filter;
 pub mod indent;
 pub mod merge;

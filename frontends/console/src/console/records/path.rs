@@ -34,26 +34,9 @@ impl Path {
             )
         };
         let (segment, condition) = Condition::split(text).ok_or_else(wrong)?;
-        let segment = segment.strip_prefix('$').unwrap_or(segment);
-        let mut steps = Vec::new();
-        for part in segment.split('.') {
-            let (name, indexes) = part.split_at(part.find('[').unwrap_or(part.len()));
-            match name {
-                "" => {}
-                "*" => steps.push(Step::Any),
-                name => steps.push(Step::Name(name.trim_matches(['"', '\'']).to_owned())),
-            }
-            for segment in indexes.split('[').skip(1) {
-                steps.push(match segment.strip_suffix(']').ok_or_else(wrong)? {
-                    "*" => Step::Any,
-                    segment => Step::Index(segment.parse().map_err(|_| wrong())?),
-                });
-            }
-        }
-        match steps.is_empty() {
-            true => Err(wrong()),
-            false => Ok(Path { steps, condition }),
-        }
+        let steps = steps(segment.strip_prefix('$').unwrap_or(segment));
+        let steps = steps.filter(|steps| !steps.is_empty()).ok_or_else(wrong)?;
+        Ok(Path { steps, condition })
     }
 
     /// Whether `json` has a matching value at the path. Invalid JSON never matches.
@@ -64,6 +47,57 @@ impl Path {
         };
         let mut reader = serde_json::Deserializer::from_slice(json);
         here.deserialize(&mut reader).unwrap_or(false)
+    }
+}
+
+/// Parses `a.b[0]`. A name in quotes may have dots and brackets: `"a.b"` or `["a.b"]`.
+fn steps(mut path: &str) -> Option<Vec<Step>> {
+    let mut steps = Vec::new();
+    loop {
+        path = path.trim_start_matches('.');
+        if path.is_empty() {
+            return Some(steps);
+        }
+        let inside = path.strip_prefix('[');
+        let text = inside.unwrap_or(path);
+        let (step, rest) = match text.chars().next()? {
+            quote @ ('"' | '\'') => {
+                let (name, rest) = text[1..].split_once(quote)?;
+                (Step::Name(name.to_owned()), rest)
+            }
+            _ => {
+                let end = text.find(if inside.is_some() {
+                    [']', ']']
+                } else {
+                    ['.', '[']
+                });
+                let (word, rest) = text.split_at(end.unwrap_or(text.len()));
+                let step = match (word, inside) {
+                    ("*", _) => Step::Any,
+                    (index, Some(_)) => Step::Index(index.parse().ok()?),
+                    (name, None) => Step::Name(name.to_owned()),
+                };
+                (step, rest)
+            }
+        };
+        steps.push(step);
+        path = match inside {
+            Some(_) => rest.strip_prefix(']')?,
+            None => rest,
+        };
+    }
+}
+
+/// The steps that remain after an object's key. A key with dots takes several steps, so that
+/// `http.status` needs no quotes.
+fn after_key<'a>(steps: &'a [Step], key: &str) -> Option<&'a [Step]> {
+    match steps {
+        [Step::Any, rest @ ..] => Some(rest),
+        [Step::Name(name), rest @ ..] => match key.strip_prefix(name.as_str())? {
+            "" => Some(rest),
+            more => after_key(rest, more.strip_prefix('.')?),
+        },
+        _ => None,
     }
 }
 
@@ -97,20 +131,9 @@ impl<'de> Visitor<'de> for PathVisitor<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<bool, A::Error> {
         let mut is_match = false;
         while let Some(name) = map.next_key::<String>()? {
-            match self.steps {
-                [Step::Any, rest @ ..] => {
-                    is_match |= map.next_value_seed(PathVisitor {
-                        steps: rest,
-                        ..self
-                    })?
-                }
-                [Step::Name(expected), rest @ ..] if *expected == name => {
-                    is_match |= map.next_value_seed(PathVisitor {
-                        steps: rest,
-                        ..self
-                    })?;
-                }
-                _ => drop(map.next_value::<IgnoredAny>()?),
+            match after_key(self.steps, &name) {
+                Some(steps) => is_match |= map.next_value_seed(PathVisitor { steps, ..self })?,
+                None => drop(map.next_value::<IgnoredAny>()?),
             }
         }
         Ok(is_match)
@@ -193,6 +216,25 @@ mod tests {
         }
         let path = Path::parse("id = 3").expect("a path");
         assert!(!path.matches(b"no json") && !path.matches(b"[3]") && !path.matches(br#"{"id":3"#));
+    }
+
+    #[test]
+    fn a_key_may_have_dots() {
+        let json = br#"{"http.status":500,"a":{"b.c":[{"d":1}]},"x":{"y":2}}"#;
+        for (text, is_match) in [
+            ("http.status = 500", true),
+            (r#""http.status" >= 500"#, true),
+            ("$['http.status'] = 500", true),
+            ("http = 500", false),
+            ("a.b.c[0].d = 1", true),
+            (r#""x.y" = 2"#, false),
+        ] {
+            assert_eq!(
+                Path::parse(text).expect(text).matches(json),
+                is_match,
+                "{text}"
+            );
+        }
     }
 
     #[test]

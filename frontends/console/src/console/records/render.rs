@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 use tidelog_client::Header;
 use tidelog_client::schemas::SchemaId;
+use tidelog_ops::search::is_text;
 
 /// Maximum number of characters shown in a list.
 pub const SHORT: usize = 300;
@@ -130,8 +131,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
         }
         Err(_) => return None,
     };
-    let is_odd = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
-    (!text.contains(is_odd)).then_some(text)
+    is_text(text.as_bytes()).then_some(text)
 }
 
 fn is_json(bytes: &[u8], text: &str) -> bool {

@@ -1,5 +1,7 @@
 //! Searches a topic in small steps with pauses between them, so that producers take priority. A
 //! search stops when its budget is spent, and reports where to resume.
+//!
+//! The hits of all partitions are merged by timestamp, so that the limit cuts off the last ones.
 
 use super::RecordEntry;
 use super::cursor::{Cursor, Direction, Step, size};
@@ -9,11 +11,13 @@ use super::merge::Log;
 use super::render::{Form, Part};
 use super::row::Row;
 use super::spans::Spans;
-use std::collections::BTreeMap;
+use crate::console::time::Moment;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_client::{ConsumerRecord, Error, Result};
-use tidelog_values::cold::CollectMap as _;
+use tidelog_values::cold::{ColdSort as _, CollectMap as _};
 
 /// How much of one partition is read per step.
 const STEP: Step = Step {
@@ -60,10 +64,45 @@ pub struct Progress {
 
 struct PartitionScan {
     cursor: Cursor,
-    /// The timestamp of the last record read. The partition that lags furthest is read next.
+    /// The timestamp of the last record read.
     time_ms: Option<i64>,
+    /// The hits that wait until the other partitions have been read as far.
+    pending: VecDeque<Row>,
     /// The resume offset, if it differs from the cursor's position.
     resume_at: Option<i64>,
+}
+
+impl PartitionScan {
+    /// The offsets whose hits have not been accepted yet.
+    fn remaining(&self, direction: Direction) -> Range<i64> {
+        let (unread, pending) = (self.cursor.remaining(), self.pending.front());
+        match direction {
+            Direction::Backward => {
+                let end = pending.map(|row| row.offset + 1).or(self.resume_at);
+                unread.start..end.unwrap_or(unread.end)
+            }
+            Direction::Forward => {
+                let start = pending.map(|row| row.offset).or(self.resume_at);
+                start.unwrap_or(unread.start)..unread.end
+            }
+        }
+    }
+
+    /// The partition with the lowest rank is next. One that has not been read yet comes first.
+    fn rank(&self, direction: Direction) -> i64 {
+        match (
+            direction,
+            self.pending.front().map(time_ms).or(self.time_ms),
+        ) {
+            (_, None) => i64::MIN,
+            (Direction::Backward, Some(time)) => time.saturating_neg(),
+            (Direction::Forward, Some(time)) => time,
+        }
+    }
+}
+
+fn time_ms(row: &Row) -> i64 {
+    row.time.map_or(-1, Moment::ms)
 }
 
 pub struct Search {
@@ -78,6 +117,7 @@ pub struct Search {
     offsets: i64,
     started: Instant,
     progress: Progress,
+    hits: Vec<Row>,
     /// Partitions that could not be read.
     pub failed: Vec<(i32, Error)>,
 }
@@ -95,6 +135,7 @@ impl Search {
             let scan = PartitionScan {
                 cursor: Cursor::new(direction, STEP, span.clone()),
                 time_ms: None,
+                pending: VecDeque::new(),
                 resume_at: None,
             };
             (partition, scan)
@@ -110,6 +151,7 @@ impl Search {
             offsets: 0,
             started: Instant::now(),
             progress: Progress::default(),
+            hits: Vec::new(),
             failed: Vec::new(),
         };
         search.offsets = search.remaining();
@@ -117,13 +159,10 @@ impl Search {
     }
 
     fn remaining(&self) -> i64 {
-        let remaining = self.scans.values().map(|scan| {
-            let unread = scan.cursor.remaining();
-            match self.direction {
-                Direction::Backward => unread.start..scan.resume_at.unwrap_or(unread.end),
-                Direction::Forward => scan.resume_at.unwrap_or(unread.start)..unread.end,
-            }
-        });
+        let remaining = self
+            .scans
+            .values()
+            .map(|scan| scan.remaining(self.direction));
         remaining
             .map(|remaining| (remaining.end - remaining.start).max(0))
             .sum()
@@ -149,7 +188,7 @@ impl Search {
         if self.is_interrupted {
             return Some(StopReason::Time);
         }
-        if self.next().is_none() {
+        if self.next(true).is_none() {
             return Some(StopReason::All);
         }
         if self.progress.bytes >= bytes {
@@ -161,41 +200,61 @@ impl Search {
     /// The offset at which to resume in each partition.
     pub fn marks(&self) -> BTreeMap<i32, i64> {
         let marks = self.scans.iter().map(|(&partition, scan)| {
-            let remaining = scan.cursor.remaining();
+            let remaining = scan.remaining(self.direction);
             let position = match self.direction {
                 Direction::Backward => remaining.end,
                 Direction::Forward => remaining.start,
             };
-            (partition, scan.resume_at.unwrap_or(position))
+            (partition, position)
         });
         marks.collect_map()
     }
 
-    /// The partition whose search position lags furthest in time.
-    fn next(&self) -> Option<i32> {
+    /// The partition whose next hit or search position lags furthest in time. Without
+    /// `may_read`, only partitions with pending hits count.
+    fn next(&self, may_read: bool) -> Option<i32> {
         let has_failed =
             |partition: &i32| self.failed.iter().any(|(failed, _)| failed == partition);
-        let open = self
-            .scans
-            .iter()
-            .filter(|(partition, scan)| !scan.cursor.is_done() && !has_failed(partition));
-        // A partition that has not been read yet comes first.
-        let priority = |scan: &PartitionScan| match (self.direction, scan.time_ms) {
-            (_, None) => i64::MIN,
-            (Direction::Backward, Some(time)) => time.saturating_neg(),
-            (Direction::Forward, Some(time)) => time,
-        };
-        let next = open.min_by_key(|(_, scan)| priority(scan));
+        let open = self.scans.iter().filter(|(partition, scan)| {
+            !scan.pending.is_empty()
+                || (may_read && !scan.cursor.is_done() && !has_failed(partition))
+        });
+        let next = open.min_by_key(|(_, scan)| scan.rank(self.direction));
         next.map(|(partition, _)| *partition)
     }
 
-    /// Reads one step and returns its hits, in the search direction.
+    /// Accepts pending hits in order, until the limit is reached or a partition must be read.
+    fn accept(&mut self, may_read: bool) {
+        while self.progress.hits < self.budget.hits
+            && let Some(partition) = self.next(may_read)
+            && let Some(row) = self
+                .scans
+                .get_mut(&partition)
+                .and_then(|scan| scan.pending.pop_front())
+        {
+            self.hits.push(row);
+            self.progress.hits += 1;
+        }
+    }
+
+    /// Returns the hits of a search that has stopped, sorted by timestamp in its direction.
+    pub fn finish(&mut self) -> Vec<Row> {
+        self.accept(false);
+        let mut hits = std::mem::take(&mut self.hits);
+        hits.cold_sort_by_key(|row| (time_ms(row), row.partition, row.offset));
+        if self.direction == Direction::Backward {
+            hits.reverse();
+        }
+        hits
+    }
+
+    /// Reads one step.
     ///
     /// # Errors
     /// Fails if the read fails as a whole.
-    pub async fn step(&mut self) -> Result<Vec<Row>> {
-        let Some(partition) = self.next() else {
-            return Ok(Vec::new());
+    pub async fn step(&mut self) -> Result<()> {
+        let Some(partition) = self.next(true) else {
+            return Ok(());
         };
         let started = Instant::now();
         let from = self
@@ -218,17 +277,21 @@ impl Search {
                 Err(error) => self.failed.push((partition, error)),
             }
         }
-        self.apply_hit_limit(partition, &mut hits);
+        self.keep(partition, hits);
+        self.accept(!self.is_interrupted);
         let pause = started.elapsed() * PAUSE_FACTOR;
         tokio::time::sleep(pause.min(MAX_PAUSE)).await;
-        Ok(hits)
+        Ok(())
     }
 
     /// Decodes and filters the records of a step, until the time runs out.
     async fn matching(&mut self, partition: i32, found: Vec<RecordEntry>) -> Vec<Row> {
         let count = found.len();
         let jobs = found.into_iter().map(|found| {
-            let parts = encoded_parts(&found.record);
+            let parts = match self.filter.times.covers(found.record.timestamp_ms) {
+                true => encoded_parts(&found.record),
+                false => [None, None],
+            };
             (found, parts)
         });
         let (jobs, filter) = (jobs.collect(), self.filter.clone());
@@ -259,14 +322,17 @@ impl Search {
         }
     }
 
-    /// Drops the hits that exceed the budget. A resumed search finds them again.
-    fn apply_hit_limit(&mut self, partition: i32, hits: &mut Vec<Row>) {
-        hits.truncate(self.budget.hits - self.progress.hits);
-        self.progress.hits += hits.len();
-        if self.progress.hits == self.budget.hits
-            && let Some(last) = hits.last()
-        {
-            self.resume_after(partition, last.offset);
+    /// Keeps the hits that may fit into the budget. A resumed search finds the others again.
+    fn keep(&mut self, partition: i32, mut hits: Vec<Row>) {
+        let fitting = self.budget.hits - self.progress.hits;
+        if hits.len() > fitting {
+            hits.truncate(fitting);
+            if let Some(last) = hits.last() {
+                self.resume_after(partition, last.offset);
+            }
+        }
+        if let Some(scan) = self.scans.get_mut(&partition) {
+            scan.pending.extend(hits);
         }
     }
 }
@@ -349,10 +415,14 @@ mod tests {
             loop {
                 let mut search = search(&topic, direction, &spans, BUDGET);
                 while search.end().is_none() {
-                    let found = search.step().await.expect("hits");
-                    let values = found.into_iter().filter_map(|row| row.value);
-                    hits.extend(values.map(|value| value.text + &value.hit));
+                    search.step().await.expect("a step");
                 }
+                hits.extend(
+                    search
+                        .finish()
+                        .iter()
+                        .map(|row| (time_ms(row), row.partition)),
+                );
                 assert!(search.progress().hits <= BUDGET.hits);
                 if search.end() == Some(StopReason::All) {
                     assert_eq!(search.progress().percent, 100);
@@ -362,6 +432,10 @@ mod tests {
                 spans = beyond(&spans, &search.marks(), direction);
             }
             assert_eq!(hits.len(), 40, "{direction:?}");
+            if direction == Direction::Backward {
+                hits.reverse();
+            }
+            assert!(hits.is_sorted_by_key(|(time, _)| *time), "{hits:?}");
             hits.sort();
             hits.dedup();
             assert_eq!(hits.len(), 40, "{direction:?}");
@@ -409,7 +483,8 @@ mod tests {
     async fn decoded_fields_are_searched() {
         for (kind, text, hit) in [(Kind::Json, "n = 7", ""), (Kind::Text, "N\":7", "n\":7")] {
             let mut search = search_avro(kind, text, 0, BUDGET);
-            let rows = search.step().await.expect("a step");
+            search.step().await.expect("a step");
+            let rows = search.finish();
             assert_eq!(Vec::from_iter(rows.iter().map(|row| row.offset)), [7]);
             let value = rows[0].value.clone().expect("a value");
             assert_eq!((&*value.hit, value.bytes), (hit, 6));
@@ -425,7 +500,8 @@ mod tests {
             ..BUDGET
         };
         let mut search = search_avro(Kind::Json, "n >= 0", 3, budget);
-        assert_eq!(search.step().await.expect("a step").len(), 1);
+        search.step().await.expect("a step");
+        assert_eq!(search.finish().len(), 1);
         assert_eq!(search.end(), Some(StopReason::Time));
         assert_eq!(search.marks(), BTreeMap::from([(0, 4)]));
         assert_eq!(search.progress().percent, 12);

@@ -9,9 +9,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPartition};
-use tidelog_values::clock::now_ms;
+use tidelog_ops::position::{Position, position};
 use tidelog_values::cold::CollectMap as _;
-use tidelog_values::position::{Position, parse_position};
 
 /// Half-open ranges of offsets, by partition.
 pub type Spans = BTreeMap<i32, Range<i64>>;
@@ -57,40 +56,40 @@ pub async fn all(
     Ok(selected.collect_map())
 }
 
-/// Resolves a position typed by the user to an offset in each partition.
+/// Parses a position that the user has typed.
 ///
 /// # Errors
-/// The inner error describes an invalid position. The outer one means that a leader did not
-/// respond.
+/// Returns a message with the accepted forms.
+pub fn parse(text: &str) -> Result<Position, String> {
+    let text = text.trim();
+    position(text).map_err(|reason| format!("Invalid position “{text}”: {reason}"))
+}
+
+/// Resolves a position to an offset in each partition. For a time, that is the first record with
+/// that timestamp or a later one.
+///
+/// # Errors
+/// Fails if a leader does not respond.
 pub async fn find(
     admin: &Admin,
     topic: &str,
     spans: &Spans,
-    text: &str,
-) -> Result<Result<BTreeMap<i32, i64>, String>> {
-    let position = match parse_position(text.trim()) {
-        Ok(position) => position,
-        Err(reason) => return Ok(Err(format!("Invalid position “{}”: {reason}", text.trim()))),
-    };
-    let time = match position {
-        Position::Time(ms) => ms,
-        Position::Ago(ms) => (now_ms() - ms).max(0),
-        position => return Ok(Ok(by_offset(spans, position))),
+    position: Position,
+) -> Result<BTreeMap<i32, i64>> {
+    let Some(time) = position.time_ms() else {
+        return Ok(by_offset(spans, position));
     };
     let at = |&partition: &i32| (topic.to_owned(), partition, StartPosition::Timestamp(time));
-    let found = admin.offsets(spans.keys().map(at)).await?;
-    Ok(Ok(found
-        .into_iter()
-        .map(|(_, p, offset)| (p, offset))
-        .collect_map()))
+    let found = admin.offsets(spans.keys().map(at)).await?.into_iter();
+    Ok(found.map(|(_, p, offset)| (p, offset)).collect_map())
 }
 
 fn by_offset(spans: &Spans, position: Position) -> BTreeMap<i32, i64> {
     let offset = |span: &Range<i64>| match position {
-        Position::Earliest => span.start,
-        Position::Offset(offset) | Position::Forward(offset) => offset,
+        Position::At(StartPosition::Earliest) => span.start,
+        Position::At(StartPosition::Offset(offset)) | Position::Forward(offset) => offset,
         Position::Back(count) => span.end.saturating_sub(count),
-        Position::Latest | Position::Time(_) | Position::Ago(_) => span.end,
+        Position::At(_) | Position::Ago(_) => span.end,
     };
     let offsets = spans.iter().map(|(&partition, span)| {
         let offset = offset(span).clamp(span.start, span.end.max(span.start));
@@ -170,7 +169,7 @@ mod tests {
             ("12", [12, 3]),
             ("-5", [15, 0]),
         ] {
-            let found = by_offset(&spans, parse_position(text).expect("a position"));
+            let found = by_offset(&spans, parse(text).expect("a position"));
             assert_eq!(found.into_values().collect::<Vec<_>>(), offsets, "{text}");
         }
     }

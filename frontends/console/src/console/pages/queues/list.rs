@@ -4,7 +4,7 @@ use super::counts::Counts;
 use super::dead_letters::pending;
 use super::declared::DeclaredQueues;
 use crate::console::format::counted;
-use crate::console::pages::group_list::{GroupList, Kind, ListQuery};
+use crate::console::pages::group_list::{GroupList, Kind, ListQuery, declared_name};
 use crate::console::pages::topic::may_create;
 use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
@@ -30,6 +30,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 struct Row {
     name: String,
+    declared_name: Option<String>,
     /// `None` if the brokers did not respond in time.
     state: Option<QueueDescription>,
     dead_letters: String,
@@ -86,6 +87,7 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     );
     let rows = names.into_iter().zip(states).zip(counts);
     let rows = rows.map(|((name, state), dead_letters)| Row {
+        declared_name: declared_name(&declared, &name).map(str::to_owned),
         name,
         state,
         dead_letters,

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use std::str::FromStr;
 use std::sync::Arc;
 use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceType};
+use tidelog_ops::outcome::is_unknown;
 use tidelog_values::units::{duration_ms, plain_number, size_bytes};
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -129,11 +130,19 @@ async fn create(request: PageRequest, Form(typed): Form<TopicForm>) -> Result<Re
     // Validate first, because a creation whose response is lost may be retried.
     for validate_only in [true, false] {
         if let Err(error) = admin.create_topic(&topic, validate_only).await {
+            if !validate_only && is_unknown(&error) {
+                return Ok(request.redirect_error("/ui/topics", &error));
+            }
             return page(&request, typed, Some(error_message(&error))).await;
         }
     }
     let name = &topic.name;
     let created = admin.describe_topic(name).await;
+    // The permission to create a topic does not include the one to describe it.
+    let next = match created {
+        Ok(_) => url(name),
+        Err(_) => "/ui/topics".to_owned(),
+    };
     let with = created.map_or_else(
         |_| String::new(),
         |created| {
@@ -141,7 +150,7 @@ async fn create(request: PageRequest, Form(typed): Form<TopicForm>) -> Result<Re
             format!(" with {}", counted(partitions, "partition"))
         },
     );
-    Ok(request.redirect_success(&url(name), format!("Created topic {name}{with}.")))
+    Ok(request.redirect_success(&next, format!("Created topic {name}{with}.")))
 }
 
 impl TopicForm {

@@ -20,6 +20,7 @@ use axum::routing::get;
 use bytes::Bytes;
 use serde::Deserialize;
 use std::sync::Arc;
+use tidelog_client::ErrorCode;
 use tidelog_ops::dead_letters::deaths;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -92,7 +93,7 @@ pub async fn find(
     topic: &str,
     position: &MessagePosition,
 ) -> Result<RecordEntry> {
-    let span = position.offset..position.offset.saturating_add(1);
+    let span = position.offset.max(0)..position.offset.saturating_add(1);
     let spans = Spans::from([(position.partition, span)]);
     let found = first(request, topic, &spans, Direction::Forward).await?;
     found.ok_or_else(|| {
@@ -117,6 +118,7 @@ async fn first(
     };
     let mut read = merge::page(&log, spans, direction, 1, RecordEntry::clone).await?;
     match read.failed.pop() {
+        Some((_, error)) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => Ok(None),
         Some((_, error)) => Err(error.into()),
         None => Ok(read.rows.pop()),
     }
@@ -142,10 +144,10 @@ async fn show(
             );
         }
         let value = header.value.as_ref();
-        let value = value.map(|value| match long(value, Part::Value, Form::Text) {
+        let value = value.map(|value| match short(value, Part::Value, Form::Auto) {
             // Headers may hold multi-line text, such as stack traces.
-            lines if lines.text.contains('\n') => lines,
-            _ => short(value, Part::Value, Form::Auto),
+            line if line.is_cut || line.text.contains('\n') => long(value, Part::Value, Form::Auto),
+            line => line,
         });
         (header.key.clone(), value)
     });

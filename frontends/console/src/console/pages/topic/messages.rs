@@ -169,12 +169,17 @@ pub fn describe_missing(topic: &TopicInfo, all: &Spans, partition: Option<i32>) 
     ))
 }
 
-/// Describes the partitions in which an open transaction hides the newest messages.
-async fn describe_held_back(admin: &Admin, topic: &str, all: &Spans) -> Option<String> {
+/// Describes the partitions in which an open transaction hides messages of the spans.
+pub async fn describe_held_back(admin: &Admin, topic: &str, all: &Spans) -> Option<String> {
     let partitions = Vec::from_iter(all.keys().map(|index| TopicPartition::new(topic, *index)));
     let found = open_transactions::first_offsets(admin, &partitions);
     let found = tokio::time::timeout(spans::OFFSETS_TIMEOUT, found).await;
-    let listed = open_transactions::listed(&found.ok()?.ok()?)?;
+    let mut found = found.ok()?.ok()?;
+    found.retain(|at, first| {
+        let span = all.get(&at.partition);
+        span.is_some_and(|span| !span.is_empty() && *first < span.end)
+    });
+    let listed = open_transactions::listed(&found)?;
     Some(format!(
         "An open transaction holds back the messages of {listed}."
     ))
@@ -201,8 +206,11 @@ async fn list(
     } else if !query.after.is_empty() {
         begin = Some((spans::read_marks(&query.after), Direction::Forward));
     } else if query.has_start_position() {
-        match spans::find(&admin, &name, &all, &query.from).await? {
-            Ok(offsets) => begin = Some((offsets, Direction::Forward)),
+        match spans::parse(&query.from) {
+            Ok(position) => {
+                let offsets = spans::find(&admin, &name, &all, position).await?;
+                begin = Some((offsets, Direction::Forward));
+            }
             Err(text) => {
                 let is_success = false;
                 frame.notice = Some(Notice { is_success, text });

@@ -1,7 +1,9 @@
-//! Searches the messages of a topic. Hits and progress are streamed into the page; closing the page
+//! Searches the messages of a topic. The page streams the progress and then the hits; closing it
 //! cancels the search.
 
-use super::messages::{TopicPermissions, describe_failures, describe_missing, parse_partition};
+use super::messages::{
+    TopicPermissions, describe_failures, describe_held_back, describe_missing, parse_partition,
+};
 use super::{Tab, TopicHeader};
 use crate::console::format::{counted, size};
 use crate::console::pages::{SearchPermits, too_many_searches};
@@ -11,7 +13,7 @@ use crate::console::records::filter::{Filter, Kind};
 use crate::console::records::merge::TopicLog;
 use crate::console::records::row::Row;
 use crate::console::records::search::{Budget, Search, StopReason};
-use crate::console::records::spans::{self, marks};
+use crate::console::records::spans::{self, Spans, marks};
 use crate::console::time::Moment;
 use crate::console::{
     Console, Frame, Notice, PageError, PageRequest, Result, Section, encoded, render,
@@ -28,6 +30,9 @@ use serde::Deserialize;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tidelog_client::{Admin, StartPosition};
+use tidelog_ops::position::Position;
+use tidelog_ops::search::Criteria;
 use tokio::sync::OwnedSemaphorePermit;
 
 const BUDGET: Budget = Budget {
@@ -35,6 +40,11 @@ const BUDGET: Budget = Budget {
     bytes: 256 << 20,
     hits: 100,
 };
+/// Timestamps need not ascend, so any message after the end of a range of time may belong to it.
+/// Ordinary producers deliver a message within this time.
+const LATENESS_MS: i64 = 10 * 60 * 1_000;
+/// If more messages than this follow even later, they are left to a search of their own.
+const LATE_OFFSETS_MAX: i64 = 100_000;
 /// Minimum interval between progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(400);
 /// The marker where hits are inserted into the page. User text cannot contain it, because that is
@@ -59,6 +69,8 @@ struct SearchQuery {
     until: String,
     /// `oldest` searches from the oldest message.
     order: String,
+    /// If set, only the messages are searched that [`LATE_OFFSETS_MAX`] has left out.
+    late: String,
     /// The offsets at which a previous search stopped.
     marks: String,
 }
@@ -92,6 +104,18 @@ impl SearchQuery {
         Ok(filter)
     }
 
+    /// Parses *From* and *Until*. An age becomes a time.
+    fn bounds(&self) -> Result<[Option<Position>; 2], String> {
+        let parse = |text: &str| {
+            let position = (!text.trim().is_empty()).then(|| spans::parse(text));
+            position.transpose().map(|position| {
+                let time = position.and_then(Position::time_ms);
+                time.map(at_time).or(position)
+            })
+        };
+        Ok([parse(&self.from)?, parse(&self.until)?])
+    }
+
     /// The URL of this search, without resume offsets.
     fn url(&self, topic: &TopicHeader) -> String {
         let text = [
@@ -103,6 +127,7 @@ impl SearchQuery {
             ("from", &self.from),
             ("until", &self.until),
             ("order", &self.order),
+            ("late", &self.late),
         ];
         let text = text.iter().filter(|(_, value)| !value.is_empty());
         let text = text.map(|(name, value)| format!("&{name}={}", encoded(value)));
@@ -171,7 +196,7 @@ async fn search(
         query,
         is_running: running.is_some(),
     };
-    let Some(((search, omitted), permit)) = running else {
+    let Some(((search, omissions), permit)) = running else {
         return Ok((status, render(&request, &page)?).into_response());
     };
     let text = page
@@ -180,7 +205,7 @@ async fn search(
     let (head, foot) = text.split_once(HITS).unwrap_or((&text, ""));
     let running = Running {
         search,
-        omitted,
+        omissions,
         _permit: permit,
         url,
         base,
@@ -202,34 +227,77 @@ fn error_notice(text: String) -> Notice {
     }
 }
 
-/// Starts the search and describes the partitions that it omits, or returns a message if the query
-/// is invalid.
+fn at_time(ms: i64) -> Position {
+    Position::At(StartPosition::Timestamp(ms))
+}
+
+/// What a search leaves out.
+struct Omissions {
+    reasons: Vec<String>,
+    /// The number of offsets that [`LATE_OFFSETS_MAX`] has left out.
+    late_offsets: i64,
+}
+
+/// The offsets to search, and the number of late ones that are left out.
+async fn select(
+    admin: &Admin,
+    topic: &str,
+    all: &Spans,
+    [from, until]: [Option<Position>; 2],
+    is_late: bool,
+) -> Result<(Spans, i64)> {
+    let mut selected = all.clone();
+    if let Some(from) = from {
+        let offsets = spans::find(admin, topic, all, from).await?;
+        selected = spans::beyond(&selected, &offsets, Direction::Forward);
+    }
+    let Some(until) = until else {
+        return Ok((selected, 0));
+    };
+    let time = until.time_ms();
+    let end = time.map_or(until, |ms| at_time(ms.saturating_add(LATENESS_MS)));
+    let ends = spans::find(admin, topic, all, end).await?;
+    let before = spans::beyond(&selected, &ends, Direction::Backward);
+    let after = spans::beyond(&selected, &ends, Direction::Forward);
+    let late_offsets: i64 = after.values().map(|span| span.end - span.start).sum();
+    Ok(match time {
+        None => (before, 0),
+        Some(_) if is_late => (after, 0),
+        Some(_) if late_offsets > LATE_OFFSETS_MAX => (before, late_offsets),
+        Some(_) => (selected, 0),
+    })
+}
+
+/// Starts the search, or returns a message if the query is invalid.
 async fn begin(
     request: &PageRequest,
     topic: &TopicHeader,
     query: &SearchQuery,
-) -> Result<Result<(Search, Option<String>), String>> {
-    let filter = match query.filter() {
-        Ok(filter) => filter,
-        Err(reason) => return Ok(Err(reason)),
+) -> Result<Result<(Search, Omissions), String>> {
+    let (mut filter, bounds) = match (query.filter(), query.bounds()) {
+        (Ok(filter), Ok(bounds)) => (filter, bounds),
+        (Err(reason), _) | (_, Err(reason)) => return Ok(Err(reason)),
     };
+    let [since_ms, until_ms] = bounds.map(|bound| bound?.time_ms());
+    filter.times = Criteria {
+        since_ms,
+        until_ms,
+        ..Criteria::default()
+    };
+    if let Err(reason) = filter.times.check() {
+        return Ok(Err(reason));
+    }
     let admin = request.admin().await?;
     let partition = parse_partition(&query.partition)?;
-    let mut spans = spans::all(&admin, &topic.info, &topic.contents, partition).await?;
-    let omitted = describe_missing(&topic.info, &spans, partition);
-    let all = spans.clone();
-    for (text, direction) in [
-        (&query.from, Direction::Forward),
-        (&query.until, Direction::Backward),
-    ] {
-        if text.trim().is_empty() {
-            continue;
-        }
-        match spans::find(&admin, topic.name(), &all, text).await? {
-            Ok(offsets) => spans = spans::beyond(&spans, &offsets, direction),
-            Err(reason) => return Ok(Err(reason)),
-        }
-    }
+    let all = spans::all(&admin, &topic.info, &topic.contents, partition).await?;
+    let is_late = !query.late.is_empty();
+    let (mut spans, late_offsets) = select(&admin, topic.name(), &all, bounds, is_late).await?;
+    let missing = describe_missing(&topic.info, &all, partition);
+    let held_back = describe_held_back(&admin, topic.name(), &spans).await;
+    let omissions = Omissions {
+        reasons: missing.into_iter().chain(held_back).collect(),
+        late_offsets,
+    };
     if !query.marks.is_empty() {
         spans = spans::beyond(&spans, &spans::read_marks(&query.marks), query.direction());
     }
@@ -246,14 +314,13 @@ async fn begin(
         &spans,
         BUDGET,
     );
-    Ok(Ok((search, omitted)))
+    Ok(Ok((search, omissions)))
 }
 
 /// A page that is being streamed.
 struct Running {
     search: Search,
-    /// A description of the omitted partitions.
-    omitted: Option<String>,
+    omissions: Omissions,
     _permit: OwnedSemaphorePermit,
     /// The URL of the topic.
     url: String,
@@ -272,28 +339,24 @@ impl Running {
             return Some(head + &self.state(None));
         }
         self.foot.as_ref()?;
-        loop {
+        let end = loop {
             if let Some(end) = self.search.end() {
-                let summary = self.state(Some(Ok(end)));
-                return Some(summary + &self.foot.take()?);
+                break Ok(end);
             }
-            let found = match self.search.step().await {
-                Ok(found) => found,
-                Err(error) => {
-                    let summary = self.state(Some(Err(error)));
-                    return Some(summary + &self.foot.take()?);
-                }
-            };
-            if found.is_empty() && self.last_report.elapsed() < PROGRESS_INTERVAL {
-                continue;
+            if self.last_report.elapsed() >= PROGRESS_INTERVAL {
+                self.last_report = Instant::now();
+                return Some(self.state(None));
             }
-            self.last_report = Instant::now();
-            let hits = Hits {
-                url: &self.url,
-                rows: found,
-            };
-            return Some(hits.render().unwrap_or_default() + &self.state(None));
-        }
+            if let Err(error) = self.search.step().await {
+                break Err(error);
+            }
+        };
+        let hits = Hits {
+            url: &self.url,
+            rows: self.search.finish(),
+        };
+        let hits = hits.render().unwrap_or_default();
+        Some(hits + &self.state(Some(end)) + &self.foot.take()?)
     }
 
     /// Renders the progress, or the outcome once the search has ended.
@@ -314,10 +377,15 @@ impl Running {
             end,
             Some(Ok(StopReason::Time | StopReason::Bytes | StopReason::Hits))
         );
+        let Omissions {
+            reasons,
+            late_offsets,
+        } = &self.omissions;
+        let has_late = *late_offsets > 0 && matches!(end, Some(Ok(StopReason::All)));
         let text = match end {
             None => format!("Searching: {read}, {percent} %{until}"),
             Some(Ok(StopReason::All))
-                if self.omitted.is_none() && self.search.failed.is_empty() =>
+                if reasons.is_empty() && !has_late && self.search.failed.is_empty() =>
             {
                 format!("Done: {read}. All committed messages in the range were searched.")
             }
@@ -334,14 +402,22 @@ impl Running {
             let messages = counted(progress.undecoded, "message");
             format!("Searched as bytes, because decoding failed: {messages}.")
         });
-        let omitted = self.omitted.clone().into_iter().chain(undecoded);
+        let late = has_late.then(|| {
+            format!(
+                "Up to {} written long after the range remain. They match only if their producer \
+                 has set older timestamps.",
+                counted(*late_offsets, "message")
+            )
+        });
+        let omitted = reasons.iter().cloned().chain(late).chain(undecoded);
         let state = State {
             text,
             failed: omitted
                 .chain(describe_failures(&self.search.failed))
                 .collect(),
             rest: can_continue
-                .then(|| format!("{}&marks={}", self.base, marks(self.search.marks()))),
+                .then(|| format!("{}&marks={}", self.base, marks(self.search.marks())))
+                .or_else(|| has_late.then(|| format!("{}&late=on", self.base))),
         };
         state.render().unwrap_or_default()
     }

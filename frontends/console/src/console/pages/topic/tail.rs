@@ -25,9 +25,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Consumer, ConsumerConfig, ConsumerRecord, Isolation, StartPosition};
-use tidelog_values::cold::CollectMap as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// Maximum number of concurrent live views per broker.
 const TAILS_MAX: usize = 32;
@@ -39,10 +38,11 @@ const EVENT_INTERVAL: Duration = Duration::from_millis(250);
 const SHOWN_MAX: usize = 20;
 /// Maximum bytes per fetch.
 const FETCH_BYTES: usize = 4 << 20;
-/// Maximum number of missed messages per partition to replay after a reconnect.
-const MISSED_MAX: i64 = 1_000;
-/// The keep-alive interval without messages, which detects a disconnected browser.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Maximum number of missed messages per partition to count after a pause or a reconnect.
+const MISSED_MAX: i64 = 10_000;
+/// How often the view looks for added partitions. Without messages, it then also sends a comment,
+/// which detects a disconnected browser.
+const PARTITIONS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Schemas are fetched again after this time, so that a revoked ACL ends their use.
 const DECODER_LIFETIME: Duration = Duration::from_secs(5);
@@ -74,6 +74,8 @@ struct Since {
     /// The offsets up to which the page has messages.
     #[serde(default)]
     after: String,
+    /// The number of partitions when the page was loaded. All messages of later ones are new.
+    partitions: Option<usize>,
 }
 
 fn check(request: &PageRequest, topic: &str) -> Result<()> {
@@ -118,6 +120,8 @@ struct Event {
     rows: Vec<Line>,
     /// The number of earlier messages that were dropped.
     skipped: u64,
+    /// Whether further messages were missed, whose number is unknown.
+    has_gap: bool,
 }
 
 #[derive(Serialize)]
@@ -176,6 +180,12 @@ struct Tail {
     decoder: Decoder,
     decoder_created: Instant,
     consumer: Consumer,
+    topic: String,
+    /// The number of assigned partitions, and when it was last compared with the topic's.
+    partitions: usize,
+    partitions_checked: Instant,
+    /// Whether the next event must report uncounted messages.
+    has_gap: bool,
     /// The next offset in each partition. It is the event id, which a reconnecting browser sends
     /// back.
     next: BTreeMap<i32, i64>,
@@ -202,12 +212,20 @@ async fn events(
     let marks = spans::read_marks(last.unwrap_or(&since.after));
     let admin = request.admin().await?;
     let all = spans::all(&admin, &info, &spans::Contents::new(), None).await?;
-    let next = all.iter().map(|(&partition, span)| {
-        let missed = marks.get(&partition).copied().unwrap_or(span.end);
-        let first = span.start.max(span.end - MISSED_MAX);
-        (partition, missed.clamp(first.min(span.end), span.end))
-    });
-    let next: BTreeMap<i32, i64> = next.collect_map();
+    let (mut next, mut has_gap) = (BTreeMap::new(), false);
+    for (number, partition) in info.partitions.iter().enumerate() {
+        let is_added = since.partitions.is_some_and(|known| number >= known);
+        let mark = marks
+            .get(&partition.index)
+            .copied()
+            .or(is_added.then_some(0));
+        let start = all.get(&partition.index).map(|span| {
+            let first = span.start.max(span.end - MISSED_MAX).min(span.end);
+            mark.map_or(span.end, |mark| mark.clamp(first, span.end))
+        });
+        has_gap |= mark.zip(start).is_some_and(|(mark, start)| mark < start);
+        next.extend(start.or(mark).map(|offset| (partition.index, offset)));
+    }
     let config = ConsumerConfig::default()
         .with_isolation(Isolation::ReadCommitted)
         .with_bytes_max(FETCH_BYTES)
@@ -224,6 +242,10 @@ async fn events(
         decoder_created: Instant::now(),
         request,
         consumer,
+        topic: name,
+        partitions: info.partitions.len(),
+        partitions_checked: Instant::now(),
+        has_gap,
         next,
         _permit: permit,
     };
@@ -243,11 +265,31 @@ async fn events(
 }
 
 impl Tail {
+    /// Assigns the partitions that were added to the topic. After a failure, the next call does.
+    async fn follow_partitions(&mut self) -> Option<()> {
+        self.partitions_checked = Instant::now();
+        let info = super::find(&self.request, &self.topic).await.ok()?;
+        let added = info
+            .partitions
+            .get(self.partitions..)
+            .filter(|added| !added.is_empty())?;
+        let mut positions = Vec::new();
+        for partition in added {
+            positions.push((self.topic.clone(), partition.index, StartPosition::Earliest));
+        }
+        self.consumer.assign_also(positions).await.ok()?;
+        self.partitions = info.partitions.len();
+        Some(())
+    }
+
     /// Waits for messages and batches those that follow shortly after.
     async fn next(&mut self) -> tidelog_client::Result<String> {
+        if self.partitions_checked.elapsed() >= PARTITIONS_INTERVAL {
+            let _ = timeout(PARTITIONS_INTERVAL, self.follow_partitions()).await;
+        }
         let mut last: VecDeque<ConsumerRecord> = VecDeque::new();
         let mut skipped = 0;
-        let mut until = Instant::now() + KEEP_ALIVE;
+        let mut until = Instant::now() + PARTITIONS_INTERVAL;
         while let Ok(fetched) = timeout_at(until, self.consumer.next()).await {
             let fetched = fetched?;
             self.next.insert(fetched.partition, fetched.next_offset);
@@ -260,7 +302,7 @@ impl Tail {
             last.drain(..more);
             skipped += more as u64;
         }
-        if last.is_empty() {
+        if last.is_empty() && !self.has_gap {
             return Ok(": nothing yet\n\n".to_owned());
         }
         if self.decoder_created.elapsed() >= DECODER_LIFETIME {
@@ -271,6 +313,7 @@ impl Tail {
         let event = Event {
             rows: rows.into_iter().map(Line::of).collect(),
             skipped,
+            has_gap: std::mem::take(&mut self.has_gap),
         };
         let event = serde_json::to_string(&event).unwrap_or_default();
         let next = spans::marks(

@@ -26,12 +26,13 @@ pub enum FormTarget {
 
 impl ResetForm {
     pub fn read(fields: &[(String, String)]) -> ResetForm {
-        let mut form = ResetForm::default();
+        let (mut form, mut shown) = (ResetForm::default(), String::new());
         for (field, value) in fields {
             let value = value.trim().to_owned();
             match &**field {
                 "topic" => drop(form.topics.insert(value)),
                 "to" => form.to = value,
+                "shown" => shown = value,
                 "time" => form.time = value,
                 "by" => form.by = value,
                 "offset" => form.offset = value,
@@ -39,7 +40,31 @@ impl ResetForm {
                 _ => {}
             }
         }
+        form.select_typed(&shown);
         form
+    }
+
+    /// Typing into the field of a choice selects that choice. Only the field of the choice that the
+    /// page has `shown` can be filled in without typing, because the others are cleared here.
+    fn select_typed(&mut self, shown: &str) {
+        let fields = [
+            ("time", &mut self.time),
+            ("by", &mut self.by),
+            ("offset", &mut self.offset),
+            ("group", &mut self.group),
+        ];
+        let typed = fields
+            .iter()
+            .filter(|(choice, text)| *choice != shown && !text.is_empty());
+        let typed = Vec::from_iter(typed.map(|(choice, _)| *choice));
+        if let Some(choice) = typed.first().filter(|_| !typed.contains(&&*self.to)) {
+            self.to = (*choice).to_owned();
+        }
+        for (choice, text) in fields {
+            if choice != self.to {
+                text.clear();
+            }
+        }
     }
 
     pub fn has(&self, topic: &str) -> bool {
@@ -72,15 +97,11 @@ impl ResetForm {
 }
 
 fn time(text: &str) -> Result<Position, String> {
-    let parsed = position(text).ok();
-    let is_time = |parsed: &Position| {
-        matches!(
-            parsed,
-            Position::Ago(_) | Position::At(StartPosition::Timestamp(_))
-        )
-    };
-    let wrong = "Enter a UTC time such as 2026-12-20 13:30, or a duration ago such as 2h.";
-    parsed.filter(is_time).ok_or_else(|| wrong.to_owned())
+    let parsed = position(text)
+        .ok()
+        .filter(|parsed| parsed.time_ms().is_some());
+    let wrong = "Enter a time such as 2026-12-20 13:30 UTC, or a duration ago such as 2h.";
+    parsed.ok_or_else(|| wrong.to_owned())
 }
 
 fn by(text: &str) -> Result<Position, String> {
@@ -115,6 +136,16 @@ mod tests {
         assert_eq!(to(&[("to", "time"), ("time", "2h")]), two_hours);
         let other = Ok(Some(FormTarget::Group("b".to_owned())));
         assert_eq!(to(&[("to", "group"), ("group", "b")]), other);
+    }
+
+    #[test]
+    fn typing_into_a_field_selects_its_choice() {
+        let at = |position| Ok(Some(FormTarget::At(position)));
+        let two_hours = at(Position::Ago(7_200_000));
+        assert_eq!(to(&[("time", "2h")]), two_hours);
+        assert_eq!(to(&[("to", "earliest"), ("time", "2h")]), two_hours);
+        let switched = [("to", "earliest"), ("shown", "time"), ("time", "2h")];
+        assert_eq!(to(&switched), at(Position::At(StartPosition::Earliest)));
     }
 
     #[test]

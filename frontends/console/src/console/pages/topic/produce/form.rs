@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use std::fmt::Write as _;
-use tidelog_client::{ConsumerRecord, Header};
+use tidelog_client::ConsumerRecord;
 
 /// The encoding of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -19,9 +19,6 @@ pub enum Kind {
     None,
 }
 
-/// The suffix of a header name whose value is in hex.
-const HEX_SUFFIX: &str = " (hex)";
-
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
 pub struct ProduceForm {
@@ -30,7 +27,7 @@ pub struct ProduceForm {
     pub key: String,
     pub value_kind: Kind,
     pub value: String,
-    /// One per line: `NAME: VALUE`, `NAME (hex): 00ff`, or just `NAME` for a null value.
+    /// One per line, as [`super::headers`] describes.
     pub headers: String,
     /// The subject, version and Protobuf message for [`Kind::Schema`]; empty for the default.
     pub key_subject: String,
@@ -42,7 +39,7 @@ pub struct ProduceForm {
 }
 
 impl ProduceForm {
-    /// The form that resends a record. A record with a key is partitioned by that key.
+    /// The form that resends a record's key and value. A record with a key is partitioned by that key.
     pub fn of(record: &ConsumerRecord) -> ProduceForm {
         let (key_kind, key) = match encode_field(record.key.as_ref()) {
             // The key's field has one line, and empty text in it means null.
@@ -52,20 +49,6 @@ impl ProduceForm {
             field => field,
         };
         let (value_kind, value) = encode_field(record.value.as_ref());
-        let headers = record.headers.iter().map(|header| {
-            let value = header.value.as_ref();
-            match encode_field(value) {
-                (Kind::None, _) => header.key.clone(),
-                (Kind::Text, text) if !text.contains('\n') && text.trim() == text => {
-                    format!("{}: {text}", header.key)
-                }
-                _ => {
-                    let value = value.map_or_else(String::new, |value| hex(value));
-                    format!("{}{HEX_SUFFIX}: {value}", header.key)
-                }
-            }
-        });
-        let headers: Vec<String> = headers.collect();
         ProduceForm {
             partition: match record.key {
                 Some(_) => String::new(),
@@ -75,7 +58,6 @@ impl ProduceForm {
             key,
             value_kind,
             value,
-            headers: headers.join("\n"),
             ..ProduceForm::default()
         }
     }
@@ -100,40 +82,39 @@ impl ProduceForm {
         read(self.value_kind, &self.value, "the value")
     }
 
+    /// Selects [`Kind::Schema`] for a text whose subject, version or message is filled in.
+    ///
     /// # Errors
-    /// Fails if a line has no name, or a value marked as hex is not valid hex.
-    pub fn headers(&self) -> Result<Vec<Header>, String> {
-        let lines = self.headers.lines().filter(|line| !line.trim().is_empty());
-        let headers = lines.map(|line| {
-            let (name, value) = match line.split_once(':') {
-                Some((name, value)) => (name.trim(), Some(value.trim())),
-                None => (line.trim(), None),
-            };
-            let (name, kind) = match (name.strip_suffix(HEX_SUFFIX), value) {
-                (_, None) => (name, Kind::None),
-                (Some(name), _) => (name, Kind::Hex),
-                (None, _) => (name, Kind::Text),
-            };
-            if name.is_empty() {
-                return Err(format!("the header “{line}” has no name: use NAME: VALUE"));
+    /// Fails if such a part is in hex, which no schema can encode.
+    pub fn apply_subjects(&mut self) -> Result<(), String> {
+        let key = [&self.key_subject, &self.key_version, &self.key_message];
+        let value = [
+            &self.value_subject,
+            &self.value_version,
+            &self.value_message,
+        ];
+        for (part, kind, fields) in [
+            ("key", &mut self.key_kind, key),
+            ("value", &mut self.value_kind, value),
+        ] {
+            match *kind {
+                _ if fields.iter().all(|field| field.trim().is_empty()) => {}
+                Kind::Text => *kind = Kind::Schema,
+                Kind::Hex => {
+                    return Err(format!(
+                        "the {part} is in hex and has a schema: enter it as JSON, or clear its schema's fields"
+                    ));
+                }
+                Kind::Schema | Kind::None => {}
             }
-            let value = read(
-                kind,
-                value.unwrap_or_default(),
-                &format!("the header {name}"),
-            )?;
-            Ok(Header {
-                key: name.to_owned(),
-                value,
-            })
-        });
-        headers.collect()
+        }
+        Ok(())
     }
 }
 
 /// Encodes bytes for a form field. Hex is used where browsers would alter line endings or drop
 /// non-text bytes.
-fn encode_field(bytes: Option<&Bytes>) -> (Kind, String) {
+pub fn encode_field(bytes: Option<&Bytes>) -> (Kind, String) {
     let Some(bytes) = bytes else {
         return (Kind::None, String::new());
     };
@@ -144,14 +125,14 @@ fn encode_field(bytes: Option<&Bytes>) -> (Kind, String) {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");
         text
     })
 }
 
-fn read(kind: Kind, text: &str, field: &str) -> Result<Option<Bytes>, String> {
+pub fn read(kind: Kind, text: &str, field: &str) -> Result<Option<Bytes>, String> {
     match kind {
         Kind::None => Ok(None),
         // Browsers send each line break as CRLF.
@@ -175,13 +156,6 @@ fn read(kind: Kind, text: &str, field: &str) -> Result<Option<Bytes>, String> {
 mod tests {
     use super::*;
 
-    fn header(key: &str, value: Option<&'static [u8]>) -> Header {
-        Header {
-            key: key.to_owned(),
-            value: value.map(Bytes::from_static),
-        }
-    }
-
     #[test]
     fn a_message_round_trips_through_the_form() {
         let record = |key: Option<&'static [u8]>, value: Option<&'static [u8]>| ConsumerRecord {
@@ -191,14 +165,7 @@ mod tests {
             timestamp_ms: 0,
             key: key.map(Bytes::from_static),
             value: value.map(Bytes::from_static),
-            headers: vec![
-                header("source", Some(b"shop: 17")),
-                header("trace", Some(b"\x00\xff")),
-                header("lines", Some(b"a\nb")),
-                header("blank", Some(b" ")),
-                header("empty", Some(b"")),
-                header("null", None),
-            ],
+            headers: Vec::new(),
         };
         for record in [
             record(Some(b"k"), Some(b"{\n\t\"a\": 1\n}")),
@@ -212,10 +179,8 @@ mod tests {
             // As a browser sends it.
             form.key = form.key.replace('\n', "");
             form.value = form.value.replace('\n', "\r\n");
-            form.headers = form.headers.replace('\n', "\r\n");
             assert_eq!(form.key(), Ok(record.key.clone()));
             assert_eq!(form.value(), Ok(record.value.clone()));
-            assert_eq!(form.headers(), Ok(record.headers.clone()));
             assert_eq!(form.partition.is_empty(), record.key.is_some());
         }
     }
@@ -225,16 +190,11 @@ mod tests {
         let form = ProduceForm {
             value_kind: Kind::Hex,
             value: "0 1 2".to_owned(),
-            headers: ": x".to_owned(),
             ..ProduceForm::default()
         };
         assert!(
             form.value()
                 .is_err_and(|text| text.starts_with("the value"))
-        );
-        assert!(
-            form.headers()
-                .is_err_and(|text| text.contains("NAME: VALUE"))
         );
         assert_eq!(form.key(), Ok(None));
     }

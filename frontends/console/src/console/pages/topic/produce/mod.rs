@@ -2,10 +2,12 @@
 
 mod encode;
 mod form;
+mod headers;
 
 use super::message::{self, MessagePosition};
 use super::messages::{TopicPermissions, parse_partition};
-use super::{Tab, TopicHeader};
+use super::{Tab, TopicHeader, subjects};
+use crate::console::pages::schemas::subject_url;
 use crate::console::{Console, Frame, Notice, PageError, PageRequest, Result, Section, render};
 use askama::Template;
 use axum::extract::{DefaultBodyLimit, Path, Query};
@@ -15,12 +17,20 @@ use axum::{Form, Router};
 use form::{Kind, ProduceForm};
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{Producer, ProducerConfig, Record};
+use std::time::Duration;
+use tidelog_client::schemas::Part;
+use tidelog_client::{Error, Producer, ProducerConfig, Record};
+use tidelog_ops::outcome::is_unknown;
+use tokio::time::timeout;
 
 /// Maximum size of key, value and headers; brokers forward requests of at most one mebibyte.
 const BYTES_MAX: usize = 1_000_000;
 /// Maximum size of the form, in which an encoded byte may take three characters or more.
 const FORM_BYTES_MAX: usize = 8 << 20;
+/// How long the form tries to write its message.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the outcome waits for the rest of the page that shows it.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -51,11 +61,25 @@ async fn show_form(
     let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
     check(&request, &name)?;
     let mut frame = request.frame(Section::Topics, format!("Write to {name}"));
-    let mut form = ProduceForm::default();
+    let kind = |part| {
+        let url = subject_url(&subjects::name(&name, part));
+        match topic.subjects.iter().any(|(_, subject)| *subject == url) {
+            true => Kind::Schema,
+            false => Kind::Text,
+        }
+    };
+    let mut form = ProduceForm {
+        key_kind: kind(Part::Key),
+        value_kind: kind(Part::Value),
+        ..ProduceForm::default()
+    };
     if let (Some(partition), Some(offset)) = (resend.partition, resend.offset) {
         let found = message::find(&request, &name, &MessagePosition { partition, offset }).await?;
         match bytes(&found.record.key, &found.record.value) > BYTES_MAX {
-            false => form = ProduceForm::of(&found.record),
+            false => {
+                form = ProduceForm::of(&found.record);
+                form.headers = headers::format(&found.record.headers);
+            }
             true => {
                 frame.notice = Some(error_notice(format!(
                     "That message is too large for this form: download it and send it with \
@@ -91,30 +115,53 @@ fn bytes(key: &Option<bytes::Bytes>, value: &Option<bytes::Bytes>) -> usize {
 async fn produce(
     request: PageRequest,
     Path(name): Path<String>,
-    Form(form): Form<ProduceForm>,
+    Form(mut form): Form<ProduceForm>,
 ) -> Result<Response> {
     check(&request, &name)?;
-    let reason = match record(&request, &name, &form).await {
-        Ok(record) => match send(&request, record).await {
-            Ok((partition, Some(offset))) => {
-                let text = format!("Written to partition {partition} at offset {offset}.");
-                let url = message::url(&name, partition, offset);
-                return Ok(request.redirect_success(&url, text));
-            }
-            Ok((partition, None)) => {
-                let text = format!("Written to partition {partition}.");
-                return Ok(request.redirect_success(&super::url(&name), text));
-            }
-            Err(error) => error.to_string(),
-        },
-        Err(reason) => reason,
+    let written = async {
+        form.apply_subjects().map_err(Failure::Refused)?;
+        let record = record(&request, &name, &form).await;
+        send(&request, record.map_err(Failure::Refused)?).await
+    };
+    let text = match written.await {
+        Ok((partition, offset)) => return Ok(confirm(&request, &name, partition, offset).await),
+        Err(Failure::Refused(reason)) => format!("Nothing was written: {reason}"),
+        Err(Failure::Unknown(reason)) => format!(
+            "The outcome is unknown, and the message may still be written. Look for it before you \
+             send it again. The cause: {reason}"
+        ),
     };
     // Show the form again with its input preserved.
-    let topic = TopicHeader::of(&request, &name, Tab::Messages).await?;
+    let topic = TopicHeader::of(&request, &name, Tab::Messages);
+    let Ok(Ok(topic)) = timeout(PAGE_TIMEOUT, topic).await else {
+        return Err(PageError::Unavailable(text));
+    };
     let mut frame = request.frame(Section::Topics, format!("Write to {name}"));
-    frame.notice = Some(error_notice(format!("Nothing was written: {reason}")));
+    frame.notice = Some(error_notice(text));
     let page = Page { frame, topic, form };
     render(&request, &page)
+}
+
+/// Reports a success on the message's page, or on an empty form if the user cannot read the message,
+/// for lack of permission or behind an open transaction.
+async fn confirm(
+    request: &PageRequest,
+    topic: &str,
+    partition: i32,
+    offset: Option<i64>,
+) -> Response {
+    let mut url = format!("{}/produce", super::url(topic));
+    let Some(offset) = offset else {
+        return request.redirect_success(&url, format!("Written to partition {partition}."));
+    };
+    let position = MessagePosition { partition, offset };
+    if TopicPermissions::of(request, topic).read
+        && let Ok(Ok(_)) = timeout(PAGE_TIMEOUT, message::find(request, topic, &position)).await
+    {
+        url = message::url(topic, partition, offset);
+    }
+    let text = format!("Written to partition {partition} at offset {offset}.");
+    request.redirect_success(&url, text)
 }
 
 /// Builds the record from the form, or describes the invalid field.
@@ -131,7 +178,7 @@ async fn record(request: &PageRequest, topic: &str, form: &ProduceForm) -> Resul
         partition,
         key: form.key()?,
         value: form.value()?,
-        headers: form.headers()?,
+        headers: headers::parse(&form.headers)?,
         timestamp_ms: None,
     };
     encode::encode(request, form, &mut record).await?;
@@ -145,9 +192,25 @@ async fn record(request: &PageRequest, topic: &str, form: &ProduceForm) -> Resul
     Ok(record)
 }
 
-async fn send(request: &PageRequest, record: Record) -> tidelog_client::Result<(i32, Option<i64>)> {
-    let config = ProducerConfig::default().with_create_topics(false);
-    let producer = Producer::new(request.client(), config).await?;
-    let position = producer.send(record).await?.await?;
-    Ok((position.partition, position.offset))
+/// Why a message is not known to be written.
+enum Failure {
+    Refused(String),
+    Unknown(String),
+}
+
+/// Returns the partition and the offset.
+async fn send(request: &PageRequest, record: Record) -> Result<(i32, Option<i64>), Failure> {
+    let refused = |error: Error| Failure::Refused(error.to_string());
+    let config = ProducerConfig::default()
+        .with_create_topics(false)
+        .with_delivery_timeout(DELIVERY_TIMEOUT);
+    let client = request.client().with_request_timeout(DELIVERY_TIMEOUT / 2);
+    let producer = Producer::new(client, config).await.map_err(refused)?;
+    match producer.send(record).await.map_err(refused)?.await {
+        Ok(position) => Ok((position.partition, position.offset)),
+        // A producer reports this only for a record that no broker can have written.
+        Err(error @ Error::Timeout { .. }) => Err(refused(error)),
+        Err(error) if is_unknown(&error) => Err(Failure::Unknown(error.to_string())),
+        Err(error) => Err(refused(error)),
+    }
 }
