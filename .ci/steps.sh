@@ -107,7 +107,7 @@ console() {
 }
 
 install_console() {
-  system_packages chromium && (cd tests/console && npm ci --silent --no-audit --no-fund)
+  system_packages chromium && (cd tests/console && npm ci --silent --no-audit --no-fund --ignore-scripts)
 }
 
 # Sends the same requests to Apache Kafka and Tidelog, and compares the responses.

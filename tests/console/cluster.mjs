@@ -2,6 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 
 const run = promisify(execFile);
@@ -9,22 +10,31 @@ const run = promisify(execFile);
 /** Text that would be more than text on a careless page: HTML, and a sign that turns all after it. */
 export const HOSTILE = `<img src=x onerror="window.broken=1">'"</script><script>window.broken=1</script>\u202Eabc`;
 
-/** Starts brokers that end with this process. */
+/** Waits until the condition holds. */
+export const until = async (what, holds) => {
+  const deadline = Date.now() + 60_000;
+  while (!(await holds())) {
+    if (Date.now() > deadline) throw new Error(`timed out until ${what}`);
+    await setTimeout(200);
+  }
+};
+
+/** Starts brokers that end with this process. A setting may also be an option, such as `--enable=amqp`. */
 export const start = async (binary, ...settings) => {
-  const given = ["dev", "--temporary", ...settings.flatMap((setting) => ["--set", setting])];
+  const given = ["dev", "--temporary", ...settings.flatMap((setting) => (setting.startsWith("--") ? setting : ["--set", setting]))];
   const brokers = spawn(binary, given, { stdio: ["ignore", "pipe", "inherit"] });
   const line = await new Promise((told, failed) => {
     createInterface(brokers.stdout).once("line", told);
     brokers.once("error", failed);
     brokers.once("exit", (code) => failed(new Error(`the brokers ended with ${code}`)));
   });
-  const { bootstrap, console: address } = JSON.parse(line);
+  const { bootstrap, console: address, brokers: described } = JSON.parse(line);
   const tidelog = async (words, input) => {
     const command = run(binary, [...words, "--bootstrap", bootstrap], { maxBuffer: 1 << 26 });
     command.child.stdin.end(input ?? "");
     return (await command).stdout;
   };
-  return { address: new URL("/ui/", address).href, binary, bootstrap, tidelog, stop: () => brokers.kill() };
+  return { address: new URL("/ui/", address).href, binary, bootstrap, brokers: described, tidelog, stop: () => brokers.kill() };
 };
 
 /** A cluster with some of everything that pages show. */

@@ -6,7 +6,7 @@ const same = (what, is, wanted) => {
   if (is !== wanted) throw new Error(`${what} is ${JSON.stringify(is)}, not ${JSON.stringify(wanted)}`);
 };
 
-export const keys = async (page, { address }) => {
+export const keys = async (page, { address, tidelog }) => {
   const { keyboard } = page;
   const focused = () => page.evaluate(() => document.activeElement.textContent);
 
@@ -50,6 +50,37 @@ export const keys = async (page, { address }) => {
     await abroad.getByRole("button", { name: "UTC" }).click();
     const there = new Date(at.getTime() + 9 * 3_600_000);
     same("the time", await time.textContent(), `${written(there)} GMT+9`);
+    // A field reads a time as it is shown, with or without its zone.
+    const shown = await time.textContent();
+    const value = await abroad.locator("td.raw.full").first().textContent();
+    for (const from of [shown, written(there)]) {
+      await abroad.goto(`${address}topics/orders/search`);
+      await abroad.getByRole("searchbox", { name: "Filter" }).fill(value);
+      await abroad.getByLabel("From").fill(from);
+      await abroad.getByRole("button", { name: "Filter" }).click();
+      await abroad.getByText("Done: 1 hit").waitFor();
+      same("the field", await abroad.getByLabel("From").inputValue(), shown);
+    }
     await context.close();
+  });
+  await check("the dialog says how many matches it leaves out", async () => {
+    await tidelog(["topic", "create", ...Array.from({ length: 11 }, (_, n) => `zone-${n}`), "--partitions", "1"]);
+    await page.goto(address);
+    await keyboard.press("Control+k");
+    await keyboard.type("zone-");
+    await page.getByText("Showing 8 of 11 matches.").waitFor();
+  });
+  await check("a group named .. is opened, and typing a time selects that reset", async () => {
+    await tidelog(["consume", "orders", "--from-beginning", "--group", "..", "-n", "1"]);
+    await page.goto(`${address}groups`);
+    await page.getByRole("link", { name: "..", exact: true }).click();
+    await page.getByRole("link", { name: "Reset offsets" }).click();
+    await page.getByLabel("Earliest").check();
+    await page.getByRole("textbox", { name: "Time" }).fill("2h");
+    same("the choice", await page.locator("[name=to]:checked").inputValue(), "time");
+    await page.getByRole("button", { name: "Preview" }).click();
+    await page.getByRole("heading", { name: "Reset offsets of .." }).waitFor();
+    await page.getByLabel("Latest").check();
+    same("the time", await page.getByRole("textbox", { name: "Time" }).inputValue(), "");
   });
 };

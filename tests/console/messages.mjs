@@ -34,3 +34,26 @@ export const messages = async (page, { address }) => {
   });
   await page.setViewportSize({ width: 1280, height: 800 });
 };
+
+export const live = async (page, { address, tidelog }) => {
+  const produce = (count, partition) => tidelog(["produce", "pulse", "--partition", partition], "beat\n".repeat(count));
+  const afterPause = async (work, expected) => {
+    await page.getByRole("button", { name: "Pause" }).click();
+    await work();
+    await page.getByRole("button", { name: "Resume" }).click();
+    await page.getByText(expected).waitFor();
+  };
+  await check("a live page follows added partitions, and counts what a pause has missed", async () => {
+    await tidelog(["topic", "create", "pulse", "--partitions", "1"]);
+    await page.goto(`${address}topics/pulse/tail`);
+    await page.getByText("Live. 0 messages").waitFor();
+    await tidelog(["topic", "alter", "pulse", "--partitions", "2"]);
+    await produce(1, "1");
+    await page.getByText("Live. 1 message").waitFor();
+    await afterPause(async () => {
+      await tidelog(["topic", "alter", "pulse", "--partitions", "3"]);
+      await produce(3000, "2");
+    }, "Live. 3,001 messages");
+    await afterPause(() => produce(10_001, "0"), "Live. At least 13,001 messages");
+  });
+};

@@ -13,8 +13,8 @@ const view = (address) => [kind(address), ...new Set(address.searchParams.keys()
 /** The others are files. */
 const isPage = (address) => !/\/message\/|\/assets\//.test(address);
 
-/** One address of each kind of page, and what is wrong with them as they are. */
-export const walk = async (page, start) => {
+/** One address of each kind of page, and what is wrong with them as they are. Links that `isPreferred` come first. */
+export const walk = async (page, start, isPreferred = () => false) => {
   const wrong = [];
   const told = (text) => wrong.push(`${page.url()}: ${text}`);
   page.on("console", (message) => message.type() === "error" && told(message.text()));
@@ -24,6 +24,7 @@ export const walk = async (page, start) => {
     const answer = await page.goto(address);
     if (!answer.ok()) told(`${answer.status()}`);
     const links = await page.evaluate(() => [...document.links].map((link) => link.href));
+    links.sort((a, b) => isPreferred(b) - isPreferred(a));
     for (const link of links.filter((link) => link.startsWith(start) && isPage(link))) {
       const seen = view(new URL(link));
       if (!known.has(seen)) known.set(seen, link.split("#")[0]);

@@ -1,24 +1,29 @@
 #!/usr/bin/env node
 // The console in a real browser: `npm ci`, then
-//   run.mjs --binary target/debug/tidelog [--long] [pages|records|messages|search|keys|forms|schemas|webhooks|links|large|tail|many ...]
+//   run.mjs --binary target/debug/tidelog [--long] [PART ...], with the names in PARTS and LONG below
 // Starts brokers of its own, prints a line a check and at the end `N passed, N failed`. --long adds what takes
 // minutes: 10,000 topics, and a minute of 5,000 records a second. CHROMIUM names a browser that is not on PATH.
 
 import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
 import { chromium } from "playwright-core";
+import { changes } from "./changes.mjs";
 import { check, finish, none } from "./checks.mjs";
 import { fill, start } from "./cluster.mjs";
 import { withoutScripts } from "./forms.mjs";
 import { keys } from "./keys.mjs";
+import { layout } from "./layout.mjs";
 import { link, links } from "./links.mjs";
-import { messages } from "./messages.mjs";
+import { live, messages } from "./messages.mjs";
 import { hasWholeWords, isAccessible, isNarrow, walk } from "./pages.mjs";
+import { proxy } from "./proxy.mjs";
+import { receiver, WEBHOOK_SETTINGS } from "./receiver.mjs";
 import { register, schemas } from "./schemas.mjs";
 import { search } from "./search.mjs";
+import { serializers } from "./serializers.mjs";
 import { large, many, tail } from "./sizes.mjs";
 import { isText, watch } from "./text.mjs";
-import { subscribe, WEBHOOK_SETTINGS, webhooks } from "./webhooks.mjs";
+import { subscribe, webhooks } from "./webhooks.mjs";
 
 const { values: given, positionals: wanted } = parseArgs({
   options: { binary: { type: "string" }, long: { type: "boolean", default: false } },
@@ -60,13 +65,18 @@ const records = (page, { address }) =>
     }
   });
 
-const PARTS = { pages: everyPage, records, messages, keys, forms: withoutScripts, schemas, webhooks, links, search, large, tail };
+const PARTS = { pages: everyPage, records, messages, live, keys, forms: withoutScripts, schemas, serializers, webhooks, links,
+  search, large, tail, layout, changes, proxy };
 const LONG = { many };
 
 const source = await start(given.binary);
-const cluster = await start(given.binary, "message.max.bytes=30000000", "schema.registry.enable=true", ...WEBHOOK_SETTINGS,
-  `link.source.far.bootstrap.servers=${source.bootstrap}`);
+const SETTINGS = ["schema.registry.enable=true", ...WEBHOOK_SETTINGS, `link.source.far.bootstrap.servers=${source.bootstrap}`];
+const cluster = await start(given.binary, "message.max.bytes=30000000", ...SETTINGS);
 cluster.source = source;
+let secured;
+/** A cluster with ACLs, on which local clients are super users. */
+cluster.secured = async () => (secured ??= { source, receiver, ...(await start(given.binary, ...SETTINGS, "--enable=amqp",
+  "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")) });
 const browser = await chromium.launch({ executablePath, args });
 try {
   await fill(cluster);
@@ -83,6 +93,7 @@ try {
 } finally {
   await browser.close();
   cluster.stop();
+  secured?.stop();
   source.stop();
 }
 process.exitCode = finish() ? 0 : 1;

@@ -1,22 +1,13 @@
-// A webhook from its creation to its deletion, with a receiver on loopback.
+// A webhook from its creation to its deletion, with an HTTPS receiver on loopback.
 
-import { once } from "node:events";
-import { createServer } from "node:http";
 import { check } from "./checks.mjs";
 import { HOSTILE } from "./cluster.mjs";
-
-const receiver = createServer((request, response) => {
-  response.writeHead(request.url === "/gone" ? 410 : 200, { connection: "close" }).end();
-});
-await once(receiver.listen(0, "127.0.0.1").unref(), "listening");
-const target = `127.0.0.1:${receiver.address().port}`;
-
-export const WEBHOOK_SETTINGS = ["rest.enable=true", `webhook.targets=${target}`];
+import { receiver, tlsReceiver } from "./receiver.mjs";
 
 /** A webhook that has failed, for the checks of every page. */
 export const subscribe = ({ address, tidelog }) =>
   tidelog(["webhook", "create", "gone", "--topic", "hostile", "--from", "earliest", "--subject-prefix", HOSTILE,
-    "--on-failure", "wait", "--to", `http://${target}/gone`, "--url", new URL(address).origin]);
+    "--on-failure", "wait", "--to", `${receiver}/gone`, "--url", new URL(address).origin]);
 
 export const webhooks = (page, { address }) =>
   check("a webhook is created, tested, paused and deleted", async () => {
@@ -29,7 +20,7 @@ export const webhooks = (page, { address }) =>
     await page.getByRole("link", { name: "New webhook" }).click();
     await field("name").fill("clicked");
     await field("topic").fill("orders");
-    await field("url").fill(`http://${target}/`);
+    await field("url").fill(tlsReceiver);
     await press("Create webhook", "whsec_");
     await press("Send test event", "HTTP status 200");
     await press("Pause", "is paused");
