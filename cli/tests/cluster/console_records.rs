@@ -167,6 +167,29 @@ async fn forms_write_what_they_mean_and_errors_are_pages() -> Result<()> {
     let page = browser.post(produce, form).await?;
     page.has(&["JSON from Avro", "<bdi>OrderPlaced</bdi>"])?;
 
+    register(
+        &cluster,
+        "amounts",
+        r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#,
+    )?;
+    let page = browser
+        .post(produce, "value=%2212.50%22&value_subject=amounts")
+        .await?;
+    page.has(&["\n12.50</pre>"])?;
+    cluster.command(&[
+        "produce",
+        "t",
+        "v",
+        "--header",
+        "url: /a?b=c",
+        "--timestamp",
+        "2020-01-02 12:00 GMT+9",
+    ])?;
+    let page = browser
+        .get("/ui/topics/t/message?partition=0&offset=3")
+        .await?;
+    page.has(&["<bdi>/a?b=c</bdi>", "2020-01-02 03:00:00.000 UTC"])?;
+
     cluster.command(&words("consume t --from-beginning --group .. -n 1"))?;
     browser
         .get("/ui/groups")

@@ -45,6 +45,11 @@ pub fn position(text: &str) -> Result<Position, String> {
     })
 }
 
+/// Parses a date or a time as [`position`] does, to milliseconds since the Unix epoch.
+pub fn date_ms(text: &str) -> Option<i64> {
+    printed_time(text).or_else(|| date_time::parse_ms(text))
+}
+
 /// Parses `2026-12-20 13:30:00 UTC` or `2026-12-20 19:00 GMT+5:30`.
 fn printed_time(text: &str) -> Option<i64> {
     let (time, zone) = text.rsplit_once(' ')?;

@@ -19,7 +19,6 @@ mod run;
 mod source;
 
 use crate::acl;
-use crate::date_time;
 use crate::interrupts::Interrupts;
 use crate::output::{self, Target, name_value, unescape};
 use anyhow::Result;
@@ -36,6 +35,7 @@ use run::Run;
 use source::Source;
 use std::path::{Path, PathBuf};
 use tidelog_client::{Acks, Compression, Header, Operation, Producer, ProducerConfig, Record};
+use tidelog_ops::position;
 
 #[derive(Debug, Args)]
 #[command(
@@ -150,10 +150,15 @@ fn separator(text: &str) -> Result<Separator, String> {
     }
 }
 
-/// Parses a header. Without an equals sign, a colon is the separator, as in HTTP and other tools.
+/// Parses `NAME=VALUE`, or `NAME: VALUE` as in HTTP and other tools.
 fn header(text: &str) -> Result<(String, String), String> {
     match text.split_once(':') {
-        Some((name, value)) if !text.contains('=') && !name.is_empty() => {
+        // `=` ends the name, unless a colon and a space come first.
+        Some((name, value))
+            if !name.is_empty()
+                && !name.contains('=')
+                && (value.starts_with(' ') || !value.contains('=')) =>
+        {
             Ok((name.to_owned(), value.trim_start().to_owned()))
         }
         _ => name_value(text),
@@ -162,7 +167,7 @@ fn header(text: &str) -> Result<(String, String), String> {
 
 fn timestamp(text: &str) -> Result<i64, String> {
     let number = text.strip_prefix('@').unwrap_or(text).parse().ok();
-    let ms = number.or_else(|| date_time::parse_ms(text));
+    let ms = number.or_else(|| position::date_ms(text));
     ms.filter(|&ms| ms >= 0)
         .ok_or_else(|| "expected a time after 1970, such as 2026-11-25T13:30:00Z".to_owned())
 }

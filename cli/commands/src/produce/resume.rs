@@ -206,6 +206,18 @@ mod tests {
     }
 
     #[test]
+    fn a_line_with_an_unknown_outcome_may_be_written_again() {
+        let mut written = run("1-", 1..2);
+        let uncertain = Error::Uncertain {
+            topic: "t".to_owned(),
+            partition: 0,
+            reason: String::new(),
+        };
+        written.apply_outcome(1, &Err(uncertain));
+        assert!(written.advice(0).ends_with("writes up to 1 record again"));
+    }
+
+    #[test]
     fn unselected_lines_stay_unselected() {
         let mut written = run("3,5-9", 3..4);
         written.skip(5);

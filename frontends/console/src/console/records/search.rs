@@ -417,12 +417,12 @@ mod tests {
                 while search.end().is_none() {
                     search.step().await.expect("a step");
                 }
-                hits.extend(
-                    search
-                        .finish()
-                        .iter()
-                        .map(|row| (time_ms(row), row.partition)),
-                );
+                let text = |row: &Row| {
+                    row.value
+                        .as_ref()
+                        .map(|value| value.text.clone() + &value.hit)
+                };
+                hits.extend(search.finish().iter().map(|row| (time_ms(row), text(row))));
                 assert!(search.progress().hits <= BUDGET.hits);
                 if search.end() == Some(StopReason::All) {
                     assert_eq!(search.progress().percent, 100);
