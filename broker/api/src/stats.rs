@@ -29,8 +29,8 @@ pub enum Metric {
     LeaderCount = 10,
     /// Total lag of the groups that the broker coordinates, in records.
     Lag = 11,
-    /// Number of registered brokers that the broker cannot reach.
-    UnreachableBrokers = 12,
+    /// 1 if [`Metric::Lag`] may lack some groups or partitions, and otherwise 0.
+    LagIsPartial = 13,
 }
 
 /// The state of the cluster, from the brokers' memory.
@@ -190,6 +190,8 @@ pub struct Series {
     pub step_ms: i64,
     /// `None` where no sample was taken.
     pub values: Vec<Option<f64>>,
+    /// The values before this time are lower bounds, because a broker's share may be missing.
+    pub complete_from_ms: i64,
 }
 
 impl Series {
@@ -232,6 +234,7 @@ impl Series {
         let end_ms = live_ends.min().unwrap_or(newest.end_ms);
         let length = all.iter().map(|series| series.values.len()).max();
         let mut values = vec![None; length.unwrap_or(0)];
+        let complete_from_ms = all.iter().map(|series| series.complete_from_ms).max();
         for series in all {
             // The index shift between the joined series' last value and this series' last value.
             let shift = (end_ms - series.end_ms) / step_ms;
@@ -248,6 +251,7 @@ impl Series {
             end_ms,
             step_ms,
             values,
+            complete_from_ms: complete_from_ms.unwrap_or(0),
         }
     }
 }
@@ -262,6 +266,7 @@ mod tests {
             end_ms,
             step_ms: 10,
             values: values.iter().map(known).collect(),
+            complete_from_ms: 0,
         }
     }
 

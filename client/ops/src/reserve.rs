@@ -4,11 +4,13 @@
 //! and others have used it up because replicas are down, out of sync, or cut from each other.
 
 use crate::boxed;
+use crate::outcome::is_unknown;
 use futures_util::{StreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidelog_client::{Admin, ConfigResource, Result, TopicPartition};
+use tidelog_client::{Admin, ConfigResource, ErrorCode, Result, TopicPartition};
 use tidelog_values::cold::ColdSort as _;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,6 +48,10 @@ pub struct Impact {
     is_carrier: bool,
     /// The groups that have enough replicas left, but not enough that reach each other.
     divided: Vec<String>,
+    /// What the cluster did not report in time.
+    unreported: Option<&'static str>,
+    /// The topics whose `min.insync.replicas` the user may not read.
+    hidden_minimums: Vec<String>,
     /// Whether all absent brokers are up, so that waiting may restore the reserve.
     pub is_catching_up: bool,
 }
@@ -65,12 +71,14 @@ impl Impact {
             broker,
             ..Impact::default()
         };
-        if let Ok(Ok(findings)) = timeout(REQUEST_TIMEOUT, admin.check_recovery()).await {
+        let findings = timeout(REQUEST_TIMEOUT, admin.check_recovery()).await;
+        if let Some(findings) = impact.reported("the state of its network", findings) {
             for tunnel in findings.iter().filter(|it| it.check == TUNNEL_CHECK) {
                 impact.add_tunnel(&tunnel.brokers);
             }
         }
-        if let Ok(Ok(quorum)) = timeout(REQUEST_TIMEOUT, admin.describe_quorum()).await {
+        let quorum = timeout(REQUEST_TIMEOUT, admin.describe_quorum()).await;
+        if let Some(quorum) = impact.reported("its metadata quorum", quorum) {
             let replicas = Vec::from_iter(quorum.voters.iter().map(|voter| voter.id));
             let name = "the metadata quorum".to_owned();
             impact.add(
@@ -84,7 +92,8 @@ impl Impact {
         }
         // The replicas that a reassignment is adding count in no majority yet.
         let mut moving = BTreeMap::new();
-        if let Ok(Ok(all)) = timeout(REQUEST_TIMEOUT, admin.list_reassignments(None)).await {
+        let reassignments = timeout(REQUEST_TIMEOUT, admin.list_reassignments(None)).await;
+        if let Some(all) = impact.reported("its reassignments", reassignments) {
             moving.extend(all.iter().map(|it| (it.partition.clone(), it.from())));
         }
         let mut topics = admin.list_topics().await?;
@@ -110,23 +119,40 @@ impl Impact {
             });
             requests.push(async move {
                 let minimum = match needs_minimum {
-                    true => min_in_sync(admin, &topic.name).await,
-                    false => None,
+                    true => timeout(REQUEST_TIMEOUT, min_in_sync(admin, &topic.name)).await,
+                    false => Ok(Ok(1)),
                 };
-                (groups, minimum.unwrap_or(1))
+                (topic.name.clone(), groups, minimum)
             });
         }
         let found: Vec<_> = stream::iter(requests)
             .buffered(CONCURRENT_REQUESTS)
             .collect()
             .await;
-        for (groups, minimum) in found {
+        for (topic, groups, minimum) in found {
+            if let Ok(Err(error)) = &minimum
+                && error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            {
+                impact.hidden_minimums.push(topic);
+            }
+            let minimum = impact.reported("the settings of its topics", minimum);
             for group in groups {
-                impact.add(group, minimum);
+                impact.add(group, minimum.unwrap_or(1));
             }
         }
         impact.is_catching_up = impact.absent.is_subset(&live) && impact.divided.is_empty();
         Ok(impact)
+    }
+
+    /// Records a request that was not answered. A request that the cluster refuses, as Apache Kafka does
+    /// with Tidelog's own, says nothing about an outage.
+    fn reported<T>(&mut self, what: &'static str, result: Result<Result<T>, Elapsed>) -> Option<T> {
+        match result {
+            Ok(Ok(response)) => return Some(response),
+            Ok(Err(error)) if !error.is_transient() && !is_unknown(&error) => {}
+            _ => self.unreported = self.unreported.or(Some(what)),
+        }
+        None
     }
 
     fn add_tunnel(&mut self, brokers: &[i32]) {
@@ -173,7 +199,8 @@ impl Impact {
         }
     }
 
-    /// Describes the outage that the absence of other brokers or a broken path would cause, if there is one.
+    /// Describes the outage that the absence of other brokers or a broken path would cause, unless that
+    /// can be ruled out.
     #[must_use]
     pub fn outage(&self) -> Option<String> {
         if !self.divided.is_empty() {
@@ -187,7 +214,14 @@ impl Impact {
         }
         let absent = Vec::from_iter(self.absent.iter().map(i32::to_string));
         let absent = match &absent[..] {
-            [] => return None,
+            [] => {
+                return self.unreported.map(|what| {
+                    format!(
+                        "the cluster did not report {what}, so it is unknown what depends on broker {}",
+                        self.broker
+                    )
+                });
+            }
             [one] => format!("broker {one} is"),
             several => format!("brokers {} are", several.join(", ")),
         };
@@ -198,25 +232,32 @@ impl Impact {
         ))
     }
 
-    /// Describes the groups that can never spare the broker, if there are any.
+    /// Describes the groups that can never spare the broker, or for which that is unknown.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        (!self.without_reserve.is_empty()).then(|| {
+        let without_reserve = (!self.without_reserve.is_empty()).then(|| {
             format!(
                 "while broker {} is stopped, too few replicas are left for writes to {}",
                 self.broker,
                 names(&self.without_reserve)
             )
-        })
+        });
+        let hidden = (!self.hidden_minimums.is_empty()).then(|| {
+            format!(
+                "you may not see the min.insync.replicas of {}, which can stop writes too",
+                names(&self.hidden_minimums)
+            )
+        });
+        let clauses = without_reserve.into_iter().chain(hidden);
+        clauses.reduce(|one, other| format!("{one}; {other}"))
     }
 }
 
-async fn min_in_sync(admin: &Admin, topic: &str) -> Option<usize> {
+async fn min_in_sync(admin: &Admin, topic: &str) -> Result<usize> {
     let resource = ConfigResource::Topic(topic.to_owned());
-    let described = timeout(REQUEST_TIMEOUT, admin.describe_configs(&resource)).await;
-    let mut settings = described.ok()?.ok()?.into_iter();
-    let setting = settings.find(|entry| entry.name == "min.insync.replicas")?;
-    setting.value?.parse().ok()
+    let mut settings = admin.describe_configs(&resource).await?.into_iter();
+    let setting = settings.find(|entry| entry.name == "min.insync.replicas");
+    Ok(setting.and_then(|it| it.value?.parse().ok()).unwrap_or(1))
 }
 
 fn names(all: &[String]) -> String {
@@ -270,6 +311,22 @@ mod tests {
                 "{available} of {replicas} with {tunnels}"
             );
         }
+    }
+
+    #[test]
+    fn an_unanswered_request_rules_out_no_outage() {
+        let has_outage = |code| {
+            let error = tidelog_client::Error::Broker {
+                what: String::new(),
+                code,
+                message: None,
+            };
+            let mut impact = Impact::default();
+            impact.reported::<()>("its metadata quorum", Ok(Err(error)));
+            impact.outage().is_some()
+        };
+        assert!(has_outage(ErrorCode::REQUEST_TIMED_OUT));
+        assert!(!has_outage(ErrorCode::UNSUPPORTED_VERSION));
     }
 
     #[test]

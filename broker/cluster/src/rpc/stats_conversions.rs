@@ -54,6 +54,7 @@ impl From<StatSeries> for Series {
     fn from(series: StatSeries) -> Series {
         let finite = |value| Some(f64::from(value)).filter(|value| value.is_finite());
         Series {
+            complete_from_ms: 0,
             end_ms: series.end_ms,
             step_ms: series.step_ms,
             values: series.values.into_iter().map(finite).collect(),

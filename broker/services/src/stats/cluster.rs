@@ -76,12 +76,25 @@ pub async fn copies(collector: &Collector) -> BTreeMap<i32, CopyReport> {
 /// The series of one topic or group, each summed over the brokers that recorded it.
 pub async fn series(collector: &Collector, request: &StatsQuery) -> Vec<Series> {
     let mut by_kind: BTreeMap<i32, Vec<Series>> = BTreeMap::new();
-    for (_, report) in query_all(collector, request).await {
+    let reports = query_all(collector, request).await;
+    // A broker keeps its history in memory.
+    let complete_from_ms = match reports.len() < collector.cluster.metadata.load().brokers.len() {
+        true => i64::MAX,
+        false => reports
+            .iter()
+            .map(|(_, it)| it.started_ms)
+            .max()
+            .unwrap_or(0),
+    };
+    for (_, report) in reports {
         for series in report.series {
             by_kind.entry(series.stat).or_default().push(series.into());
         }
     }
-    let sum = |parts: &Vec<Series>| Series::sum(&parts.iter().collect::<Vec<_>>());
+    let sum = |parts: &Vec<Series>| Series {
+        complete_from_ms,
+        ..Series::sum(&Vec::from_iter(parts))
+    };
     by_kind.values().map(sum).collect()
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tidelog_broker_cluster::rpc::{self, PeerCall, ReplicasQuery, StatsQuery, StatsRequest};
 use tidelog_broker_coordinator::group::lag::{Assignment, LagRequest, Lags, LogRanges};
 use tidelog_broker_coordinator::group::{GroupResponse, Request};
+use tidelog_broker_metadata::topic_name::CONSUMER_OFFSETS;
 use tidelog_replication::{BrokerId, GroupId};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,9 +25,11 @@ struct ShardUsage {
     assignments: HashMap<String, Assignment>,
 }
 
-/// The total lag, and the groups of each shard that are furthest behind.
-pub async fn group_lags(collector: &Collector) -> Lags {
-    let (shards, _) = collector.groups.active_partitions();
+/// The total lag with the groups of each shard that are furthest behind, and whether it may lack some
+/// groups or partitions.
+pub async fn group_lags(collector: &Collector) -> (Lags, bool) {
+    let (shards, is_loading) = collector.groups.active_partitions();
+    let mut missing_shards = shards.len();
     let each = shards
         .into_iter()
         .map(|shard| shard_usage(collector, shard));
@@ -35,6 +38,13 @@ pub async fn group_lags(collector: &Collector) -> Lags {
     for usage in &mut usages {
         topics.append(&mut usage.topics);
     }
+    // A replica without a leader may lack records, and a shard without one is counted nowhere.
+    let image = collector.cluster.metadata.load_full();
+    let lacks_leader = (topics.iter().map(String::as_str))
+        .chain([CONSUMER_OFFSETS])
+        .filter_map(|name| image.topic(name))
+        .flat_map(|topic| &topic.partitions)
+        .any(|it| collector.cluster.node.leader_of(it.group).is_none());
     let ranges = Arc::new(log_ranges(collector, topics).await);
     let mut calls = Vec::new();
     for usage in usages {
@@ -50,9 +60,12 @@ pub async fn group_lags(collector: &Collector) -> Lags {
         if let Ok(GroupResponse::Lags(lags)) = response {
             all.total = all.total.saturating_add(lags.total);
             all.groups.extend(lags.groups);
+            missing_shards -= 1;
         }
     }
-    all
+    let lacks_range = ranges.values().flatten().any(Option::is_none);
+    let is_partial = is_loading || missing_shards > 0 || lacks_leader || lacks_range;
+    (all, is_partial)
 }
 
 async fn shard_usage(collector: &Collector, shard: i32) -> Option<ShardUsage> {

@@ -25,11 +25,13 @@ pub fn handle(collector: &Collector, request: StatsRequest) -> StatsResponse {
             let image = collector.cluster.metadata.load();
             let id = image.topic(&name).map(|topic| topic.id);
             StatsResponse {
+                started_ms: collector.history.started_ms,
                 series: id.map_or_else(Vec::new, |id| collector.history.topic_series(id)),
                 ..StatsResponse::default()
             }
         }
         Some(StatsQuery::Group(name)) => StatsResponse {
+            started_ms: collector.history.started_ms,
             series: collector.history.group_series(&name),
             ..StatsResponse::default()
         },

@@ -17,14 +17,16 @@ use tidelog_storage::log::{INDEX_STEP_MAX, PartitionLog};
 use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
-/// How often to check at startup whether the replicas are open.
-const OPEN_POLL: Duration = Duration::from_millis(200);
+/// How often to check at startup whether the replicas have caught up.
+const CATCH_UP_POLL: Duration = Duration::from_millis(200);
 
 /// Takes a sample at every step of the history.
 pub async fn run(collector: Arc<Collector>) {
-    // Replicas opened after this point count as new.
-    while collector.cluster.opened_index.load(Ordering::Acquire) == 0 {
-        tokio::time::sleep(OPEN_POLL).await;
+    // Until then, logs grow by records that were written before the start. Replicas that are opened
+    // after this point count as new.
+    let cluster = &collector.cluster;
+    while !blocking(|| cluster.catch_up.pending(cluster)).is_some_and(|it| it.is_empty()) {
+        tokio::time::sleep(CATCH_UP_POLL).await;
     }
     let mut last = PreviousSample::capture(&collector);
     loop {
@@ -101,10 +103,6 @@ async fn sample(collector: &Arc<Collector>, last: &mut PreviousSample) {
         (Metric::BytesRead, rate(2)),
         (Metric::StoredBytes, replicas.stored_bytes as f32),
         (Metric::LeaderCount, replicas.leader_count as f32),
-        (
-            Metric::UnreachableBrokers,
-            unreachable_brokers(&collector.cluster) as f32,
-        ),
     ];
     let written = replicas.written.values();
     let (records, bytes) =
@@ -121,8 +119,9 @@ async fn sample(collector: &Arc<Collector>, last: &mut PreviousSample) {
         counters: now,
         replicas: replicas.samples,
     };
-    let lags = lag::group_lags(collector).await;
+    let (lags, is_partial) = lag::group_lags(collector).await;
     stats.push((Metric::Lag, lags.total as f32));
+    stats.push((Metric::LagIsPartial, u8::from(is_partial).into()));
     let depths = blocking(|| queue_depths(collector));
     let mut history = collector.history.history.lock();
     for (stat, value) in stats {
@@ -131,14 +130,6 @@ async fn sample(collector: &Arc<Collector>, last: &mut PreviousSample) {
     history.record_topics(step, seconds, replicas.written);
     history.record_groups(step, lags);
     history.queues.push(step, &depths);
-}
-
-fn unreachable_brokers(cluster: &Cluster) -> usize {
-    let image = cluster.metadata.load();
-    let brokers = image.brokers.keys();
-    brokers
-        .filter_map(|id| cluster.node.peer_error(*id))
-        .count()
 }
 
 fn queue_depths(collector: &Collector) -> HashMap<String, [f32; 1]> {

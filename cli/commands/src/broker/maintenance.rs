@@ -41,6 +41,11 @@ pub async fn check_reserve(admin: &Admin, id: i32, force: bool, limit: Duration)
             for warning in impact.outage().into_iter().chain(impact.warning()) {
                 eprintln!("tidelog: warning: {warning}");
             }
+            ensure!(
+                force || !are_all_others_in_maintenance(admin, id).await?,
+                "all other live brokers are in maintenance, so broker {id} would keep its partitions; \
+                 nothing was changed. End the maintenance of one of them, or pass --force"
+            );
             return Ok(());
         };
         let is_lasting = began.elapsed() >= GRACE_PERIOD;
@@ -102,6 +107,17 @@ pub async fn switch(
     Ok(())
 }
 
+async fn are_all_others_in_maintenance(admin: &Admin, id: i32) -> Result<bool> {
+    let mut others = admin.describe_cluster().await?.brokers;
+    others.retain(|broker| broker.id != id);
+    for other in &others {
+        if state(admin, other.id).await != Some(true) {
+            return Ok(false);
+        }
+    }
+    Ok(!others.is_empty())
+}
+
 /// Such a broker is ready and may be in sync, but does not count towards a majority.
 async fn unwritable_broker(admin: &Admin, id: i32) -> Option<String> {
     let mut findings = diagnosis::recovery(admin).await.unwrap_or_default();
@@ -116,10 +132,18 @@ async fn unwritable_broker(admin: &Admin, id: i32) -> Option<String> {
 
 async fn wait_until_drained(admin: &Admin, id: i32, limit: Duration) -> Result<usize> {
     let deadline = Instant::now() + limit;
+    let has_no_successor = are_all_others_in_maintenance(admin, id).await?;
     loop {
         let led = led_by(&admin.list_topics().await?, id);
         if led.movable == 0 && admin.describe_cluster().await?.controller != Some(id) {
             return Ok(led.total);
+        }
+        if has_no_successor {
+            bail!(
+                "broker {id} is in maintenance, but keeps leading {} partitions, because all other \
+                 live brokers are in maintenance too",
+                led.total
+            );
         }
         if Instant::now() >= deadline {
             if led.movable == 0 {

@@ -16,6 +16,8 @@ const POINTS_MAX: usize = 180;
 /// Maximum number of intervals between grid lines.
 const STEPS_MAX: f64 = 4.0;
 
+const NO_VALUE: &str = "–";
+
 /// The unit of a chart's labels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
@@ -101,6 +103,8 @@ pub struct Chart {
     pub scale: Vec<String>,
     /// The positions of the grid lines.
     pub grid: Vec<f64>,
+    /// The path of the spans in which the values are only lower bounds.
+    pub gaps: String,
     pub width: usize,
     pub begin: Moment,
     pub end: Moment,
@@ -132,13 +136,16 @@ impl Chart {
             let (curve, area) = paths(points, step * steps);
             Line {
                 name: (*name).to_owned(),
-                last: series.last().map_or("–".to_owned(), |last| unit.text(last)),
+                last: series
+                    .last()
+                    .map_or(NO_VALUE.to_owned(), |last| unit.text(last)),
                 curve,
                 area,
             }
         });
         let span = all.iter().map(|(_, series)| series);
         let span = span.max_by_key(|series| series.values.len());
+        let gaps = span.map(|span| gaps_of(span)).unwrap_or_default();
         let (begin, end) = span.map_or((0, 0), |span| (span.begin_ms(), span.end_ms));
         let (begin, end) = (Moment::of_ms(begin), Moment::of_ms(end));
         let grid = 0..=steps as usize;
@@ -152,16 +159,52 @@ impl Chart {
                 .map(|n| unit.text(n as f64 * step))
                 .collect(),
             grid: grid.map(|n| HEIGHT * n as f64 / steps).collect(),
+            gaps: String::new(),
             width,
             begin,
             end,
         }
+        .with_gaps(&gaps)
+    }
+
+    /// Marks the values as lower bounds wherever `gaps`, which has the same times, is above 0.
+    #[must_use]
+    pub fn with_gaps(mut self, gaps: &Series) -> Chart {
+        let is_gap = |value: &Option<f64>| value.is_some_and(|value| value > 0.0);
+        let mut begin = 0;
+        for run in downsample(gaps).split(|value| !is_gap(value)) {
+            if !run.is_empty() {
+                let (left, length) = (begin as f64 - 0.5, run.len());
+                let right = (left + length as f64).min(self.width as f64);
+                let _ = write!(self.gaps, "M{0} 0H{right}V{HEIGHT}H{0}Z", left.max(0.0));
+            }
+            begin += run.len() + 1;
+        }
+        if !self.gaps.is_empty() {
+            self.description += "; some values are only lower bounds";
+        }
+        if is_gap(&gaps.last()) {
+            for line in self.lines.iter_mut().filter(|line| line.last != NO_VALUE) {
+                line.last.insert_str(0, "at least ");
+            }
+        }
+        self
     }
 
     /// Whether there are no samples yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lines.iter().all(|line| line.curve.is_empty())
+    }
+}
+
+/// Is 1 for each value that the series itself calls a lower bound.
+fn gaps_of(series: &Series) -> Series {
+    let times = (0..series.values.len() as i64).map(|n| series.begin_ms() + n * series.step_ms);
+    let values = times.map(|ms| Some(f64::from(u8::from(ms < series.complete_from_ms))));
+    Series {
+        values: values.collect(),
+        ..*series
     }
 }
 
@@ -232,10 +275,28 @@ mod tests {
 
     fn series(values: &[Option<f64>]) -> Series {
         Series {
+            complete_from_ms: 0,
             end_ms: 3_600_000,
             step_ms: 10_000,
             values: values.to_vec(),
         }
+    }
+
+    #[test]
+    fn the_values_before_a_restart_are_shaded() {
+        let chart = |complete_from_ms| {
+            let series = Series {
+                end_ms: 40,
+                step_ms: 10,
+                values: vec![Some(7.0); 4],
+                complete_from_ms,
+            };
+            let chart = Chart::new("Lag", Unit::Count, &series);
+            format!("{} {}", chart.lines[0].last, chart.gaps)
+        };
+        assert_eq!(chart(0), "7 ");
+        assert_eq!(chart(25), "7 M0 0H1.5V100H0Z");
+        assert_eq!(chart(i64::MAX), "at least 7 M0 0H3V100H0Z");
     }
 
     #[test]

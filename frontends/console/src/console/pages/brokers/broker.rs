@@ -13,9 +13,6 @@ use axum::routing::get;
 use std::sync::Arc;
 use tidelog_client::Operation;
 
-const UNKNOWN_IMPACT: &str =
-    "the cluster did not respond in time, so it is unknown which partitions depend on it";
-
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/brokers/{broker}", get(show))
 }
@@ -37,7 +34,7 @@ async fn show(request: PageRequest, Path(id): Path<i32>) -> Result<Response> {
     let impact = maintenance::preview(&request, id).await;
     let report = header.broker.report.as_ref();
     let charts = report.map(|report| {
-        let mut charts = charts::main(&[report]);
+        let mut charts = charts::main(&[report], 1);
         charts.extend(charts::per_broker(report));
         charts
     });
@@ -45,11 +42,8 @@ async fn show(request: PageRequest, Path(id): Path<i32>) -> Result<Response> {
         frame: request.frame(Section::Brokers, format!("Broker {id}")),
         charts: charts.unwrap_or_default(),
         may_change: may(&request, Operation::AlterConfigs),
-        outage: match &impact {
-            Some(impact) => impact.outage(),
-            None => Some(UNKNOWN_IMPACT.to_owned()),
-        },
-        warning: impact.and_then(|impact| impact.warning()),
+        outage: impact.outage,
+        warning: impact.warning,
         header,
     };
     render(&request, &page)

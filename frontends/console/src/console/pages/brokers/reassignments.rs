@@ -119,17 +119,20 @@ async fn cancel(request: PageRequest, Form(form): Form<CancelForm>) -> Result<Re
     let topic_partition = TopicPartition::new(form.topic, form.partition);
     let admin = request.admin().await?;
     let targets = BTreeMap::from([(topic_partition.clone(), None)]);
-    let mut cancelled = admin.alter_reassignments(&targets).await?;
+    let url = "/ui/brokers/moves";
+    let mut cancelled = match admin.alter_reassignments(&targets).await {
+        Ok(cancelled) => cancelled,
+        Err(error) => return Ok(request.redirect_error(url, &error)),
+    };
     let outcome = cancelled.remove(&topic_partition);
     let outcome =
         outcome.ok_or_else(|| PageError::NotFound(format!("partition {topic_partition}")))?;
-    let url = "/ui/brokers/moves";
     Ok(match outcome {
         Ok(()) => request.redirect_success(
             url,
             format!("Cancelled the reassignment of {topic_partition}."),
         ),
-        Err(error) => request.redirect_failure(url, error.to_string()),
+        Err(error) => request.redirect_error(url, &error),
     })
 }
 

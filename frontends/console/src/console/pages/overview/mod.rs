@@ -7,8 +7,8 @@ mod summary;
 use super::brokers::charts;
 use super::queues::counts::Counts;
 use crate::console::chart::{Chart, Unit};
-use crate::console::format::{count, size};
-use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::console::format::{at_least, count, size};
+use crate::console::{Console, Frame, PageRequest, Result, Section, encoded, render};
 use crate::stats::{BrokerReport, BusyTopic, Cluster, Finding, LaggingGroup};
 use askama::Template;
 use axum::Router;
@@ -71,6 +71,9 @@ struct ClusterOverview {
     alive: usize,
     /// Brokers whose statistics are included.
     reporting: usize,
+    /// Those of them that have taken a sample since their start.
+    sampled: usize,
+    is_lag_partial: bool,
     stored_bytes: i64,
     charts: Vec<Chart>,
     busiest: Vec<BusyTopic>,
@@ -124,7 +127,9 @@ impl ClusterOverview {
             alive,
             reporting: reported.len(),
             stored_bytes: reported.iter().map(|reported| reported.stored_bytes).sum(),
-            charts: charts::of_cluster(&cluster, &reported),
+            charts: charts::main(&reported, cluster.brokers.len()),
+            sampled: reported.iter().filter(|it| !it.series.is_empty()).count(),
+            is_lag_partial: !charts::has_complete_lag(&reported, cluster.brokers.len()),
             busiest: busiest(&reported),
             most_lagging: most_lagging(&reported),
             cluster,
