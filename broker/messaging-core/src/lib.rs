@@ -46,6 +46,7 @@ mod publisher;
 mod redrive;
 pub mod republish;
 mod route;
+mod route_explanation;
 mod seek;
 pub mod serve;
 pub mod serve_topic;

@@ -3,12 +3,13 @@
 //! A change resolves once every live broker has applied it. An identical declaration writes
 //! nothing. Deleting what does not exist succeeds.
 
-use crate::access::{AccessRequest, Explanation};
+use crate::access::{AccessRequest, AccessResponse};
 use crate::catalog::{
-    Binding, ConnectionId, Exchange, Parent, Policy, Protocol, Queue, QueueDefinition,
+    Binding, ConnectionId, Destination, Exchange, Parent, Policy, Protocol, Queue, QueueDefinition,
     QueueSettings,
 };
-use crate::{Result, Table, Topic, User};
+use crate::routing::Passage;
+use crate::{Message, Result, Table, Topic, User};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tidelog_budget::Account;
@@ -50,6 +51,14 @@ pub struct Shortened {
     pub limits: Vec<String>,
 }
 
+/// A message's way from one exchange to the next entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RouteStep {
+    pub source: String,
+    pub destination: Destination,
+    pub passage: Passage,
+}
+
 pub trait Definitions: Send + Sync + 'static {
     fn has_namespace<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool>>;
     fn namespaces(&self, user: &User) -> Vec<String>;
@@ -81,7 +90,15 @@ pub trait Definitions: Send + Sync + 'static {
         &'a self,
         viewer: &'a User,
         request: &'a AccessRequest,
-    ) -> BoxFuture<'a, Result<Vec<Explanation>>>;
+    ) -> BoxFuture<'a, Result<AccessResponse>>;
+    /// Routes a message by its `exchange` and `routing_key` as a publish would, but stores nothing.
+    /// Returns the steps between the entries that the user may describe, each after those that lead
+    /// to its source.
+    fn explain_route<'a>(
+        &'a self,
+        client: &'a Client,
+        message: &'a Message,
+    ) -> BoxFuture<'a, Result<Vec<RouteStep>>>;
     /// Validates and authorizes a declaration, but creates nothing.
     fn check_declaration<'a>(
         &'a self,

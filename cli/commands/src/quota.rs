@@ -9,16 +9,8 @@ use serde_json::json;
 use std::io::Write;
 use std::net::IpAddr;
 use tidelog_client::{Admin, QuotaEntity, QuotaName};
-use tidelog_values::quota::{percentage, positive, rate, size, whole};
-
-/// Kafka's quota keys, in column order.
-const LIMITS: [&str; 5] = [
-    "producer_byte_rate",
-    "consumer_byte_rate",
-    "request_percentage",
-    "controller_mutation_rate",
-    "connection_creation_rate",
-];
+use tidelog_ops::quota::{KEYS, Quotas, limit_text};
+use tidelog_values::quota::{percentage, positive, rate, whole};
 
 #[derive(Debug, Args)]
 #[command(
@@ -37,10 +29,20 @@ enum Command {
     /// List quotas, optionally only those for a user, client id or IP address
     #[command(after_help = "Example:\n  tidelog quota list --user ann")]
     List(EntityOptions),
+    /// Show the limits that apply to a user's clients, and the quotas that they come from
+    #[command(after_help = "Example:\n  tidelog quota show --user ann --client import")]
+    Show {
+        /// User; ANONYMOUS for clients that do not authenticate
+        #[arg(long, value_name = "NAME")]
+        user: String,
+        /// Client id; without it, the client ids with other limits are listed too
+        #[arg(long, value_name = "ID")]
+        client: Option<String>,
+    },
     /// Set limits; other limits of the quota are kept
     ///
-    /// If several quotas match a client, the first of these applies: user and client id, user,
-    /// default user, client id, default client id.
+    /// If several quotas match a client, each limit comes from the first of these that has it: user
+    /// and client id, user, default user, client id, default client id.
     #[command(
         after_help = "Examples:\n  tidelog quota set --user ann --produce 10MB --consume 20MB\n  \
                       tidelog quota set --user ann --client import --produce 1MB\n  \
@@ -160,6 +162,7 @@ impl Quota {
         self.target
             .administer(async |admin, json| match self.command {
                 Command::List(options) => list(admin, &options.entity(), json).await,
+                Command::Show { user, client } => show(admin, &user, client.as_deref(), json).await,
                 Command::Set(set) => set.run(admin, json).await,
                 Command::Remove(remove) => remove.run(admin, json).await,
             })
@@ -211,15 +214,9 @@ async fn list(admin: &Admin, of: &QuotaEntity, json: bool) -> Result<()> {
             Some(QuotaName::Default) => "(each)".to_owned(),
             None => "-".to_owned(),
         };
-        let [produce, consume, requests, changes, connections] = LIMITS.map(|limit| {
-            let Some(&value) = quota.limits.get(limit) else {
-                return "-".to_owned();
-            };
-            match limit {
-                "producer_byte_rate" | "consumer_byte_rate" => format!("{}/s", size(value)),
-                "request_percentage" => format!("{value}%"),
-                _ => format!("{value}/s"),
-            }
+        let [produce, consume, requests, changes, connections] = KEYS.map(|limit| {
+            let value = quota.limits.get(limit);
+            value.map_or("-".to_owned(), |value| limit_text(limit, *value))
         });
         let entity = &quota.entity;
         table.row([
@@ -231,6 +228,33 @@ async fn list(admin: &Admin, of: &QuotaEntity, json: bool) -> Result<()> {
             requests,
             changes,
             connections,
+        ]);
+    }
+    if !json {
+        table.print(&mut out)?;
+    }
+    Ok(())
+}
+
+async fn show(admin: &Admin, user: &str, client_id: Option<&str>, json: bool) -> Result<()> {
+    let all = admin.describe_quotas(&QuotaEntity::default()).await?;
+    let mut out = std::io::stdout().lock();
+    let mut table = Table::new(["KEY", "CLIENT", "LIMIT", "QUOTA OF"]);
+    for row in Quotas::of(&all).explain(user, client_id) {
+        if json {
+            let limit = row.limit.as_ref();
+            let line = json!({
+                "user": user, "client": row.client_id, "key": row.key,
+                "limit": limit.map(|it| it.value), "source": limit.map(|it| to_json(&it.source)),
+            });
+            writeln!(out, "{line}")?;
+            continue;
+        }
+        table.row([
+            row.key.to_owned(),
+            plain(row.client_id.as_deref().unwrap_or("(any other)")),
+            row.limit_text(),
+            plain(&row.source_text()),
         ]);
     }
     if !json {
@@ -261,7 +285,7 @@ impl Set {
             self.changes,
             self.connections,
         ];
-        let given = LIMITS.into_iter().zip(given);
+        let given = KEYS.into_iter().zip(given);
         let given = given.filter(|(_, value)| value.is_some());
         let limits: Vec<_> = given.map(|(key, value)| (key.to_owned(), value)).collect();
         if limits.is_empty() {
@@ -290,7 +314,7 @@ impl Remove {
             self.changes,
             self.connections,
         ];
-        let named = LIMITS.into_iter().zip(given).filter(|(_, given)| *given);
+        let named = KEYS.into_iter().zip(given).filter(|(_, given)| *given);
         let named: Vec<&str> = named.map(|(key, _)| key).collect();
         let quotas = admin.describe_quotas(&entity).await?;
         let existing = quotas.into_iter().find(|quota| quota.entity == entity);

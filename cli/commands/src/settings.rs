@@ -97,6 +97,11 @@ impl Changes {
                 eprintln!("tidelog: {}", crate::color::plain(&effect.text));
             }
         }
+        if matches!(resource, ConfigResource::AllBrokers) {
+            for clause in tidelog_ops::broker_overrides::exceptions(admin, &changes).await {
+                eprintln!("tidelog: {}", crate::color::plain(&clause));
+            }
+        }
         print_conversions(&self.config);
         Ok(if self.dry_run {
             "could alter"

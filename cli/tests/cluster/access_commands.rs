@@ -33,7 +33,7 @@ impl SecuredBroker {
         SecuredBroker::start_with(&[]).await
     }
 
-    /// The further settings have TOML values.
+    /// The further settings have TOML values, and may replace the usual ones.
     pub(super) async fn start_with(further: &[(&str, &str)]) -> Result<SecuredBroker> {
         let settings = [
             (
@@ -42,7 +42,9 @@ impl SecuredBroker {
             ),
             ("super.users", "'User:ANONYMOUS'"),
         ];
-        let settings = settings.iter().chain(further);
+        let is_replaced = |name: &str| further.iter().any(|(other, _)| *other == name);
+        let settings = settings.iter().filter(|(name, _)| !is_replaced(name));
+        let settings = settings.chain(further);
         let settings = settings.map(|&(name, value)| (name.to_owned(), value.to_owned()));
         let options = ClusterOptions {
             brokers: 1,

@@ -5,12 +5,23 @@ use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
-use tidelog_tests::browser::Browser;
+use tidelog_tests::browser::{Browser, Page};
 use tidelog_tests::cluster::binary;
 use tidelog_tests::dev::{Dev, free_base_port, kafka};
 use tidelog_tests::wait;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
+
+async fn remove_ann(admin: &mut Browser, options: &str) -> Result<Page> {
+    const PATH: &str = "/ui/access/users/ann/remove";
+    let plan = admin
+        .get(&format!("{PATH}?{options}"))
+        .await?
+        .field("plan")?;
+    admin
+        .post(PATH, &format!("name=ann&plan={plan}&{options}"))
+        .await
+}
 
 #[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
@@ -133,9 +144,7 @@ async fn users_see_only_authorized_resources_and_admins_grant_permissions() -> R
     let limits = "producer_byte_rate=10MB&consumer_byte_rate=&request_percentage=";
     let limited = admin.post("/ui/access/users/ann/limits", limits).await?;
     limited.has(&["value=\"10MB\""])?;
-    let removed = admin
-        .post("/ui/access/users/ann/remove", "with_rules=on")
-        .await?;
+    let removed = remove_ann(&mut admin, "with_rules=on").await?;
     removed.has(&["Deleted user ann. 1 ACL deleted."])?;
     wait::until("the end of ann's session", RECOVERY_TIMEOUT, async || {
         let page = ann.get("/ui/topics").await?;
@@ -199,7 +208,7 @@ async fn a_live_stream_ends_with_its_session() -> Result<()> {
                 let path = "/ui/access/users/ann/password";
                 admin.post(path, "password=rotated").await?
             }
-            _ => admin.post("/ui/access/users/ann/remove", "").await?,
+            _ => remove_ann(&mut admin, "").await?,
         };
         let ended = timeout(RECOVERY_TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
         ended.with_context(|| format!("the stream is still open after: {ending}"))??;

@@ -5,6 +5,7 @@
 extern crate tidelog_test_slow;
 
 mod access_commands;
+mod access_plans;
 mod addresses;
 #[cfg(feature = "amqp")]
 mod amqp;
@@ -37,6 +38,7 @@ mod command_line;
 mod command_tree;
 mod compaction;
 mod console_access;
+mod console_explanations;
 mod console_groups;
 mod console_messages;
 mod console_plans;

@@ -13,6 +13,7 @@
 //! failed one has.
 
 pub mod acl;
+pub mod broker_overrides;
 pub mod dead_letters;
 pub mod deleted_entries;
 pub mod holders;
@@ -28,6 +29,7 @@ pub mod plan;
 pub mod position;
 pub mod queue;
 pub mod queue_declaration;
+pub mod quota;
 pub mod reader;
 pub mod record_lifetime;
 pub mod reserve;

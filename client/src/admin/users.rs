@@ -4,6 +4,7 @@ use super::{Admin, text};
 use crate::boxed;
 use crate::error::{Error, ErrorCode, Result};
 use crate::security::{ScramHash, salt};
+use bytes::Bytes;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -11,6 +12,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
+use tidelog_proto_kafka::scram_keys::TAG;
 use tidelog_values::cold::ColdSort as _;
 
 /// The parameters of a stored SCRAM credential, which determine the mechanism that its user can
@@ -64,6 +66,45 @@ pub(super) fn hash(number: i8) -> Option<ScramHash> {
     [ScramHash::Sha256, ScramHash::Sha512]
         .into_iter()
         .find(|hash| self::number(*hash) == number)
+}
+
+async fn upsertion(
+    user: &str,
+    password: &str,
+    ScramCredential { hash, iterations }: ScramCredential,
+) -> Result<ScramCredentialUpsertion> {
+    let (secret, salt_bytes) = (password.to_owned(), uuid::Uuid::new_v4().into_bytes());
+    let salting =
+        tokio::task::spawn_blocking(move || salt(hash, secret.as_bytes(), &salt_bytes, iterations));
+    let salted = salting.await.map_err(|_| Error::Closed)?;
+    Ok(ScramCredentialUpsertion::default()
+        .with_name(text(user))
+        .with_mechanism(number(hash))
+        .with_iterations(iterations.try_into().unwrap_or(i32::MAX))
+        .with_salt(salt_bytes.to_vec().into())
+        .with_salted_password(salted.into()))
+}
+
+fn deletion(user: &str, hash: ScramHash) -> ScramCredentialDeletion {
+    ScramCredentialDeletion::default()
+        .with_name(text(user))
+        .with_mechanism(number(hash))
+}
+
+fn changed_in_part(operation: &str, mechanism: i8, cause: &Error) -> Error {
+    const UNKNOWN_SERVER_ERROR: ErrorCode = ErrorCode(-1);
+    let bits = match hash(mechanism) {
+        Some(ScramHash::Sha256) => 256,
+        _ => 512,
+    };
+    Error::Broker {
+        what: operation.to_owned(),
+        code: UNKNOWN_SERVER_ERROR,
+        message: Some(format!(
+            "the change was made for SCRAM-SHA-{bits}, but the other mechanism may still accept the \
+             old password; repeat it. The cause: {cause}"
+        )),
+    }
 }
 
 impl Admin {
@@ -134,21 +175,89 @@ impl Admin {
         password: &str,
         credential: ScramCredential,
     ) -> Result<()> {
-        let ScramCredential { hash, iterations } = credential;
-        let (secret, salt_bytes) = (password.to_owned(), uuid::Uuid::new_v4().into_bytes());
-        let salting = tokio::task::spawn_blocking(move || {
-            salt(hash, secret.as_bytes(), &salt_bytes, iterations)
-        });
-        let salted = salting.await.map_err(|_| Error::Closed)?;
-        let upsertion = ScramCredentialUpsertion::default()
-            .with_name(text(user))
-            .with_mechanism(number(hash))
-            .with_iterations(iterations.try_into().unwrap_or(i32::MAX))
-            .with_salt(salt_bytes.to_vec().into())
-            .with_salted_password(salted.into());
+        let upsertion = upsertion(user, password, credential).await?;
         let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
         let operation = format!("set the password of user {user:?}");
         self.alter_user(operation, &request).await
+    }
+
+    /// Sets a user's password for the mechanisms of `credentials`, and deletes it for the `obsolete`
+    /// ones. A Tidelog broker makes all these changes or none. Apache Kafka and older brokers take
+    /// them one after the other.
+    ///
+    /// # Errors
+    /// As [`Admin::set_password`]. If only some of the changes were made, the error has the code
+    /// UNKNOWN_SERVER_ERROR and says which.
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, its changes may still take effect, as after a timeout.
+    #[boxed]
+    pub async fn replace_password<'a>(
+        &'a self,
+        user: &'a str,
+        password: &'a str,
+        credentials: &'a [ScramCredential],
+        obsolete: &'a [ScramHash],
+    ) -> Result<()> {
+        let mut upsertions = Vec::new();
+        for credential in credentials {
+            upsertions.push(upsertion(user, password, *credential).await?);
+        }
+        let request = AlterUserScramCredentialsRequest::default()
+            .with_upsertions(upsertions)
+            .with_deletions(obsolete.iter().map(|it| deletion(user, *it)).collect());
+        let operation = format!("set the password of user {user:?}");
+        self.alter_together(operation, request).await
+    }
+
+    /// Deletes a user's password for both mechanisms, as [`Admin::replace_password`] does. It succeeds
+    /// if the user does not exist.
+    ///
+    /// # Errors
+    /// As [`Admin::replace_password`].
+    ///
+    /// # Cancel safety
+    /// If the call is cancelled, its changes may still take effect, as after a timeout.
+    #[boxed]
+    pub async fn delete_user(&self, user: &str) -> Result<()> {
+        let deletions = [ScramHash::Sha256, ScramHash::Sha512].map(|it| deletion(user, it));
+        let request = AlterUserScramCredentialsRequest::default().with_deletions(deletions.into());
+        self.alter_together(format!("delete user {user:?}"), request)
+            .await
+    }
+
+    async fn alter_together(
+        &self,
+        operation: String,
+        request: AlterUserScramCredentialsRequest,
+    ) -> Result<()> {
+        let together = (request.clone()).with_unknown_tagged_field(TAG, Bytes::new());
+        // Apache Kafka reports a missing credential in preference to the repeated user.
+        let unsupported = [ErrorCode::DUPLICATE_RESOURCE, ErrorCode::RESOURCE_NOT_FOUND];
+        match self.alter_user(operation.clone(), &together).await {
+            Err(error) if error.code().is_some_and(|it| unsupported.contains(&it)) => {}
+            result => return result,
+        }
+        let (empty, mut parts) = (AlterUserScramCredentialsRequest::default, Vec::new());
+        for upsertion in request.upsertions {
+            parts.push((
+                upsertion.mechanism,
+                empty().with_upsertions(vec![upsertion]),
+            ));
+        }
+        for deletion in request.deletions {
+            parts.push((deletion.mechanism, empty().with_deletions(vec![deletion])));
+        }
+        let mut done = None;
+        for (mechanism, part) in parts {
+            match (self.alter_user(operation.clone(), &part).await, done) {
+                (Ok(()), _) => done = Some(mechanism),
+                (Err(error), _) if error.code() == Some(ErrorCode::RESOURCE_NOT_FOUND) => {}
+                (Err(error), None) => return Err(error),
+                (Err(error), Some(done)) => return Err(changed_in_part(&operation, done, &error)),
+            }
+        }
+        Ok(())
     }
 
     /// Deletes a user's password for one mechanism. A user without any password cannot
@@ -163,10 +272,8 @@ impl Admin {
     /// timeout.
     #[boxed]
     pub async fn delete_password(&self, user: &str, hash: ScramHash) -> Result<()> {
-        let deletion = ScramCredentialDeletion::default()
-            .with_name(text(user))
-            .with_mechanism(number(hash));
-        let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+        let request =
+            AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion(user, hash)]);
         let operation = format!("delete the password of user {user:?}");
         self.alter_user(operation, &request).await
     }
@@ -198,6 +305,30 @@ mod tests {
     use kafka_protocol::messages::{
         AlterUserScramCredentialsResponse, DescribeUserScramCredentialsResponse, MetadataRequest,
     };
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_that_takes_one_mechanism_at_a_time_may_change_only_a_part() {
+        let client = mock::client(|incoming| {
+            let altered = incoming.with(|request: AlterUserScramCredentialsRequest| {
+                let code = match &request.deletions[..] {
+                    [first, ..] if first.mechanism == 1 && &*first.name == "cid" => 91,
+                    [_, _] => 92,
+                    [only] if only.mechanism == 2 && &*only.name != "ann" => 31,
+                    _ => 0,
+                };
+                let result = AlterUserScramCredentialsResult::default().with_error_code(code);
+                AlterUserScramCredentialsResponse::default().with_results(vec![result])
+            });
+            altered.or(incoming.with(|_: MetadataRequest| mock::cluster("t", &[])))
+        });
+        let admin = Admin::new(client).await.unwrap();
+        admin.delete_user("ann").await.unwrap();
+        let message = admin.delete_user("bob").await.unwrap_err().to_string();
+        assert!(message.contains("made for SCRAM-SHA-256"), "{message}");
+        // The lack of the first credential must not pass for the deletion of the second.
+        let code = admin.delete_user("cid").await.unwrap_err().code();
+        assert_eq!(code, Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_the_salted_password_is_sent() {

@@ -25,6 +25,9 @@ pub struct AccessRequest {
     pub host: Option<String>,
     #[prost(message, required, tag = "3")]
     pub access: Access,
+    /// Asks for [`AccessResponse::indirect_acls`] instead of explanations.
+    #[prost(bool, tag = "4")]
+    pub lists_indirect_acls: bool,
 }
 
 /// An operation on a resource, with the numbers of Kafka's protocol.
@@ -128,6 +131,9 @@ pub struct AccessResponse {
     /// By user. The first explanation of each is for the requested host, or else for [`OTHERS`].
     #[prost(message, repeated, tag = "3")]
     pub explanations: Vec<Explanation>,
+    /// The ACLs and permissions of all users that apply to the access, but have another resource's name.
+    #[prost(message, repeated, tag = "4")]
+    pub indirect_acls: Vec<Acl>,
 }
 
 impl Explanation {

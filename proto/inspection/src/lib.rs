@@ -5,8 +5,10 @@
 //! extension responds without the field.
 
 pub mod access;
+pub mod access_change;
 mod copies;
 pub mod plans;
+pub mod quotas;
 pub mod validation;
 
 pub use copies::{CopyReport, Outlook};

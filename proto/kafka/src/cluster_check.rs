@@ -12,7 +12,7 @@ pub const TAG: i32 = 10_004;
 pub const RECOVERY_ONLY: &[u8] = b"recovery";
 
 /// The name of each check, and the runbook that says what to do about its findings.
-pub const CHECKS: [(&str, &str); 38] = [
+pub const CHECKS: [(&str, &str); 39] = [
     (
         "replicas",
         "docs/runbooks/risks.md#one-failure-would-stop-writes",
@@ -102,6 +102,10 @@ pub const CHECKS: [(&str, &str); 38] = [
     ),
     (
         "reserved-names",
+        "docs/runbooks/risks.md#a-setting-needs-a-change",
+    ),
+    (
+        "acl-principals",
         "docs/runbooks/risks.md#a-setting-needs-a-change",
     ),
     ("unchecked", "docs/runbooks/broker-down.md"),

@@ -7,6 +7,7 @@
 //! | its response | empty; present if the broker understood the request's field |
 //! | each credential in the response to `EXPORT` | [`ScramKeys`] |
 //! | an upsertion in AlterUserScramCredentials | [`ScramKeys`], in place of salt and salted password |
+//! | AlterUserScramCredentials request | empty; lets it alter both mechanisms of a user together, which Kafka refuses |
 
 use bytes::Bytes;
 

@@ -5,6 +5,7 @@ use super::quota::Quota;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use tidelog_broker_api::quotas::{Naming, resolve};
 use tidelog_broker_metadata::metadata::access::quotas::{Entity, EntityName, Quotas};
 use tidelog_broker_metadata::sorted::SortedMap;
 
@@ -88,22 +89,27 @@ impl Limits {
         }
     }
 
-    /// The limit that applies to a client, and the entity that shares it. The user's own limits
-    /// take precedence, then those of the default user, then those of the client ID alone.
+    /// The limit that applies to a client, and the entity that shares it.
     pub fn find(&self, user: &str, client: &str) -> Option<(QuotaEntity, f64)> {
-        let candidates = [self.users.get(user), Some(&self.default_user)];
-        for user_limits in candidates.into_iter().flatten() {
-            if let Some(limit) = user_limits.for_client(client) {
-                let quota_entity =
-                    QuotaEntity::UserAndClient(user.to_owned(), shorten_client_id(client));
-                return Some((quota_entity, limit));
+        let own = self.users.get(user);
+        let (level, limit) = resolve(|level| {
+            let limits = match level.user {
+                Naming::Exact => own?,
+                Naming::Default => &self.default_user,
+                Naming::Omitted => &self.any_user,
+            };
+            match level.client_id {
+                Naming::Exact => limits.named.get(client).copied(),
+                Naming::Default => limits.default,
+                Naming::Omitted => limits.all,
             }
-            if let Some(limit) = user_limits.all {
-                return Some((QuotaEntity::User(user.to_owned()), limit));
-            }
-        }
-        let limit = self.any_user.for_client(client)?;
-        Some((QuotaEntity::Client(shorten_client_id(client)), limit))
+        })?;
+        let entity = match (level.user, level.client_id) {
+            (Naming::Omitted, _) => QuotaEntity::Client(shorten_client_id(client)),
+            (_, Naming::Omitted) => QuotaEntity::User(user.to_owned()),
+            _ => QuotaEntity::UserAndClient(user.to_owned(), shorten_client_id(client)),
+        };
+        Some((entity, limit))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -127,10 +133,6 @@ impl ClientLimits {
 
     fn is_empty(&self) -> bool {
         self.named.is_empty() && self.default.is_none() && self.all.is_none()
-    }
-
-    fn for_client(&self, client: &str) -> Option<f64> {
-        self.named.get(client).copied().or(self.default)
     }
 }
 

@@ -4,11 +4,12 @@ use super::gate::Gate;
 use super::subject::Subject;
 use crate::Core;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_cluster::security::{Decision, Reason};
-use tidelog_broker_metadata::acl::permissions::UserRule;
+use tidelog_broker_metadata::acl::permissions::{UserRule, UserRules};
 use tidelog_broker_metadata::acl::{
     ANY, AclBinding, CLUSTER, Operation, Pattern, Permission, ResourceType,
 };
@@ -16,8 +17,12 @@ use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::topic_name::is_internal;
-use tidelog_messaging::access::{self, Access, AccessRequest, Entry, Explanation, Way};
-use tidelog_messaging::catalog::{Protocol, Queue, QueueKind, Use};
+use tidelog_messaging::access::{
+    self, Access, AccessRequest, AccessResponse, Entry, Explanation, Way,
+};
+use tidelog_messaging::catalog::{
+    DEFAULT_NAMESPACE, Protocol, Queue, QueueKind, Use, namespace_prefix, resource_name,
+};
 use tidelog_messaging::{Error, Result, User};
 use tokio::time::Instant;
 
@@ -31,6 +36,8 @@ enum Path<'a> {
     /// As in Kafka, Create and Delete on the cluster apply to every topic.
     Cluster,
     Queue(&'a Queue),
+    /// The declaration of a queue with this namespace and name, which does not exist yet.
+    NewQueue(&'a str, &'a str),
     /// A publish to the default exchange, with the queue's name as its key.
     DefaultExchange(&'a Queue),
     Exchange(&'a str, Arc<str>),
@@ -52,7 +59,7 @@ pub async fn explain(
     core: &Core,
     viewer: &User,
     request: &AccessRequest,
-) -> Result<Vec<Explanation>> {
+) -> Result<AccessResponse> {
     let invalid = |what: &str| Error::Invalid(format!("the {what} is invalid"));
     let Access { name, .. } = &request.access;
     let number = |number: i32| i8::try_from(number).ok();
@@ -75,11 +82,17 @@ pub async fn explain(
             resource: (kind, name),
             detours: detours(&image.catalog, operation, (kind, name)),
         };
+        if request.lists_indirect_acls {
+            return Ok(AccessResponse {
+                indirect_acls: question.indirect_acls().iter().map(acl_of).collect(),
+                ..AccessResponse::default()
+            });
+        }
         let named = image.access.acls.iter();
         let named = named.map(|acl| (&*acl.principal, &*acl.host));
         let super_users = core.broker.access.super_users();
         let named = named.chain(super_users.map(|user| (user.as_text(), ANY)));
-        access::survey(
+        let explanations = access::survey(
             (request.user.as_deref(), host),
             named,
             |user, address| match began.elapsed() > TIME_MAX {
@@ -88,14 +101,18 @@ pub async fn explain(
                 )),
                 false => Ok(question.answer(user, address)),
             },
-        )
+        )?;
+        Ok(AccessResponse {
+            explanations,
+            ..AccessResponse::default()
+        })
     })
 }
 
 fn detours<'a>(
     catalog: &'a Catalog,
     operation: Operation,
-    (kind, name): (ResourceType, &str),
+    (kind, name): (ResourceType, &'a str),
 ) -> Vec<Path<'a>> {
     let own = catalog.queue_of_group(name).map(|queue| &**queue);
     match (kind, operation) {
@@ -113,6 +130,14 @@ fn detours<'a>(
             let by_name = as_stream.into_iter().chain([Path::DefaultExchange(queue)]);
             by_name.chain(exchanges).collect()
         }
+        (ResourceType::Topic, Operation::Create) if own.is_none() => {
+            let namespace = catalog.namespace_of_prefix(name);
+            let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE);
+            let queue = name.strip_prefix(&*namespace_prefix(namespace));
+            let queue = queue.filter(|queue| resource_name(namespace, queue) == name);
+            let declaration = queue.map(|queue| Path::NewQueue(namespace, queue));
+            [Path::Cluster].into_iter().chain(declaration).collect()
+        }
         (ResourceType::Topic, Operation::Create | Operation::Delete) => {
             let cluster = [Path::Cluster].into_iter();
             cluster.chain(own.map(Path::Queue)).collect()
@@ -129,6 +154,51 @@ fn is_stream(queue: &Queue) -> bool {
 }
 
 impl Question<'_> {
+    /// The entry that a request on this path is authorized for.
+    fn subject<'p>(&'p self, path: &'p Path) -> Option<Subject<'p>> {
+        let catalog = &self.image.catalog;
+        Some(match path {
+            Path::Direct | Path::Cluster => return None,
+            Path::Queue(queue) => Subject::of(queue),
+            Path::NewQueue(namespace, name) => Subject::queue(catalog, namespace, name),
+            Path::DefaultExchange(queue) => {
+                let definition = &queue.definition;
+                Subject::routed_queue(catalog, &definition.namespace, &definition.name)
+            }
+            Path::Exchange(namespace, name) => Subject::exchange(catalog, namespace, name),
+        })
+    }
+
+    /// The ACLs and permissions that apply to a detour, also those of a user who needs none.
+    fn indirect_acls(&self) -> BTreeSet<AclBinding> {
+        let (acls, mut found) = (&self.image.access.acls, BTreeSet::new());
+        let (rules, mut resources) = (UserRules::of(acls), Vec::new());
+        for path in &self.detours {
+            let Some(subject) = self.subject(path) else {
+                if self.operation == Operation::Delete {
+                    resources.push((ResourceType::Cluster, CLUSTER.to_owned()));
+                }
+                continue;
+            };
+            if let Some(entry) = subject.permission_entry(self.image, &self.core.feature_topics) {
+                let permissions = rules.all_allowing(self.operation, entry).into_iter();
+                found.extend(permissions.map(|acl| AclBinding::clone(acl)));
+            }
+            if matches!(path, Path::Exchange(..)) {
+                resources.push((ResourceType::Topic, subject.resource.into_owned()));
+            }
+        }
+        for acl in acls.iter() {
+            let mut resources = resources.iter();
+            if acl.matches_operation(self.operation)
+                && resources.any(|(kind, name)| acl.resource == *kind && acl.pattern.covers(name))
+            {
+                found.insert(AclBinding::clone(acl));
+            }
+        }
+        found
+    }
+
     /// Explains the first way that is open to the user, or else why the direct one is closed.
     fn answer(&self, name: &str, address: IpAddr) -> Explanation {
         let user = User {
@@ -198,7 +268,10 @@ impl Question<'_> {
             (Path::Queue(queue), Operation::Read) => gate
                 .permit_delivery(queue, Protocol::Amqp, Use::Browse)
                 .is_ok(),
-            (Path::Queue(queue), _) => gate.authorize(operation, &Subject::of(queue)).is_ok(),
+            (Path::Queue(_) | Path::NewQueue(..), _) => {
+                let subject = self.subject(path);
+                subject.is_some_and(|subject| gate.authorize(operation, &subject).is_ok())
+            }
             (Path::DefaultExchange(queue), _) => {
                 let (namespace, key) = (&*queue.definition.namespace, &*queue.definition.name);
                 gate.enter((namespace, ""), &[key]).is_ok()
@@ -210,18 +283,16 @@ impl Question<'_> {
     }
 
     fn describe_way(&self, path: &Path, explanation: &mut Explanation) {
-        let (way, subject) = match path {
-            Path::Cluster if self.operation == Operation::Delete => {
-                return explanation.set_way(Way::WholeTopic);
-            }
-            Path::Direct | Path::Cluster => return,
-            Path::Queue(queue) | Path::DefaultExchange(queue) => (Way::Queue, Subject::of(queue)),
-            Path::Exchange(namespace, name) => (
-                Way::Exchange,
-                Subject::exchange(&self.image.catalog, namespace, name),
-            ),
+        let way = match path {
+            Path::Cluster if self.operation == Operation::Delete => Way::WholeTopic,
+            Path::Direct | Path::Cluster => Way::Direct,
+            Path::Queue(_) | Path::NewQueue(..) | Path::DefaultExchange(_) => Way::Queue,
+            Path::Exchange(..) => Way::Exchange,
         };
         explanation.set_way(way);
+        let Some(subject) = self.subject(path) else {
+            return;
+        };
         let is_visible = self.core.may(self.viewer, Operation::Describe, &subject);
         explanation.entry = is_visible.then(|| Entry {
             namespace: subject.namespace.unwrap_or_default().to_owned(),

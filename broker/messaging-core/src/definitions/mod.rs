@@ -31,7 +31,7 @@ use tidelog_broker_cluster::controller::catalog::wait_for_live_brokers;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::MetadataImage;
-use tidelog_messaging::access::{AccessRequest, Explanation};
+use tidelog_messaging::access::{AccessRequest, AccessResponse};
 use tidelog_messaging::catalog::{
     Binding, ConnectionId, DEFAULT_NAMESPACE, Destination, Exchange, Parent, Policy, Queue,
     QueueDefinition, QueueSettings, namespace_prefix,
@@ -91,8 +91,16 @@ impl Definitions for Core {
         &'a self,
         viewer: &'a User,
         request: &'a AccessRequest,
-    ) -> BoxFuture<'a, Result<Vec<Explanation>>> {
+    ) -> BoxFuture<'a, Result<AccessResponse>> {
         explain(self, viewer, request).boxed()
+    }
+
+    fn explain_route<'a>(
+        &'a self,
+        client: &'a Client,
+        message: &'a tidelog_messaging::Message,
+    ) -> BoxFuture<'a, Result<Vec<tidelog_messaging::RouteStep>>> {
+        super::route_explanation::explain(self, client, message).boxed()
     }
 
     fn has_namespace<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool>> {

@@ -318,7 +318,7 @@ pub fn route(
     message: &Message,
     steps: Steps,
 ) -> Option<Vec<QueueId>> {
-    Some(trace(topology, start, keys, message, steps)?.queues)
+    Some(trace(topology, start, (keys, message), steps, |_, _, _| {})?.queues)
 }
 
 /// The queues that a message reaches, and how it gets there.
@@ -340,13 +340,24 @@ impl<Q> Route<Q> {
     }
 }
 
-/// Like [`route`], but also says how the message reaches the queues.
+/// Why an exchange passes a message to a target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Passage {
+    Binding,
+    /// No binding matches, and the target is the alternate exchange.
+    Alternate,
+    /// The exchange is the default one, and a key names the queue.
+    Name,
+}
+
+/// Like [`route`], but also says how the message reaches the queues. `observe` is called with each
+/// exchange that passes the message on, and its target.
 pub fn trace(
     topology: &impl Topology,
     (exchange, origin): (&str, Origin),
-    keys: &[&str],
-    message: &Message,
+    (keys, message): (&[&str], &Message),
     mut steps: Steps,
+    mut observe: impl FnMut(&str, &Target, Passage),
 ) -> Option<Route<QueueId>> {
     steps.take(keys.len())?;
     // A repeated key must not multiply the work.
@@ -367,7 +378,10 @@ pub fn trace(
         };
         if name.is_empty() {
             is_by_name = true;
-            queues.extend(keys.iter().filter_map(|key| topology.queue_id(key)));
+            for queue in keys.iter().filter_map(|key| topology.queue_id(key)) {
+                observe(name, &Target::Queue(queue), Passage::Name);
+                queues.push(queue);
+            }
         } else if let Some(hop) = topology.hop(name) {
             let is_logged_already = name == exchange && origin == Origin::Log;
             if let Some(forwarder) = hop.forwarder
@@ -379,11 +393,17 @@ pub fn trace(
                 hop.router
                     .select((keys, message), &mut targets, &mut steps)?;
                 if let Some(alternate) = hop.alternate.filter(|_| targets.is_empty()) {
+                    observe(
+                        name,
+                        &Target::Exchange(alternate.into()),
+                        Passage::Alternate,
+                    );
                     follow(alternate);
                 }
             }
         }
         for target in targets.drain(..) {
+            observe(name, target, Passage::Binding);
             match target {
                 Target::Queue(queue) => queues.push(*queue),
                 Target::Exchange(other) => follow(other),

@@ -125,6 +125,32 @@ struct Entry {
 }
 
 impl Entry {
+    fn allows(&self, operation: Operation, (in_namespace, name): (&str, &str)) -> bool {
+        let needed = match operation {
+            Operation::Describe | Operation::DescribeConfigs => None,
+            Operation::Create | Operation::Delete | Operation::AlterConfigs => {
+                Some(Permission::Configure)
+            }
+            Operation::Write => Some(Permission::Write),
+            Operation::Read => Some(Permission::Read),
+            _ => return false,
+        };
+        match &self.rule {
+            UserRule::Tags(tags) => {
+                let sees_all = |tag: &String| tag == ADMINISTRATOR_TAG || tag == MONITORING_TAG;
+                needed.is_none() && tags.iter().any(sees_all)
+            }
+            UserRule::Permission {
+                namespace,
+                permission,
+                expression,
+            } => {
+                namespace == in_namespace
+                    && needed.is_none_or(|it| it == *permission && self.matches(expression, name))
+            }
+        }
+    }
+
     fn matches(&self, expression: &str, name: &str) -> bool {
         match expression {
             "" => false,
@@ -161,33 +187,18 @@ impl UserRules {
         &self,
         principal: &Principal,
         operation: Operation,
-        (in_namespace, name): (&str, &str),
+        entry: (&str, &str),
     ) -> Option<&Arc<AclBinding>> {
-        let needed = match operation {
-            Operation::Describe | Operation::DescribeConfigs => None,
-            Operation::Create | Operation::Delete | Operation::AlterConfigs => {
-                Some(Permission::Configure)
-            }
-            Operation::Write => Some(Permission::Write),
-            Operation::Read => Some(Permission::Read),
-            _ => return None,
-        };
-        let allows = |entry: &&Entry| match &entry.rule {
-            UserRule::Tags(tags) => {
-                let sees_all = |tag: &String| tag == ADMINISTRATOR_TAG || tag == MONITORING_TAG;
-                needed.is_none() && tags.iter().any(sees_all)
-            }
-            UserRule::Permission {
-                namespace,
-                permission,
-                expression,
-            } => {
-                namespace == in_namespace
-                    && needed.is_none_or(|it| it == *permission && entry.matches(expression, name))
-            }
-        };
-        let found = self.0.get(principal.name())?.iter().find(allows);
-        found.map(|entry| &entry.acl)
+        let mut own = self.0.get(principal.name())?.iter();
+        let found = own.find(|it| it.allows(operation, entry));
+        found.map(|it| &it.acl)
+    }
+
+    /// The ACLs of all users that allow the operation on a queue or exchange.
+    pub fn all_allowing(&self, operation: Operation, entry: (&str, &str)) -> Vec<&Arc<AclBinding>> {
+        let all = self.0.values().flatten();
+        let found = all.filter(|it| it.allows(operation, entry));
+        found.map(|it| &it.acl).collect()
     }
 }
 

@@ -2,27 +2,31 @@
 
 mod denied_hints;
 mod explain;
+mod lockout;
 mod options;
 
 pub use denied_hints::{current_principal, remedy, set_topic_operation, set_user};
+pub use lockout::Lockout;
 pub use tidelog_ops::acl::format::quoted;
 
 use crate::color::plain;
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::output::{Table, Target};
 use crate::partial::Partial;
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, bail};
 use clap::{Args, Subcommand};
 use options::{OperationSets, Operations, Resources, permissions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::Write;
-use tidelog_client::{
-    AclBinding, AclBindingFilter, Admin, NameFilter, NamePattern, Operation, ResourceType,
+use tidelog_client::{AclBinding, AclBindingFilter, Admin, NameFilter, NamePattern, ResourceType};
+use tidelog_ops::acl::explain::indirect_acls;
+use tidelog_ops::acl::format::{
+    self, check_user_name, host, names, option, principal_label, sentence, user, word,
 };
-use tidelog_ops::acl::explain::{Question, explain};
-use tidelog_ops::acl::format::{self, host, names, option, sentence, user, word};
 use tidelog_ops::acl::warnings;
+use tidelog_ops::plan::Plan;
+use tidelog_ops::plan::access::{self, AccessChange};
 
 #[derive(Debug, Args)]
 #[command(
@@ -80,6 +84,8 @@ struct List {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
+    partial: Partial,
+    #[command(flatten)]
     resources: Resources,
 }
 
@@ -96,6 +102,10 @@ struct Add {
     /// Add deny ACLs, which take precedence over allow ACLs
     #[arg(long)]
     deny: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
+    lockout: Lockout,
     #[command(flatten)]
     resources: Resources,
     #[command(flatten)]
@@ -117,6 +127,8 @@ struct Remove {
     deny: bool,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    lockout: Lockout,
     #[command(flatten)]
     partial: Partial,
     #[command(flatten)]
@@ -142,28 +154,10 @@ impl Acl {
     }
 }
 
-/// The Kafka principal for a user name, which may already start with `User:`.
-fn principal(name: &str) -> String {
-    format!("User:{}", user(name))
-}
-
-/// Refuses a name that was probably meant as a principal of another type.
-fn check_user_name(name: &str) -> Result<()> {
-    let kind = name.split_once(':').map_or("", |(kind, _)| kind);
-    if kind != "User" && ["user", "group"].contains(&&*kind.to_lowercase()) {
-        bail!(
-            "brokers match only principals of the form User:NAME, so an ACL for {name:?} would have \
-             no effect; for a user with that whole name, write {}",
-            quoted(&format!("User:{name}"))
-        );
-    }
-    Ok(())
-}
-
 /// The principals that `--user NAME` selects: the user's, and one of another type with that text.
 fn selected_principals(name: &str) -> impl Iterator<Item = String> {
     let is_other = name.contains(':') && !name.starts_with("User:");
-    [principal(name)]
+    [format!("User:{}", user(name))]
         .into_iter()
         .chain(is_other.then(|| name.to_owned()))
 }
@@ -196,33 +190,24 @@ fn print_changes(acls: &[AclBinding], action: &str, json: bool) -> Result<()> {
     Ok(())
 }
 
-impl List {
-    /// The ACLs of other names that grant access to the topic through a queue or an exchange.
-    async fn indirect_acls(&self, admin: &Admin, topic: &str) -> Vec<AclBinding> {
-        let question = Question {
-            user: self.user.as_deref().map(user),
-            host: None,
-            operation: Operation::All,
-            kind: ResourceType::Topic,
-            name: topic,
-        };
-        let verdicts = match explain(admin, question).await {
-            Ok(answer) => answer.verdicts.into_iter().flatten(),
-            Err(error) => {
-                eprintln!("tidelog: the list omits the ACLs of queues and exchanges: {error}");
-                return Vec::new();
-            }
-        };
-        // Every permission in a virtual host lets its user see all of its queues.
-        let grants = verdicts.filter(|verdict| verdict.effect.operation != Operation::Describe);
-        let indirect = grants.filter(|verdict| verdict.through.is_some());
-        indirect.filter_map(|verdict| verdict.acl).collect()
+/// Prints the plan of a change that was made.
+fn warn(plan: &Plan) {
+    for effect in &plan.effects {
+        eprintln!("tidelog: {}", plain(&effect.text));
     }
+}
 
+fn print_dry_run(acls: &[AclBinding], verb: &str, plan: &Plan, json: bool) -> Result<()> {
+    for acl in acls {
+        would(json, &format!("{verb}: {}", sentence(acl)))?;
+    }
+    effects(json, plan)
+}
+
+impl List {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let mut filter = AclBindingFilter::default();
-        filter.principal = self.user.as_deref().map(principal);
-        let mut acls = Vec::new();
+        let (mut acls, mut gaps) = (Vec::new(), Vec::new());
         let resources = self.resources.all()?;
         for (kind, pattern) in &resources {
             filter.kind = Some(*kind);
@@ -232,11 +217,20 @@ impl List {
             };
             acls.extend(admin.describe_acls(&filter).await?);
             if let (ResourceType::Topic, NameFilter::Covers(name)) = (kind, &filter.names) {
-                acls.extend(self.indirect_acls(admin, name).await);
+                match indirect_acls(admin, name).await {
+                    Ok(indirect) => acls.extend(indirect),
+                    Err(error) => gaps.push(format!(
+                        "the ACLs of the queues and exchanges of topic {name} are missing: {error}"
+                    )),
+                }
             }
         }
         if resources.is_empty() {
             acls = admin.describe_acls(&filter).await?;
+        }
+        if let Some(name) = &self.user {
+            let selected = Vec::from_iter(selected_principals(name));
+            acls.retain(|acl| selected.contains(&acl.principal));
         }
         acls.sort();
         acls.dedup();
@@ -246,7 +240,7 @@ impl List {
                  match all names";
             eprintln!("tidelog: {:?} {star}", sentence(acl));
         }
-        Ok(())
+        self.partial.check("the list is incomplete", &gaps)
     }
 }
 
@@ -275,10 +269,7 @@ fn print(acls: &[AclBinding], json: bool) -> Result<()> {
     ]);
     for (((principal, kind, pattern, host), denies), operations) in rows {
         table.row([
-            plain(&match principal.strip_prefix("User:") {
-                Some(name) => name.to_owned(),
-                None => format!("{principal} (not a user)"),
-            }),
+            plain(&principal_label(principal)),
             if denies { "deny" } else { "allow" }.to_owned(),
             operations.join(","),
             word(kind).trim_start_matches("the ").to_owned(),
@@ -294,7 +285,7 @@ impl Add {
         let permissions = permissions(&self.resources.for_new_acls()?, &self.actions, &self.sets)?;
         let mut acls = Vec::new();
         for name in &self.user {
-            check_user_name(name)?;
+            check_user_name(name).map_err(Error::msg)?;
             for ((kind, pattern), operation) in &permissions {
                 let mut acl = AclBinding::allow(user(name), *operation, *kind, pattern.clone());
                 if self.deny {
@@ -307,12 +298,20 @@ impl Add {
                 acls.extend(hosts.map(|host| acl.clone().from_host(host)));
             }
         }
-        let warnings = warnings::for_addition(admin, &acls).await;
+        let caller = current_principal();
+        let change = AccessChange {
+            added_acls: &acls,
+            caller: caller.as_deref().map(user),
+            ..AccessChange::default()
+        };
+        let plan = access::plan(admin, change).await?.acls;
+        if self.dry_run.is_on() {
+            return print_dry_run(&acls, "add", &plan, json);
+        }
+        self.lockout.check(&plan)?;
         admin.create_acls(&acls).await?;
         print_changes(&acls, "added", json)?;
-        for warning in warnings {
-            eprintln!("tidelog: {}", plain(&warning));
-        }
+        warn(&plan);
         Ok(())
     }
 }
@@ -389,12 +388,21 @@ impl Remove {
         }
         let gaps = self.unmatched(&matching)?;
         self.partial.check("the command would skip a name", &gaps)?;
+        let caller = current_principal();
+        let change = AccessChange {
+            removed_acls: &matching,
+            caller: caller.as_deref().map(user),
+            ..AccessChange::default()
+        };
+        let mut plan = access::plan(admin, change).await?.acls;
         if self.dry_run.is_on() {
-            return matching
-                .iter()
-                .try_for_each(|acl| would(json, &format!("remove: {}", sentence(acl))));
+            return print_dry_run(&matching, "remove", &plan, json);
         }
-        print_changes(&admin.delete_acls(&filters).await?, "removed", json)
+        self.lockout.check(&plan)?;
+        print_changes(&admin.delete_acls(&filters).await?, "removed", json)?;
+        plan.effects.retain(|effect| effect.is_harm());
+        warn(&plan);
+        Ok(())
     }
 }
 

@@ -133,8 +133,8 @@ impl Apply {
             report(&cluster.validate(&plan.changes, &declared.entries).await)?;
             report(&cluster.dry_run(&plan.changes).await?)?;
         }
-        let caller = cluster.caller(&plan.changes).await?;
-        plan.defer_lockouts(&caller, &current);
+        let lockouts = cluster.lockouts(&plan.changes, self.check).await?;
+        plan.defer_lockouts(&lockouts);
         let mut obstacles = Vec::new();
         let policy_losses = cluster.policy_losses(&plan.changes).await?;
         let mut losses = cluster.losses(&plan.changes).await?;
@@ -143,7 +143,7 @@ impl Apply {
         }
         for (change, loss) in plan.changes.iter().zip(&losses.of_changes) {
             let (mut object, mut text) = describe(change);
-            let lockout = caller.lockout(change, &current, &plan.result);
+            let lockout = lockouts.of(change);
             for (name, risk, is_allowed) in [
                 (
                     "data-loss",
@@ -176,7 +176,7 @@ impl Apply {
             self.print(&json!({"data_loss": loss}), &note)?;
             obstacles.extend((!self.allow_data_loss).then_some(note));
         }
-        cluster.warn_of_owners(&plan.changes).await;
+        lockouts.warn_of_other_effects();
         let total = plan.changes.len();
         if self.execute {
             obstacles.extend(plan.changes.iter().flat_map(check_secrets));

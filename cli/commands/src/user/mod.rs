@@ -1,11 +1,11 @@
 //! `tidelog user`: manages users who authenticate with a password.
 
-pub(crate) mod dead_letters;
 mod keys;
 mod password;
 
+use crate::acl::{Lockout, current_principal, quoted};
 use crate::color::plain;
-use crate::dry_run::{DryRun, would};
+use crate::dry_run::{DryRun, effects, would};
 use crate::output::{Table, Target};
 use crate::partial::Partial;
 use crate::paused_forwarders;
@@ -15,7 +15,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use password::Password;
 use serde_json::json;
 use std::io::Write;
-use tidelog_client::{AclBindingFilter, Admin, ScramCredential, ScramHash, ScramUser};
+use tidelog_client::{Admin, Error, ScramCredential, ScramHash, ScramUser};
+use tidelog_ops::outcome::is_unknown;
+use tidelog_ops::plan::access::{self, ACLS_REMAIN, AccessChange, QUOTAS_REMAIN};
+use tidelog_ops::quota::{self, Quotas};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog user add ann\n  tidelog user list")]
@@ -60,18 +63,23 @@ enum Command {
     /// The users' connections are closed and their MQTT sessions are deleted. Their webhooks, push
     /// subscriptions and other forwarders are paused, and the command lists them.
     #[command(after_help = "Example:\n  tidelog user remove ann")]
-    Remove {
-        #[arg(required = true)]
-        users: Vec<String>,
-        #[command(flatten)]
-        dry_run: DryRun,
-    },
+    Remove(Remove),
     /// Manage access keys, with which AMQP clients authenticate as a user
     #[command(
         subcommand,
         after_help = "Examples:\n  tidelog user key create ann\n  tidelog user key list"
     )]
     Key(keys::KeyCommand),
+}
+
+#[derive(Debug, Args)]
+struct Remove {
+    #[arg(required = true)]
+    users: Vec<String>,
+    #[command(flatten)]
+    dry_run: DryRun,
+    #[command(flatten)]
+    lockout: Lockout,
 }
 
 #[derive(Debug, Args)]
@@ -122,7 +130,7 @@ impl User {
                 Command::List { users } => list(admin, &users, json).await,
                 Command::Add(set) => set.add(admin, json).await,
                 Command::ChangePassword { set, partial } => set.change(admin, partial, json).await,
-                Command::Remove { users, dry_run } => remove(admin, &users, dry_run, json).await,
+                Command::Remove(remove) => remove.run(admin, json).await,
                 Command::Key(command) => command.run(admin, json).await,
             })
     }
@@ -205,11 +213,17 @@ impl Set {
             let name = &user.name;
             bail!(
                 "user {name:?} already exists; `tidelog user password {}` changes the password",
-                crate::acl::quoted(name)
+                quoted(name)
             );
         }
         let hashes = self.hashes();
-        self.set(admin, json, "added", |_| hashes.clone()).await
+        let quotas = quota::visible(admin).await?.unwrap_or_default();
+        self.set(admin, json, "added", |_| hashes.clone()).await?;
+        let quotas = Quotas::of(&quotas);
+        for clause in self.users.iter().flat_map(|name| quotas.inherited_by(name)) {
+            eprintln!("tidelog: {}", plain(&clause));
+        }
+        Ok(())
     }
 
     async fn change(self, admin: &Admin, partial: Partial, json: bool) -> Result<()> {
@@ -240,10 +254,9 @@ impl Set {
         if self.mechanism.is_empty() {
             return vec![ScramHash::Sha256, ScramHash::Sha512];
         }
-        self.mechanism
-            .iter()
-            .map(|selected| selected.hash())
-            .collect()
+        let all = Mechanism::value_variants().iter();
+        let selected = all.filter(|mechanism| self.mechanism.contains(mechanism));
+        selected.map(|mechanism| mechanism.hash()).collect()
     }
 
     async fn set(
@@ -258,11 +271,10 @@ impl Set {
         }
         for name in &self.users {
             let password = self.password.read(name).await?;
-            // A request may name each user only once.
-            for hash in hashes(name) {
-                let credential = ScramCredential::new(hash).with_iterations(self.iterations);
-                admin.set_password(name, &password, credential).await?;
-            }
+            let credential = |hash| ScramCredential::new(hash).with_iterations(self.iterations);
+            let credentials = Vec::from_iter(hashes(name).into_iter().map(credential));
+            let replaced = admin.replace_password(name, &password, &credentials, &[]);
+            replaced.await.map_err(with_outcome)?;
             let generated = self.password.generate.then_some(&*password);
             print_result(json, name, action, generated)?;
         }
@@ -286,36 +298,49 @@ fn print_removal(json: bool, name: &str, paused: Vec<String>) -> Result<()> {
     Ok(())
 }
 
-async fn remove(admin: &Admin, names: &[String], dry_run: DryRun, json: bool) -> Result<()> {
-    let owners = dead_letters::Owners::read(admin).await;
-    for user in find(admin, names).await? {
-        if dry_run.is_on() {
-            let name = &user.name;
-            would(
-                json,
-                &format!("remove user {name} with its access keys and MQTT sessions"),
-            )?;
-        } else {
-            let paused_before = paused_forwarders::list(admin).await;
-            for credential in &user.credentials {
-                admin.delete_password(&user.name, credential.hash).await?;
-            }
-            let paused = paused_forwarders::since(admin, &paused_before).await;
-            print_removal(json, &user.name, paused.into_keys().collect())?;
-        }
-        dead_letters::warn(&user.name, &owners.queues_of(&user.name));
-        let mut filter = AclBindingFilter::default();
-        filter.principal = Some(format!("User:{}", user.name));
-        // Skip the notice if authorization is disabled or the client may not describe ACLs.
-        let acls = admin.describe_acls(&filter).await.unwrap_or_default();
-        if !acls.is_empty() {
-            eprintln!(
-                "tidelog: {} ACLs for {} remain; `tidelog acl remove --user {}` removes them",
-                acls.len(),
-                plain(&user.name),
-                crate::acl::quoted(&user.name),
-            );
-        }
+/// Says if the failed change may have happened.
+fn with_outcome(error: Error) -> anyhow::Error {
+    match is_unknown(&error) {
+        true => anyhow::Error::from(error)
+            .context("the outcome is unknown, and the change may still take effect"),
+        false => error.into(),
     }
-    Ok(())
+}
+
+impl Remove {
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        find(admin, &self.users).await?;
+        let caller = current_principal();
+        let change = AccessChange {
+            removed_users: &self.users,
+            caller: caller.as_deref().map(tidelog_ops::acl::format::user),
+            ..AccessChange::default()
+        };
+        let planned = access::plan(admin, change).await?;
+        let mut plans = Vec::from_iter(planned.users);
+        // The removal of the caller closes its connection.
+        plans.sort_by_key(|(name, _)| planned.caller.as_ref() == Some(name));
+        if self.dry_run.is_on() {
+            return plans.iter().try_for_each(|(name, plan)| {
+                would(json, &format!("remove user {name}"))?;
+                effects(json, plan)
+            });
+        }
+        (plans.iter()).try_for_each(|(_, plan)| self.lockout.check(plan))?;
+        for (name, plan) in plans {
+            let paused_before = paused_forwarders::list(admin).await;
+            admin.delete_user(&name).await.map_err(with_outcome)?;
+            let paused = paused_forwarders::since(admin, &paused_before).await;
+            print_removal(json, &name, paused.into_keys().collect())?;
+            for effect in plan.effects.iter().filter(|effect| !effect.is_harm()) {
+                let remedy = match effect.code {
+                    ACLS_REMAIN => format!("; see `tidelog acl remove --user {}`", quoted(&name)),
+                    QUOTAS_REMAIN => format!("; see `tidelog quota list --user {}`", quoted(&name)),
+                    _ => String::new(),
+                };
+                eprintln!("tidelog: {}", plain(&format!("{}{remedy}", effect.text)));
+            }
+        }
+        Ok(())
+    }
 }

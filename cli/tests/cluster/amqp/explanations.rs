@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::net::SocketAddr;
 use tidelog_amqp091::codec::Properties;
 use tidelog_amqp091::codec::method::ConfirmSelect;
-use tidelog_client::Operation::{All, Read, Write};
+use tidelog_client::Operation::{All, Create, Read, Write};
 use tidelog_client::ResourceType::{Group, Topic};
 use tidelog_client::{AclBinding, AclBindingFilter, Admin, ClientConfig, NamePattern};
 use tidelog_tests::cluster::free_port;
@@ -196,17 +196,28 @@ async fn an_auditor_sees_permissions_hosts_and_foreign_principals() -> Result<()
     site.set_acls(&[
         on("ann", Read, "permission:/:.*"),
         on("ann", Write, "permission:/:^front$"),
+        on("ann", Create, "permission:/:^new"),
+        on("cid", Read, "wages"),
+        on("cid", Read, "permission:/:^wag"),
         on("bob", Write, "wages"),
         on("bob", Write, "wages").from_host("10.0.0.7").denied(),
         foreign,
     ])
     .await?;
+    let findings = site.admin.check_cluster().await?;
+    ensure!(findings.iter().any(|it| it.check == "acl-principals"));
     for (line, expected) in [
         (
             "acl test --user ann --topic wages --read",
             "through the queue wages, but not with a Kafka client",
         ),
         ("acl list --topic wages", "permission:/:.*"),
+        ("acl list --topic wages --user cid", "permission:/:^wag"),
+        (
+            "acl test --user ann --topic news --create",
+            "through the queue news",
+        ),
+        ("acl list --user Group:search", "other"),
         ("acl who --topic wages --write", "the exchange front"),
         (
             "acl test --user bob --topic wages --write",
@@ -233,6 +244,11 @@ async fn an_auditor_sees_permissions_hosts_and_foreign_principals() -> Result<()
     let audit = || site.broker.user("stranger", "pencil", &who, "");
     site.run("acl add --user stranger --cluster --describe")?;
     ensure!(!audit()?.status.success(), "the super users are revealed");
+    let list = ["acl", "list", "--topic", "wages", "--allow-partial"];
+    for (args, succeeds) in [(&list[..4], false), (&list[..], true)] {
+        let output = site.broker.user("stranger", "pencil", args, "")?;
+        same(output.status.success(), succeeds)?;
+    }
     site.run("acl add --user stranger --cluster --describe-configs")?;
     let printed = String::from_utf8(audit()?.stdout)?;
     ensure!(

@@ -158,7 +158,55 @@ async fn console(cluster: &Cluster) -> Result<()> {
     ensure!(!page.text.contains("<b>paid"));
     let page = browser.get("/ui/exchange?name=events&key=a").await?;
     page.has(&["The message reaches no queue."])?;
+    typed_headers_and_policies_are_followed(&api, &mut browser).await?;
+    cluster.command(&["queue", "create", "tap", "--topic", "flag"])?;
+    let page = browser.get("/ui/exchange?name=&key=tap").await?;
+    page.has(&["The message reaches no queue."])?;
     same(browser.get("/ui/exchange?name=none").await?.status, 404)
+}
+
+async fn typed_headers_and_policies_are_followed(api: &Api, browser: &mut Browser) -> Result<()> {
+    let values = [
+        ("number", json!(2)),
+        ("text", json!("2")),
+        ("flag", json!(true)),
+    ];
+    let bindings = values.clone().map(|(queue, value)| {
+        json!({
+            "source": "typed", "destination": queue, "destination_type": "queue",
+            "routing_key": "", "arguments": {"n": value},
+        })
+    });
+    let file = json!({
+        "exchanges": [{"name": "typed", "type": "headers"}],
+        "queues": values.map(|(queue, _)| json!({"name": queue})),
+        "bindings": bindings,
+        "policies": [{
+            "name": "rest", "pattern": "^typed$", "apply-to": "exchanges",
+            "definition": {"alternate-exchange": "events"},
+        }],
+    });
+    api.expect(200, "POST definitions/%2F", file).await?;
+    for (query, reached) in [
+        ("name=typed&key=&headers=n%3D2", "number"),
+        ("name=typed&key=&headers=n%3D%222%22", "text"),
+        ("name=typed&key=&headers=n%3Dtrue", "flag"),
+        ("name=typed&key=a.paid", "&#60;b&#62;paid"),
+        ("name=&key=flag", "flag"),
+    ] {
+        let page = browser.get(&format!("/ui/exchange?{query}")).await?;
+        page.has(&[&format!("The message reaches {reached}.")])?;
+    }
+    let page = browser.get("/ui/exchange?name=typed").await?;
+    page.has(&[
+        "<bdi>n=true</bdi>",
+        "<bdi>n=2</bdi>",
+        "<bdi>n=&#34;2&#34;</bdi>",
+    ])?;
+    browser
+        .get("/ui/exchanges?find=YPE")
+        .await?
+        .has(&["name=typed"])
 }
 
 async fn queue_pages(cluster: &Cluster) -> Result<()> {

@@ -21,7 +21,7 @@ const LISTINGS: &str = "acl list, acl who, broker describe, broker disk, broker 
     cluster balance, cluster feature list, cluster quorum, config show, connection list, \
     group describe, group lag, group list, group settings, link describe, link list, log dump, \
     log journal, log list, mqtt list-sessions, profile list, profile show, queue describe, \
-    queue list, queue peek, quota list, schema get, schema list, token list, topic describe, \
+    queue list, queue peek, quota list, quota show, schema get, schema list, token list, topic describe, \
     topic list, txn describe, txn list, txn producers, user key list, user list, version, \
     webhook describe, webhook list";
 

@@ -17,7 +17,7 @@ pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// The ACLs and settings that determine a cluster's authorization decisions.
 #[derive(Debug, Default)]
-pub(super) struct AclEvaluator {
+pub(crate) struct AclEvaluator {
     /// `None` if authorization is disabled.
     acls: Option<Vec<AclBinding>>,
     /// Apache Kafka reports neither this setting nor the next.
@@ -57,11 +57,20 @@ impl AclEvaluator {
             Err(error) => return Err(error),
         };
         let [super_users, allow_everyone] = settings(admin, [SUPER_USERS, ALLOW_EVERYONE]).await?;
-        Ok(AclEvaluator {
+        let allow_everyone = allow_everyone.map(|value| value == "true");
+        Ok(AclEvaluator::new(acls, super_users, allow_everyone))
+    }
+
+    pub fn new(
+        acls: Vec<AclBinding>,
+        super_users: Option<String>,
+        allow_everyone: Option<bool>,
+    ) -> AclEvaluator {
+        AclEvaluator {
             acls: Some(acls),
             super_users,
-            allow_everyone: allow_everyone.map(|value| value == "true"),
-        })
+            allow_everyone,
+        }
     }
 
     fn super_users(&self) -> impl Iterator<Item = &str> {
@@ -140,7 +149,7 @@ impl AclEvaluator {
     }
 }
 
-fn encoded(acl: &AclBinding) -> Acl {
+pub(crate) fn encoded(acl: &AclBinding) -> Acl {
     Acl {
         access: Access {
             operation: acl.operation.number().into(),

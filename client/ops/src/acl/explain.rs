@@ -83,8 +83,8 @@ pub async fn explain<'a>(admin: &'a Admin, question: Question<'a>) -> Result<Ans
             operation,
             ..question
         };
-        let explanations = match ask_broker(admin, question).await? {
-            Some(explanations) => explanations,
+        let explanations = match ask_broker(admin, request(question)).await? {
+            Some(response) => response.explanations,
             None => {
                 let evaluator = AclEvaluator::load(admin).await?;
                 answer.caveat = evaluator.caveat();
@@ -99,13 +99,44 @@ pub async fn explain<'a>(admin: &'a Admin, question: Question<'a>) -> Result<Ans
     Ok(answer)
 }
 
-/// Returns `None` if the broker lacks the extension.
-async fn ask_broker(admin: &Admin, question: Question<'_>) -> Result<Option<Vec<Explanation>>> {
-    let request = AccessRequest {
+/// The ACLs and permissions of other names that apply to a topic through a queue, an exchange or the
+/// cluster. Apache Kafka has none.
+///
+/// # Errors
+/// Fails as [`explain`] does.
+#[boxed]
+pub async fn indirect_acls(admin: &Admin, topic: &str) -> Result<Vec<AclBinding>> {
+    use Operation::{AlterConfigs, Create, Delete, Read, Write};
+    let mut all = Vec::new();
+    // Describe is left out, because every permission in a virtual host shows all of its queues.
+    for operation in [Read, Write, Create, Delete, AlterConfigs] {
+        let request = AccessRequest {
+            lists_indirect_acls: true,
+            ..request(Question {
+                user: None,
+                host: None,
+                operation,
+                kind: ResourceType::Topic,
+                name: topic,
+            })
+        };
+        let response = ask_broker(admin, request).await?.unwrap_or_default();
+        all.extend(response.indirect_acls.iter().map(decoded));
+    }
+    Ok(all)
+}
+
+fn request(question: Question<'_>) -> AccessRequest {
+    AccessRequest {
         user: question.user.map(str::to_owned),
         host: question.host.map(|host| host.to_string()),
         access: requested(question),
-    };
+        lists_indirect_acls: false,
+    }
+}
+
+/// Returns `None` if the broker lacks the extension.
+async fn ask_broker(admin: &Admin, request: AccessRequest) -> Result<Option<AccessResponse>> {
     let field = request.encode_to_vec().into();
     let Some(field) = (admin.send_tagged(Destination::Any, true, TAG, field)).await? else {
         return Ok(None);
@@ -115,7 +146,7 @@ async fn ask_broker(admin: &Admin, question: Question<'_>) -> Result<Option<Vec<
         reason: format!("the explanation of an access: {error}"),
     })?;
     match response.error_code {
-        0 => Ok(Some(response.explanations)),
+        0 => Ok(Some(response)),
         code => Err(Error::Broker {
             what: "explain the access".to_owned(),
             code: ErrorCode(code as i16),

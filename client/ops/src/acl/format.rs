@@ -200,6 +200,30 @@ pub fn user(principal: &str) -> &str {
     principal.strip_prefix("User:").unwrap_or(principal)
 }
 
+/// A principal in a list, in which one of another type must not look like a user.
+pub fn principal_label(principal: &str) -> String {
+    match principal.strip_prefix("User:") {
+        Some(name) => name.to_owned(),
+        None => format!("{principal} (not a user)"),
+    }
+}
+
+/// Checks the user name of a new ACL.
+///
+/// # Errors
+/// Returns a message if the name was probably meant as a principal of another type.
+pub fn check_user_name(name: &str) -> Result<(), String> {
+    let kind = name.split_once(':').map_or("", |(kind, _)| kind);
+    if kind != "User" && ["user", "group"].contains(&&*kind.to_lowercase()) {
+        return Err(format!(
+            "brokers match only principals of the form User:NAME, so an ACL for {name:?} would have \
+             no effect; for a user with that whole name, write {}",
+            quoted(&format!("User:{name}"))
+        ));
+    }
+    Ok(())
+}
+
 /// Formats a resource without wildcards: `topics that begin with orders-`.
 pub fn plain_resource_text(kind: ResourceType, pattern: &NamePattern) -> String {
     match pattern {

@@ -1,8 +1,8 @@
 //! Human-readable ACL handling, shared by the command line and the console.
 //!
 //! [`format`] formats ACLs as sentences and commands. [`explain`] asks a broker who is authorized,
-//! and why, and [`evaluate`] stands in for a broker that cannot say. [`warnings`] points out surprising effects of an ACL that is
-//! about to be created. [`visibility`] finds out whether ACLs hide topics or groups from a client.
+//! and why, and [`evaluate`] stands in for a broker that cannot say. [`warnings`] finds
+//! probable mistakes in ACLs. [`visibility`] finds out whether ACLs hide topics or groups from a client.
 
 pub mod evaluate;
 pub mod explain;

@@ -1,95 +1,13 @@
-//! Warnings about surprising effects of adding or removing an ACL.
+//! Finds ACLs that probably do not mean what their authors meant.
 
-use crate::acl::evaluate::{ALLOW_EVERYONE, settings};
-use crate::acl::format::{names, quoted, resource_option, resource_text, user};
-use crate::boxed;
+use crate::acl::format::user;
 use std::collections::BTreeSet;
-use tidelog_client::{AclBinding, AclBindingFilter, Admin, NamePattern};
+use tidelog_client::{AclBinding, NamePattern};
 
 /// Whether the ACL has the prefix `*`, which only matches names that start with a literal asterisk.
 /// Kafka accepts such ACLs, but their authors meant all names.
 pub fn has_star_prefix(acl: &AclBinding) -> bool {
     matches!(&acl.names, NamePattern::Prefixed(name) if name == "*")
-}
-
-/// Warnings for ACLs that are about to be added. A client that cannot describe ACLs or settings
-/// gets fewer warnings.
-#[boxed]
-pub async fn for_addition(admin: &Admin, acls: &[AclBinding]) -> Vec<String> {
-    let existing = admin.describe_acls(&AclBindingFilter::default()).await;
-    let existing = existing.unwrap_or_default();
-    let mut warnings = reordered_name_warnings(acls, &existing);
-    let first = first_acl_warnings(acls, &existing);
-    if !first.is_empty() {
-        match settings(admin, [ALLOW_EVERYONE]).await {
-            Ok([Some(value)]) if value == "true" => warnings.extend(first),
-            // Apache Kafka does not report the setting. Warn only about wildcard ACLs, which do the
-            // most harm.
-            Ok([None]) => {
-                let wildcards = acls.iter().filter(|acl| acl.names.name() == "*");
-                let wildcards = wildcards.cloned().collect::<Vec<_>>();
-                let first = first_acl_warnings(&wildcards, &existing).into_iter();
-                warnings.extend(first.map(|warning| {
-                    format!("if the brokers allow access when no ACL matches: {warning}")
-                }));
-            }
-            _ => {}
-        }
-    }
-    warnings
-}
-
-/// Warns if the ACL to be removed is the last for its resource, which would open that resource to
-/// everyone.
-#[boxed]
-pub async fn for_removal(admin: &Admin, acl: &AclBinding) -> Option<String> {
-    let mut others = admin
-        .describe_acls(&AclBindingFilter::default())
-        .await
-        .ok()?;
-    others.retain(|other| other != acl);
-    if first_acl_warnings(std::slice::from_ref(acl), &others).is_empty() {
-        return None;
-    }
-    let [allow_everyone] = settings(admin, [ALLOW_EVERYONE]).await.ok()?;
-    (allow_everyone.as_deref() == Some("true")).then(|| {
-        format!(
-            "no other ACL matches {}, so everyone will be allowed every operation on it \
-             ({ALLOW_EVERYONE}=true)",
-            resource_text(acl.kind, &acl.names)
-        )
-    })
-}
-
-/// Warnings for each ACL that is the first for its resource and so locks out all other principals.
-fn first_acl_warnings(acls: &[AclBinding], existing: &[AclBinding]) -> BTreeSet<String> {
-    let is_first = |acl: &&AclBinding| {
-        let covers = |other: &AclBinding| match &acl.names {
-            NamePattern::Literal(name) if name != "*" => other.names.covers(name),
-            NamePattern::Prefixed(prefix) => match &other.names {
-                NamePattern::Literal(name) => name == "*",
-                _ => other.names.covers(prefix),
-            },
-            _ => other.names.name() == "*",
-        };
-        !existing
-            .iter()
-            .any(|other| other.kind == acl.kind && covers(other))
-    };
-    let warnings = acls.iter().filter(is_first).map(|acl| {
-        let option = resource_option(acl.kind);
-        let resource_flag = match option {
-            "cluster" => "--cluster".to_owned(),
-            _ => format!("--{option} {}", quoted(&names(&acl.names))),
-        };
-        format!(
-            "until now no ACL matched {}, so everyone was allowed every operation on it \
-             ({ALLOW_EVERYONE}=true); access now requires an allow ACL. `tidelog acl add --user '*' \
-             {resource_flag} --all` restores access for everyone",
-            resource_text(acl.kind, &acl.names)
-        )
-    });
-    warnings.collect()
 }
 
 /// The attributes of a distinguished name as an unordered set. `None` for other names.
@@ -114,7 +32,7 @@ fn parts(name: &str) -> Option<BTreeSet<String>> {
 
 /// Warns about reordered distinguished names: brokers compare principals exactly, but tools print
 /// the attributes in different orders.
-fn reordered_name_warnings(acls: &[AclBinding], existing: &[AclBinding]) -> Vec<String> {
+pub(crate) fn reordered_name_warnings(acls: &[AclBinding], existing: &[AclBinding]) -> Vec<String> {
     let new: BTreeSet<&str> = acls.iter().map(|acl| user(&acl.principal)).collect();
     let existing: BTreeSet<&str> = existing.iter().map(|acl| user(&acl.principal)).collect();
     let new = new.into_iter().filter(|name| !existing.contains(name));
@@ -164,15 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn warns_about_the_first_acl_for_a_resource() {
-        let first = |new: &str, existing: &[&str]| {
-            let existing: Vec<_> = existing.iter().map(|name| acl("x", name)).collect();
-            !first_acl_warnings(&[acl("ann", new)], &existing).is_empty()
-        };
-        assert!(first("*", &[]) && first("*", &["orders"]));
-        assert!(first("orders", &["other", "order-.."]));
-        assert!(!first("orders", &["ord.."]) && !first("orders", &["*"]));
-        assert!(first("ord..", &["orders"]) && !first("ord..", &["o.."]));
+    fn an_asterisk_as_a_prefix_is_no_wildcard() {
         assert!(has_star_prefix(&acl("ann", "*..")) && !has_star_prefix(&acl("ann", "*")));
     }
 }

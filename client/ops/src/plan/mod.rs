@@ -6,6 +6,7 @@
 //! [`broker`] has a broker run a change on a copy of its metadata, which finds everything that goes with
 //! it. The other modules add what Kafka's own requests tell, so they also work against Apache Kafka.
 
+pub mod access;
 pub mod broker;
 pub mod broker_settings;
 mod effects;
@@ -17,6 +18,7 @@ mod readers;
 pub mod record_deletion;
 pub mod topic_deletion;
 pub mod topic_settings;
+mod user_removal;
 pub mod webhook;
 
 pub use effects::{Effect, Plan, Severity};

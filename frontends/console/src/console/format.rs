@@ -18,6 +18,12 @@ pub fn setting_value(name: &str, value: &str) -> Option<String> {
     }
 }
 
+/// Whether a name has the searched text, in any letter case.
+#[must_use]
+pub fn is_found(name: &str, search: &str) -> bool {
+    name.to_lowercase().contains(&search.trim().to_lowercase())
+}
+
 /// Formats a sum that may be missing some partitions.
 #[must_use]
 pub fn at_least(sum: impl Number, is_partial: bool) -> String {

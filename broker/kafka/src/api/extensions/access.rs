@@ -20,9 +20,5 @@ pub async fn respond(
     let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
     let core = context.broker.messaging().ok_or_else(starting)?;
     let viewer = client_in(context, String::new()).user;
-    let explanations = core.explain_access(&viewer, &request).await;
-    Ok(AccessResponse {
-        explanations: explanations.map_err(rejection)?,
-        ..AccessResponse::default()
-    })
+    (core.explain_access(&viewer, &request).await).map_err(rejection)
 }

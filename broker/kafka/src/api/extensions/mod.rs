@@ -5,6 +5,7 @@
 //! name the type of its response in `response.rs`.
 
 mod access;
+mod access_change;
 mod catalog_backup;
 mod catalog_queues;
 mod cluster_balance;
@@ -86,6 +87,7 @@ extensions! {
     Describe, kafka::cluster_check::TAG, cluster_check, None, None;
     Describe, tidelog_proto_inspection::TAG, inspection, None, None;
     Describe, tidelog_proto_inspection::access::TAG, access, Some(Operation::Describe), Some(tidelog_proto_inspection::access::REQUEST_BYTES_MAX);
+    Describe, tidelog_proto_inspection::access_change::TAG, access_change, None, Some(tidelog_proto_inspection::access_change::REQUEST_BYTES_MAX);
     Describe, tidelog_proto_inspection::validation::TAG, validation, None, None;
     Describe, tidelog_proto_inspection::plans::TAG, plans, None, None;
     Describe, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);

@@ -63,6 +63,7 @@ kafka_encoded!(
 protobuf_encoded!(
     tidelog_proto_inspection::InspectResponse,
     tidelog_proto_inspection::access::AccessResponse,
+    tidelog_proto_inspection::access_change::ChangePreview,
     tidelog_proto_inspection::plans::PlanResponse,
     tidelog_proto_inspection::validation::ValidationResponse,
     tidelog_proto_link::LinkResponse,

@@ -1,7 +1,8 @@
 //! AlterUserScramCredentials (version 0): creates users, changes their passwords and deletes them.
 //!
 //! A client sends the salted password, from which the broker derives the keys that it stores. A
-//! restore sends the keys themselves, in a tagged field ([`scram_keys`]).
+//! restore sends the keys themselves, in a tagged field ([`scram_keys`]). All valid changes of a request
+//! are one metadata command.
 
 use super::access_keys;
 use crate::api::context::RequestContext;
@@ -69,8 +70,9 @@ pub async fn handle(
         Ok(()) => {
             // Deriving keys is expensive, so do it only after authorization.
             let mut changes = read(&request);
-            let mut results = take_invalid(&mut changes);
-            results.extend(apply(context, changes).await);
+            let is_joint = request.unknown_tagged_fields.contains_key(&scram_keys::TAG);
+            let mut results = take_invalid(&mut changes, is_joint);
+            results.extend(apply(context, changes, is_joint).await);
             results
         }
     };
@@ -153,7 +155,9 @@ fn check(user: &str, mechanism: i8) -> Result<ScramHash, ApiError> {
 }
 
 /// Removes the changes that are invalid regardless of which users exist, and returns their errors.
-fn take_invalid(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResult> {
+/// As in Kafka, a user may have only one change. If the request `is_joint`, it may have one for each
+/// mechanism.
+fn take_invalid(changes: &mut Vec<Change>, is_joint: bool) -> Vec<AlterUserScramCredentialsResult> {
     // As in Kafka, a user's first invalid change is reported in preference to a repetition.
     let mut results = Vec::new();
     let mut rejected = BTreeSet::new();
@@ -165,7 +169,12 @@ fn take_invalid(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResul
         }
     }
     changes.retain(|change| !rejected.contains(&change.user));
-    let repeated = take_repeated(changes, |change| change.user.clone());
+    let repeated = take_repeated(changes, |change| {
+        let record = change.record.as_ref().ok().filter(|_| is_joint);
+        (change.user.clone(), record.map(|record| record.hash))
+    });
+    let repeating = BTreeSet::from_iter(users(&repeated));
+    changes.retain(|change| !repeating.contains(&*change.user));
     let twice = ApiError::new(
         ResponseError::DuplicateResource,
         "A user credential cannot be altered twice in the same request",
@@ -177,6 +186,7 @@ fn take_invalid(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResul
 async fn apply(
     context: &RequestContext,
     changes: Vec<Change>,
+    is_joint: bool,
 ) -> Vec<AlterUserScramCredentialsResult> {
     if changes.is_empty() {
         return Vec::new();
@@ -202,7 +212,8 @@ async fn apply(
         Err(rejection) => return reject_all(users(&changes), &rejection),
     };
     let outcomes = reply.outcomes.into_iter().map(|outcome| {
-        let is_rejected = outcome.refusal() != Rejection::None;
+        // Only the deletion of a missing credential fails, which leaves a joint change complete.
+        let is_rejected = !is_joint && outcome.refusal() != Rejection::None;
         is_rejected.then(|| ApiError::new(ResponseError::ResourceNotFound, outcome.message))
     });
     let each = changes.iter().zip(outcomes);
@@ -259,7 +270,7 @@ mod tests {
                 set("good", 2, 16384, 64),
             ]);
         let mut changes = read(&request);
-        let rejection = take_invalid(&mut changes);
+        let rejection = take_invalid(&mut changes, false);
         let codes: Vec<_> = rejection.iter().map(|r| (&*r.user, r.error_code)).collect();
         assert_eq!(
             codes,
@@ -274,5 +285,21 @@ mod tests {
         );
         let left: Vec<_> = changes.iter().map(|change| &*change.user).collect();
         assert_eq!(left, ["good"]);
+    }
+
+    #[test]
+    fn a_joint_request_changes_all_mechanisms_of_a_user_or_none() {
+        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![
+            set("good", 1, 4096, 32),
+            set("good", 2, 4096, 64),
+            set("invalid", 1, 4096, 32),
+            set("invalid", 2, 1, 64),
+            set("twice", 1, 4096, 32),
+            set("twice", 1, 4096, 32),
+            set("twice", 2, 4096, 64),
+        ]);
+        let mut changes = read(&request);
+        assert_eq!(take_invalid(&mut changes, true).len(), 2);
+        assert_eq!(Vec::from_iter(users(&changes)), ["good", "good"]);
     }
 }

@@ -322,14 +322,26 @@ impl Catalog {
     /// Like [`Catalog::route`], but also says how the message reaches the queues.
     pub fn trace(
         &self,
-        (namespace, start): (&str, (&str, Origin)),
-        (keys, message): (&[&str], &Message),
+        from: (&str, (&str, Origin)),
+        routed: (&[&str], &Message),
         steps: usize,
+    ) -> Option<Route<Arc<Queue>>> {
+        self.observe_route(from, routed, steps, |_, _, _| {})
+    }
+
+    /// Like [`Catalog::trace`], with the observer of [`routing::trace`]. It also sees queues that the
+    /// result leaves out.
+    pub fn observe_route(
+        &self,
+        (namespace, start): (&str, (&str, Origin)),
+        routed: (&[&str], &Message),
+        steps: usize,
+        observe: impl FnMut(&str, &Target, routing::Passage),
     ) -> Option<Route<Arc<Queue>>> {
         let Some(namespace) = self.namespaces.get(namespace) else {
             return Some(Route::bound(Vec::new()));
         };
-        let route = routing::trace(namespace, start, keys, message, Steps::new(steps))?;
+        let route = routing::trace(namespace, start, routed, Steps::new(steps), observe)?;
         let queues = route.queues.iter().filter_map(|id| self.queue_by_id(*id));
         // The default exchange reaches every name, but nothing may be published to a subscription,
         // whose topic is not its own.

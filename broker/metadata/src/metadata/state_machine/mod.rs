@@ -202,11 +202,7 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
             Err((rejection, message)) => rejected(rejection, message),
         },
         Some(Command::AllocateProducerIds(c)) => allocate_producer_ids(image, &c),
-        Some(Command::AlterUsers(c)) => {
-            let (reply, removed) = users::alter(&mut image.access, c);
-            catalog::apply::after_user_removal(image, &removed);
-            reply
-        }
+        Some(Command::AlterUsers(c)) => alter_users(image, c),
         Some(Command::AlterAcls(c)) => acls::alter(&mut image.access, &c),
         Some(Command::AlterQuotas(c)) => quotas::alter(&mut image.access, &c),
         Some(Command::AlterTokens(c)) => tokens::alter(&mut image.access, c),
@@ -218,6 +214,13 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         }
         None => rejected(Rejection::UnsupportedVersion, "unknown metadata command"),
     }
+}
+
+/// Applies the command to the users and to what they own. A preview calls this on a copy of the image.
+pub fn alter_users(image: &mut MetadataImage, command: users::AlterUsers) -> Reply {
+    let (reply, removed) = users::alter(&mut image.access, command);
+    catalog::apply::after_user_removal(image, &removed);
+    reply
 }
 
 /// The first registration sets the `metadata.version` of a new cluster.

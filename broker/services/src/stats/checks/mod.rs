@@ -9,6 +9,7 @@ mod conflicts;
 mod damage;
 mod dead_letters;
 pub(super) mod network;
+mod principals;
 mod queue_settings;
 pub mod recovery;
 mod redundancy;
@@ -41,6 +42,7 @@ pub async fn run(
         queue_settings::check(cluster, &image, is_visible)
     }));
     findings.extend(blocking(|| dead_letters::check(&image, is_visible)));
+    findings.extend(blocking(|| principals::check(&image)));
     findings.extend(reserved_names::check(cluster, &image, is_visible));
     let of_recovery = recovery::check(cluster, is_visible);
     let (of_brokers, of_recovery, of_damage, shortage) = tokio::join!(

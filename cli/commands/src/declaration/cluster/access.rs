@@ -4,17 +4,15 @@ use super::{Cluster, Snapshot};
 use crate::color::plain;
 use crate::declaration::entry::{Entries, Entry};
 use crate::declaration::kind::Kind;
-use crate::declaration::plan::lockout::Caller;
+use crate::declaration::plan::lockout::Lockouts;
 use crate::declaration::plan::{Action, Change};
 use crate::paused_forwarders;
-use crate::user::dead_letters::{self, Owners};
 use anyhow::Result;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use tidelog_client::{
     AclBindingFilter, ErrorCode, QuotaEntity, QuotaName, ScramCredential, ScramHash,
 };
-use tidelog_ops::acl::evaluate::{ALLOW_EVERYONE, settings};
+use tidelog_ops::plan::access::{self, AccessChange};
 
 /// The name of the default entity, as Kafka's tools print it.
 const DEFAULT: &str = "<default>";
@@ -31,42 +29,39 @@ fn hashes(user: &Entry) -> Vec<ScramHash> {
 }
 
 impl Cluster<'_> {
-    /// Describes the caller. The settings of the brokers matter only for changes of ACLs.
-    pub async fn caller(&self, changes: &[Change<'_>]) -> Result<Caller> {
-        let mut caller = Caller {
-            user: self.target.sasl_user()?,
-            ..Caller::default()
+    /// Plans the changes of users and ACLs. A check needs no permission to make them.
+    pub async fn lockouts(&self, changes: &[Change<'_>], is_check: bool) -> Result<Lockouts> {
+        let (mut added_acls, mut removed_acls) = (Vec::new(), Vec::new());
+        let (mut new_passwords, mut removed_users) = (Vec::new(), Vec::new());
+        let mut deleted_queues = Vec::new();
+        for change in changes {
+            let entry = change.entry;
+            match (entry.kind, change.action == Action::Delete) {
+                (Kind::Acl, false) => added_acls.extend(entry.acl()),
+                (Kind::Acl, true) => removed_acls.extend(entry.acl()),
+                (Kind::User, false) => new_passwords.push(entry.name().to_owned()),
+                (Kind::User, true) => removed_users.push(entry.name().to_owned()),
+                (Kind::Webhook, true) => deleted_queues.push(format!("webhook.{}", entry.name())),
+                (kind, true) if kind.is_queue() => deleted_queues.push(change.kafka_name()),
+                _ => {}
+            }
+        }
+        if !(changes.iter()).any(|it| matches!(it.entry.kind, Kind::Acl | Kind::User)) {
+            return Ok(Lockouts(None));
+        }
+        let caller = self.target.sasl_user()?;
+        let change = AccessChange {
+            added_acls: &added_acls,
+            removed_acls: &removed_acls,
+            removed_users: &removed_users,
+            new_passwords: &new_passwords,
+            deleted_queues: &deleted_queues,
+            caller: caller.as_deref(),
         };
-        if changes.iter().any(|change| change.entry.kind == Kind::Acl)
-            && let Ok([super_users, allows]) =
-                settings(self.admin, ["super.users", ALLOW_EVERYONE]).await
-        {
-            let super_users = super_users.unwrap_or_default();
-            let mut names = super_users
-                .split(';')
-                .filter_map(|name| name.trim().strip_prefix("User:"));
-            caller.is_super_user = names.any(|name| Some(name) == caller.user.as_deref());
-            caller.is_denied_by_default = allows.as_deref() == Some("false");
-        }
-        Ok(caller)
-    }
-
-    /// Warns of the remaining queues whose dead letters belong to a user whom the plan deletes.
-    pub async fn warn_of_owners(&self, changes: &[Change<'_>]) {
-        let deleted = changes.iter().filter(|it| it.action == Action::Delete);
-        let (users, others): (Vec<_>, Vec<_>) = deleted.partition(|it| it.entry.kind == Kind::User);
-        if users.is_empty() {
-            return;
-        }
-        let queues = BTreeSet::from_iter(others.iter().filter_map(|it| match it.entry.kind {
-            Kind::Webhook => Some(format!("webhook.{}", it.entry.name())),
-            kind => kind.is_queue().then(|| it.kafka_name()),
-        }));
-        let owners = Owners::read(self.admin).await;
-        for user in users {
-            let mut owned = owners.queues_of(user.entry.name());
-            owned.retain(|name| !queues.contains(*name));
-            dead_letters::warn(user.entry.name(), &owned);
+        let refused = Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        match access::plan(self.admin, change).await {
+            Err(error) if is_check && error.code() == refused => Ok(Lockouts(None)),
+            plan => Ok(Lockouts(Some(plan?))),
         }
     }
 
@@ -170,27 +165,21 @@ impl Cluster<'_> {
 
     pub(super) async fn change_user(&self, change: &Change<'_>) -> Result<()> {
         let entry = change.entry;
-        let mut obsolete = change.current.map(hashes).unwrap_or_default();
         if change.action != Action::Delete {
-            let password = entry.secret("password")?;
-            for hash in hashes(entry) {
-                let mut credential = ScramCredential::new(hash);
-                if let Some(iterations) = entry.number("iterations") {
-                    credential = credential.with_iterations(iterations as u32);
-                }
-                self.admin
-                    .set_password(entry.name(), &password, credential)
-                    .await?;
-                obsolete.retain(|other| *other != hash);
-            }
-        }
-        if obsolete.is_empty() {
-            return Ok(());
+            let (password, wanted) = (entry.secret("password")?, hashes(entry));
+            let credentials = Vec::from_iter(wanted.iter().map(|hash| {
+                let credential = ScramCredential::new(*hash);
+                let iterations = entry.number("iterations");
+                iterations.map_or(credential, |it| credential.with_iterations(it as u32))
+            }));
+            let mut obsolete = change.current.map(hashes).unwrap_or_default();
+            obsolete.retain(|hash| !wanted.contains(hash));
+            let replaced =
+                (self.admin).replace_password(entry.name(), &password, &credentials, &obsolete);
+            return Ok(replaced.await?);
         }
         let paused_before = paused_forwarders::list(self.admin).await;
-        for hash in obsolete {
-            self.admin.delete_password(entry.name(), hash).await?;
-        }
+        self.admin.delete_user(entry.name()).await?;
         for queue in paused_forwarders::since(self.admin, &paused_before)
             .await
             .keys()

@@ -1,62 +1,48 @@
-//! Finds the changes that can lock out the user who applies them.
+//! Assigns the lock-outs of the plan of access to the changes that need `--allow-lockout`.
 
 use super::{Action, Change};
-use crate::declaration::entry::{Entries, Entry};
+use crate::color::plain;
+use crate::declaration::entry::Entry;
 use crate::declaration::kind::Kind;
-use tidelog_client::{AclBinding, Operation, ResourceType};
+use tidelog_client::ResourceType;
+use tidelog_ops::plan::Effect;
+use tidelog_ops::plan::access::{AccessPlan, LOCKOUT, POSSIBLE_LOCKOUT};
 
-/// The user who runs the command.
-#[derive(Debug, Default)]
-pub struct Caller {
-    /// `None` if the broker derives the name, as from a certificate or a token.
-    pub user: Option<String>,
-    /// Whether the caller is known to be a super user.
-    pub is_super_user: bool,
-    /// Whether the brokers are known to deny access to a resource without ACLs.
-    pub is_denied_by_default: bool,
+/// The plan of a run's changes of users and ACLs, if it has one.
+pub struct Lockouts(pub Option<AccessPlan>);
+
+fn is_lockout(effect: &Effect) -> bool {
+    matches!(effect.code, LOCKOUT | POSSIBLE_LOCKOUT)
 }
 
-impl Caller {
-    pub fn is(&self, entry: &Entry) -> bool {
-        entry.kind == Kind::User && self.user.as_deref() == Some(entry.name())
+impl Lockouts {
+    pub fn is_caller(&self, entry: &Entry) -> bool {
+        let caller = self.0.as_ref().and_then(|plan| plan.caller.as_deref());
+        entry.kind == Kind::User && caller == Some(entry.name())
     }
 
-    fn is_named_by(&self, acl: &AclBinding) -> bool {
-        acl.principal
-            .strip_prefix("User:")
-            .is_some_and(|name| name == "*" || Some(name) == self.user.as_deref())
-    }
-
-    /// Explains how a change can leave the caller unable to undo it.
-    pub fn lockout(
-        &self,
-        change: &Change<'_>,
-        before: &Entries,
-        after: &Entries,
-    ) -> Option<String> {
-        if self.is(change.entry) && change.action != Action::Create {
-            return Some("it replaces or removes your own password".to_owned());
-        }
-        let on_cluster =
-            |entry: &Entry| entry.acl().filter(|acl| acl.kind == ResourceType::Cluster);
-        let acl = on_cluster(change.entry).filter(|_| !self.is_super_user)?;
-        let covers =
-            |acl: &AclBinding, operation: Operation| acl.operation.covers(operation, acl.denies);
-        let may_be_own = self.user.is_none() || self.is_named_by(&acl);
-        let stays_allowed = after.values().filter_map(on_cluster).any(|acl| {
-            !acl.denies
-                && acl.host == "*"
-                && self.is_named_by(&acl)
-                && covers(&acl, Operation::Alter)
-        });
-        let locks_out = if change.action == Action::Delete {
-            !acl.denies && may_be_own && covers(&acl, Operation::Alter) && !stays_allowed
-        } else {
-            let ends_default =
-                !self.is_denied_by_default && before.values().find_map(on_cluster).is_none();
-            let is_needed = covers(&acl, Operation::Alter) || covers(&acl, Operation::Describe);
-            (acl.denies && may_be_own && is_needed) || (ends_default && !stays_allowed)
+    /// Explains how a change can leave the caller unable to undo it. The changes of the cluster's ACLs
+    /// have that effect only together, so each of them reports it.
+    pub fn of(&self, change: &Change<'_>) -> Option<String> {
+        let (access, entry) = (self.0.as_ref()?, change.entry);
+        let plan = match entry.kind {
+            Kind::User if change.action != Action::Create => access.users.get(entry.name())?,
+            Kind::Acl if entry.acl()?.kind == ResourceType::Cluster => &access.acls,
+            _ => return None,
         };
-        locks_out.then(|| "you can lose the permission to change ACLs".to_owned())
+        let lockouts = plan.effects.iter().filter(|effect| is_lockout(effect));
+        let reasons = lockouts.map(|effect| effect.text.clone());
+        reasons.reduce(|one, other| format!("{one}, and {other}"))
+    }
+
+    /// Prints the effects that need no flag.
+    pub fn warn_of_other_effects(&self) {
+        let Some(access) = &self.0 else { return };
+        let plans = access.users.values().chain([&access.acls]);
+        for effect in plans.flat_map(|plan| &plan.effects) {
+            if !is_lockout(effect) {
+                eprintln!("tidelog: warning: {}", plain(&effect.text));
+            }
+        }
     }
 }

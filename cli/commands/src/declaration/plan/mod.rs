@@ -9,7 +9,7 @@ mod tests;
 use super::entry::{Entries, Entry, Key};
 use super::file::Declaration;
 use super::kind::{Kind, Rule, Type};
-use lockout::Caller;
+use lockout::Lockouts;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -162,11 +162,10 @@ impl<'a> Plan<'a> {
     }
 
     /// Moves the changes that can end the caller's access behind all others.
-    pub fn defer_lockouts(&mut self, caller: &Caller, cluster: &Entries) {
-        let result = &self.result;
+    pub fn defer_lockouts(&mut self, lockouts: &Lockouts) {
         self.changes.sort_by_cached_key(|change| {
-            let locks_out = caller.lockout(change, cluster, result).is_some();
-            (caller.is(change.entry), locks_out)
+            let locks_out = lockouts.of(change).is_some();
+            (lockouts.is_caller(change.entry), locks_out)
         });
     }
 

@@ -1,6 +1,5 @@
 //! Tests plans between two declarations, of which one stands for the cluster.
 
-use super::lockout::Caller;
 use super::*;
 use proptest::prelude::*;
 use std::path::Path;
@@ -66,32 +65,6 @@ fn impossible_changes_are_problems() {
     }
 }
 
-#[test]
-fn only_the_callers_own_access_is_a_lockout() {
-    let caller = Caller {
-        user: Some("ann".to_owned()),
-        ..Caller::default()
-    };
-    let locks_out = |current: &str, file: &str| {
-        let (file, current) = (
-            declared(&format!("scope.acl=['*'];scope.user=['*'];{file}")),
-            cluster(current),
-        );
-        let plan = Plan::new(&file, &current, false);
-        plan.changes
-            .iter()
-            .any(|change| caller.lockout(change, &current, &plan.result).is_some())
-    };
-    let ann = "[[acl]];principal='User:ann';resource='cluster';operations=['alter'];";
-    let bob = ann.replace("ann", "bob");
-    assert!(locks_out(ann, ""));
-    assert!(locks_out("", &bob));
-    assert!(locks_out(ann, &format!("{ann}{ann}deny=true")));
-    assert!(locks_out("[[user]];name='ann';password.env='A'", ""));
-    assert!(!locks_out(ann, &ann.replace("alter", "all")));
-    assert!(!locks_out(&format!("{ann}{bob}"), ann));
-}
-
 /// Returns the kind and the name of each change.
 fn order(plan: &Plan<'_>) -> String {
     let named =
@@ -116,14 +89,18 @@ fn a_policy_follows_its_route_and_precedes_the_queues_that_need_it() {
 
 #[test]
 fn a_lockout_comes_last() {
-    let caller = Caller {
-        user: Some("ann".to_owned()),
-        ..Caller::default()
-    };
+    use tidelog_ops::plan::{self, Effect, access};
+    let mut acls = plan::Plan::new(());
+    acls.push(Effect::harm(access::LOCKOUT, "you lose the permission"));
+    let lockouts = Lockouts(Some(access::AccessPlan {
+        caller: Some("ann".to_owned()),
+        acls,
+        users: Default::default(),
+    }));
     let current = cluster("[[acl]];principal='User:ann';resource='cluster';operations=['all']");
     let file = declared("scope.acl=['*'];[[user]];name='bob';password.env='A'");
     let mut plan = Plan::new(&file, &current, false);
-    plan.defer_lockouts(&caller, &current);
+    plan.defer_lockouts(&lockouts);
     assert_eq!(order(&plan), "user bob, acl ");
 }
 

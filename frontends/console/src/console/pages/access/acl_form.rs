@@ -1,6 +1,6 @@
 //! The representation of an ACL in forms and URLs.
 
-use crate::console::encoded;
+use crate::console::{Confirmation, encoded};
 use serde::Deserialize;
 use tidelog_client::{AclBinding, NamePattern, Operation, ResourceType};
 use tidelog_ops::acl::format::{
@@ -25,6 +25,15 @@ pub struct AclForm {
     pub kind: String,
     /// Empty for any host.
     pub host: String,
+}
+
+/// The submission of a previewed change of an ACL.
+#[derive(Deserialize)]
+pub struct ConfirmedAcl {
+    #[serde(flatten)]
+    pub form: AclForm,
+    #[serde(flatten)]
+    pub confirmation: Confirmation,
 }
 
 /// A selectable permission: its form value and its label.
@@ -74,8 +83,14 @@ impl AclForm {
             NamePattern::Prefixed(_) => PREFIXED,
             _ => LITERAL,
         };
+        // A name that looks like a principal of another type keeps its own type.
+        let name = format::user(&acl.principal);
+        let user = match format::check_user_name(name) {
+            Ok(()) => name,
+            Err(_) => &acl.principal,
+        };
         AclForm {
-            user: format::user(&acl.principal).to_owned(),
+            user: user.to_owned(),
             may: if acl.denies { "not" } else { "" }.to_owned(),
             permission: code(acl.kind, acl.operation),
             names: acl.names.name().to_owned(),
@@ -87,6 +102,7 @@ impl AclForm {
     /// # Errors
     /// Returns a message about a missing or invalid field.
     pub fn to_acl(&self) -> Result<AclBinding, String> {
+        format::check_user_name(self.user.trim()).map_err(|reason| format!("User: {reason}."))?;
         let user = format::user(self.user.trim());
         if user.is_empty() {
             return Err("Enter a user name, or * for everyone.".to_owned());
@@ -132,6 +148,8 @@ impl AclForm {
 /// An ACL as a row of a list.
 pub struct AclRow {
     pub user: String,
+    /// Brokers match no principal of another type.
+    pub is_user: bool,
     /// Such as `may read topic orders`.
     pub description: String,
     pub denies: bool,
@@ -144,7 +162,8 @@ impl AclRow {
         let form = AclForm::of(acl);
         let is_known = form.to_acl().as_ref() == Ok(acl);
         AclRow {
-            user: format::user(&acl.principal).to_owned(),
+            user: format::principal_label(&acl.principal),
+            is_user: acl.principal.starts_with("User:"),
             description: plain_predicate(acl),
             denies: acl.denies,
             delete_url: is_known.then(|| format!("/ui/access/rules/remove?{}", form.query())),

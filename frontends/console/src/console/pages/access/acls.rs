@@ -1,4 +1,4 @@
-//! Lists ACLs: all, those of a user, or those that match a resource.
+//! Lists ACLs, and searches them by user and resource.
 
 use super::acl_form::AclRow;
 use super::{Tab, denied_page, find_acls, may_change};
@@ -11,8 +11,8 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{AclBindingFilter, NameFilter};
-use tidelog_ops::acl::format::{RESOURCE_TYPES, user};
+use tidelog_client::{AclBinding, AclBindingFilter};
+use tidelog_ops::acl::format::{RESOURCE_TYPES, names, resource_option, user};
 use tidelog_values::cold::ColdSort as _;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -25,26 +25,18 @@ struct ListQuery {
     user: String,
     /// The resource type as a `tidelog acl` option name, such as `topic`.
     kind: String,
-    /// Only ACLs that match this resource name.
+    /// Only ACLs that apply to this name, or have it in their own.
     name: String,
     /// The page number, from 1.
     page: Option<usize>,
 }
 
 impl ListQuery {
-    fn filter(&self) -> AclBindingFilter {
-        let mut filter = AclBindingFilter::default();
-        let user = user(self.user.trim());
-        filter.principal = (!user.is_empty()).then(|| format!("User:{user}"));
-        let kind = RESOURCE_TYPES
-            .iter()
-            .find(|(_, option, ..)| *option == self.kind);
-        filter.kind = kind.map(|(kind, ..)| *kind);
+    fn selects(&self, acl: &AclBinding) -> bool {
         let name = self.name.trim();
-        if !name.is_empty() {
-            filter.names = NameFilter::Covers(name.to_owned());
-        }
-        filter
+        (self.kind.is_empty() || self.kind == resource_option(acl.kind))
+            && format::is_found(user(&acl.principal), user(self.user.trim()))
+            && (acl.names.covers(name) || format::is_found(&names(&acl.names), name))
     }
 }
 
@@ -54,7 +46,7 @@ struct Page {
     frame: Frame,
     tab: Tab,
     query: ListQuery,
-    is_filtered: bool,
+    has_acls: bool,
     rows: Vec<AclRow>,
     authorization_enabled: bool,
     pagination: Pagination,
@@ -65,10 +57,12 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     if let Some(denied) = denied_page(&request) {
         return denied;
     }
-    let filter = query.filter();
+    let filter = AclBindingFilter::default();
     let found = find_acls(&*request.admin().await?, &filter).await?;
     let authorization_enabled = found.is_some();
     let mut acls = found.unwrap_or_default();
+    let has_acls = !acls.is_empty();
+    acls.retain(|acl| query.selects(acl));
     acls.cold_sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
     let [user, kind, name] = [&query.user, &query.kind, &query.name].map(|text| encoded(text));
     let base = format!("/ui/access/rules?user={user}&kind={kind}&name={name}&");
@@ -77,7 +71,7 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     let page = Page {
         frame: request.frame(Section::Access, "ACLs"),
         tab: Tab::Acls,
-        is_filtered: filter != AclBindingFilter::default(),
+        has_acls,
         query,
         rows: rows.map(AclRow::of).collect(),
         authorization_enabled,

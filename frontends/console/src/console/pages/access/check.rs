@@ -1,7 +1,7 @@
 //! Shows how the cluster is secured, and tests a user's permissions.
 
 use super::acl_form::{AclForm, Choice, choices, permission};
-use super::{Tab, denied_page, find_acls, may_change};
+use super::{Tab, denied_page, find_acls, may_change, settings_remedy};
 use crate::CLUSTER;
 use crate::console::{Console, Frame, PageRequest, Result, Section, render};
 use askama::Template;
@@ -53,6 +53,8 @@ struct Page {
     /// Whether the current user had to log in.
     needs_login: bool,
     authorization_enabled: bool,
+    /// Set if the user may not test permissions.
+    remedy: Option<String>,
     choices: Vec<(String, Vec<Choice>)>,
     form: TestForm,
     result: Option<Result<TestResult, String>>,
@@ -78,6 +80,7 @@ async fn show(request: PageRequest, Query(form): Query<TestForm>) -> Result<Resp
             .broker
             .needs_login(request.user.address.ip()),
         authorization_enabled,
+        remedy: settings_remedy(&request),
         choices: choices(),
         form,
         result,

@@ -1,7 +1,7 @@
 //! Creates an ACL after previewing its effect.
 
-use super::acl_form::{AclForm, Choice, choices};
-use super::{Tab, denied_page};
+use super::acl_form::{AclForm, Choice, ConfirmedAcl, choices};
+use super::{Tab, denied_page, plan};
 use crate::console::{
     Console, Frame, Notice, PageError, PageRequest, Result, Section, encoded, render,
 };
@@ -13,7 +13,8 @@ use axum::routing::get;
 use std::sync::Arc;
 use tidelog_client::{AclBinding, ResourceType};
 use tidelog_ops::acl::format::{plain_sentence, user};
-use tidelog_ops::acl::warnings;
+use tidelog_ops::plan::Plan;
+use tidelog_ops::plan::access::AccessChange;
 
 /// The number of matching topics shown as examples.
 const EXAMPLES: usize = 5;
@@ -28,7 +29,9 @@ struct Preview {
     /// The number of existing topics that it matches.
     topics: Option<usize>,
     examples: Vec<String>,
-    warnings: Vec<String>,
+    plan: Plan,
+    /// The name that confirms a harmful plan.
+    user: String,
 }
 
 #[derive(Template)]
@@ -94,7 +97,8 @@ async fn build_preview(request: &PageRequest, acl: &AclBinding) -> Result<Previe
         sentence: plain_sentence(acl),
         topics: None,
         examples: Vec::new(),
-        warnings: warnings::for_addition(&*request.admin().await?, std::slice::from_ref(acl)).await,
+        plan: planned(request, acl).await?,
+        user: user(&acl.principal).to_owned(),
     };
     if acl.kind == ResourceType::Topic {
         let topics = request.console.broker.topics(&request.user).into_iter();
@@ -106,11 +110,25 @@ async fn build_preview(request: &PageRequest, acl: &AclBinding) -> Result<Previe
     Ok(preview)
 }
 
-async fn add(request: PageRequest, Form(form): Form<AclForm>) -> Result<Response> {
-    let acl = form.to_acl().map_err(PageError::Rejected)?;
+async fn planned(request: &PageRequest, acl: &AclBinding) -> Result<Plan> {
+    let change = AccessChange {
+        added_acls: std::slice::from_ref(acl),
+        ..AccessChange::default()
+    };
+    plan(request, change).await
+}
+
+async fn add(request: PageRequest, Form(posted): Form<ConfirmedAcl>) -> Result<Response> {
+    let acl = posted.form.to_acl().map_err(PageError::Rejected)?;
+    let (plan, name) = (planned(&request, &acl).await?, user(&acl.principal));
+    let preview = format!("/ui/access/rules/new?{}", posted.form.query());
+    if let Err(reason) = posted.confirmation.check(&plan, name) {
+        return Ok(request.redirect_failure(&preview, reason));
+    }
     let admin = request.admin().await?;
-    admin.create_acls(std::slice::from_ref(&acl)).await?;
-    let url = format!("/ui/access/rules?user={}", encoded(user(&acl.principal)));
-    let text = format!("Added: {}.", plain_sentence(&acl));
-    Ok(request.redirect_success(&url, text))
+    let url = format!("/ui/access/rules?user={}", encoded(name));
+    Ok(match admin.create_acls(std::slice::from_ref(&acl)).await {
+        Ok(()) => request.redirect_success(&url, format!("Added: {}.", plain_sentence(&acl))),
+        Err(error) => request.redirect_error(&url, &error),
+    })
 }

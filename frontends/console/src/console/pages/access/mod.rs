@@ -6,25 +6,31 @@ mod acls;
 mod check;
 mod create_acl;
 mod delete_acl;
+mod delete_user;
+mod quota_list;
 mod quotas;
 mod user;
 mod users;
 
 use crate::CLUSTER;
-use crate::console::{Console, Frame, PageRequest, Result, Section, render};
+use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::response::Response;
 use std::sync::Arc;
 use tidelog_client::{
-    AclBinding, AclBindingFilter, Admin, Error, ErrorCode, Operation, ResourceType,
+    AclBinding, AclBindingFilter, Admin, Error, ErrorCode, Operation, Quota, ResourceType,
+    ScramUser,
 };
 use tidelog_ops::acl::format::grant_command;
+use tidelog_ops::plan::Plan;
+use tidelog_ops::plan::access::{self, AccessChange};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .merge(check::routes())
-        .merge(quotas::routes())
+        .merge(quota_list::routes())
+        .merge(delete_user::routes())
         .merge(create_acl::routes())
         .merge(delete_acl::routes())
         .merge(acls::routes())
@@ -39,13 +45,15 @@ enum Tab {
     Overview,
     Users,
     Acls,
+    Quotas,
 }
 
 impl Tab {
-    const ALL: [(Tab, &'static str, &'static str); 3] = [
+    const ALL: [(Tab, &'static str, &'static str); 4] = [
         (Tab::Overview, "/ui/access", "Overview"),
         (Tab::Users, "/ui/access/users", "Users"),
         (Tab::Acls, "/ui/access/rules", "ACLs"),
+        (Tab::Quotas, "/ui/access/quotas", "Quotas"),
     ];
 }
 
@@ -76,6 +84,46 @@ fn denied_page(request: &PageRequest) -> Option<Result<Response>> {
 /// Whether the user may change users and ACLs.
 fn may_change(request: &PageRequest) -> bool {
     request.may(Operation::Alter, (ResourceType::Cluster, CLUSTER))
+}
+
+/// The command that lets the user see quotas and test permissions, if it may not yet.
+fn settings_remedy(request: &PageRequest) -> Option<String> {
+    let (operation, kind) = (Operation::DescribeConfigs, ResourceType::Cluster);
+    (!request.may(operation, (kind, CLUSTER)))
+        .then(|| grant_command(&request.user.name, operation, kind, CLUSTER))
+}
+
+/// All quotas, or `None` if the user may not see them. Asking anyway would put a denial in the audit log.
+async fn find_quotas(request: &PageRequest, admin: &Admin) -> Result<Option<Vec<Quota>>, Error> {
+    match settings_remedy(request) {
+        Some(_) => Ok(None),
+        None => tidelog_ops::quota::visible(admin).await,
+    }
+}
+
+/// The plan of a change that the current user makes.
+async fn plan(request: &PageRequest, change: AccessChange<'_>) -> Result<Plan> {
+    let (admin, caller) = (request.admin().await?, Some(&*request.user.name));
+    let planned = access::plan(&admin, AccessChange { caller, ..change }).await?;
+    Ok(planned.merged())
+}
+
+fn user_url(name: &str) -> String {
+    format!("/ui/access/users/{}", encoded(name))
+}
+
+fn acl_filter(user: &str) -> AclBindingFilter {
+    let mut filter = AclBindingFilter::default();
+    filter.principal = Some(format!("User:{user}"));
+    filter
+}
+
+/// # Errors
+/// Fails if no user of that name has a password.
+async fn find_user(admin: &Admin, name: &str) -> Result<ScramUser> {
+    let found = admin.describe_users(Some(&[name.to_owned()])).await?;
+    let found = found.into_iter().next();
+    found.ok_or_else(|| PageError::NotFound(format!("user {name}")))
 }
 
 /// The ACLs that match a filter; `None` if authorization is disabled.

@@ -1,12 +1,13 @@
-//! One user: password, ACLs, quotas and deletion.
+//! One user: password, ACLs and quotas.
 
 use super::acl_form::AclRow;
-use super::quotas::{Limit, find_quotas, limits};
-use super::users::{mechanisms, set_password};
-use super::{Tab, denied_page, find_acls, may_change};
+use super::quotas::{self, Field, Typed};
+use super::users::{check_password, mechanisms};
+use super::{Tab, acl_filter, denied_page, find_acls, find_user, may_change, user_url};
 use crate::CLUSTER;
-use crate::console::format::counted;
-use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, encoded, render};
+use crate::console::{
+    Console, Frame, Notice, PageError, PageRequest, Result, Section, encoded, render,
+};
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path};
@@ -14,13 +15,14 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{AclBindingFilter, Admin, Operation, ResourceType, ScramUser};
+use tidelog_client::{Operation, QuotaName, ResourceType, ScramCredential};
+use tidelog_ops::quota::{Applied, Quotas};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/ui/access/users/{name}", get(show))
         .route("/ui/access/users/{name}/password", post(change_password))
-        .route("/ui/access/users/{name}/remove", post(remove))
+        .route("/ui/access/users/{name}/limits", post(set_limits))
 }
 
 #[derive(Template)]
@@ -33,7 +35,9 @@ struct Page {
     mechanisms: Vec<&'static str>,
     /// `None` if authorization is disabled.
     acls: Option<Vec<AclRow>>,
-    limits: Vec<Limit>,
+    /// `None` if the current user may not see quotas.
+    applied: Option<Vec<Applied>>,
+    fields: Vec<Field>,
     may_change: bool,
     may_limit: bool,
     is_private: bool,
@@ -44,53 +48,38 @@ async fn show(request: PageRequest, Path(name): Path<String>) -> Result<Response
     if let Some(denied) = denied_page(&request) {
         return denied;
     }
+    render(&request, &page(&request, name, &Typed::new()).await?)
+}
+
+async fn page(request: &PageRequest, name: String, typed: &Typed) -> Result<Page> {
     let admin = request.admin().await?;
-    let named = [name.clone()];
-    let (own, quotas) = (acl_filter(&name), find_quotas(&request, &admin, &name));
-    let results = tokio::join!(
+    let (named, own) = ([name.clone()], acl_filter(&name));
+    let (users, acls, all) = tokio::try_join!(
         admin.describe_users(Some(&named)),
         find_acls(&admin, &own),
-        quotas
-    );
-    let (users, acls, quotas) = (results.0?, results.1?, results.2?);
-    let user = users.first();
+        super::find_quotas(request, &admin)
+    )?;
+    let (user, quota_name) = (users.first(), Some(QuotaName::Of(name.clone())));
     // A certificate user has no password and appears only in ACLs and quotas.
-    let is_known = user.is_some() || acls.iter().flatten().next().is_some() || !quotas.is_empty();
+    let is_known = user.is_some()
+        || acls.iter().flatten().next().is_some()
+        || all.iter().flatten().any(|it| it.entity.user == quota_name);
     if !is_known {
         return Err(PageError::NotFound(format!("user {name}")));
     }
-    let acls = acls.map(|acls| acls.iter().map(AclRow::of).collect());
-    let page = Page {
+    Ok(Page {
         frame: request.frame(Section::Access, &name),
         tab: Tab::Users,
         mechanisms: user.map_or_else(Vec::new, |user| mechanisms(&user.credentials)),
-        acls,
-        limits: limits(&quotas, &name),
-        may_change: may_change(&request),
+        acls: acls.map(|acls| acls.iter().map(AclRow::of).collect()),
+        applied: all.as_ref().map(|all| Quotas::of(all).explain(&name, None)),
+        fields: quotas::fields(all.as_deref().unwrap_or_default(), &name, typed),
+        may_change: may_change(request),
         may_limit: request.may(Operation::AlterConfigs, (ResourceType::Cluster, CLUSTER)),
         is_private: request.is_private,
         is_current_user: request.user.name == name,
         name,
-    };
-    render(&request, &page)
-}
-
-fn acl_filter(name: &str) -> AclBindingFilter {
-    let mut filter = AclBindingFilter::default();
-    filter.principal = Some(format!("User:{name}"));
-    filter
-}
-
-fn user_url(name: &str) -> String {
-    format!("/ui/access/users/{}", encoded(name))
-}
-
-/// # Errors
-/// Fails if no user of that name has a password.
-async fn find(admin: &Admin, name: &str) -> Result<ScramUser> {
-    let found = admin.describe_users(Some(&[name.to_owned()])).await?;
-    let found = found.into_iter().next();
-    found.ok_or_else(|| PageError::NotFound(format!("user {name}")))
+    })
 }
 
 #[derive(Deserialize)]
@@ -103,35 +92,47 @@ async fn change_password(
     Path(name): Path<String>,
     Form(new): Form<Password>,
 ) -> Result<Response> {
+    check_password(&request, &new.password)?;
     let admin = request.admin().await?;
-    let user = find(&admin, &name).await?;
     // Change it for all mechanisms, so that the old password stops working.
-    let hashes: Vec<_> = user.credentials.iter().map(|own| own.hash).collect();
-    set_password(&request, &admin, (&name, &new.password), &hashes).await?;
-    let text = format!("Changed the password of {name}. Existing connections stay open.");
-    Ok(request.redirect_success(&user_url(&name), text))
+    let credentials = find_user(&admin, &name).await?.credentials;
+    let credentials = credentials.iter().map(|own| ScramCredential::new(own.hash));
+    let credentials = Vec::from_iter(credentials);
+    let replaced = admin.replace_password(&name, &new.password, &credentials, &[]);
+    Ok(match replaced.await {
+        Ok(()) => {
+            let text = format!("Changed the password of {name}. Existing connections stay open.");
+            request.redirect_success(&user_url(&name), text)
+        }
+        Err(error) => request.redirect_error(&user_url(&name), &error),
+    })
 }
 
-#[derive(Deserialize)]
-struct DeleteForm {
-    /// A checkbox: present only if checked.
-    with_rules: Option<String>,
-}
-
-async fn remove(
+async fn set_limits(
     request: PageRequest,
     Path(name): Path<String>,
-    Form(form): Form<DeleteForm>,
+    Form(typed): Form<Typed>,
 ) -> Result<Response> {
-    let admin = request.admin().await?;
-    let user = find(&admin, &name).await?;
-    for credential in &user.credentials {
-        admin.delete_password(&name, credential.hash).await?;
+    let (admin, entity) = (request.admin().await?, quotas::entity(&name));
+    let mut before = admin.describe_quotas(&entity).await?;
+    before.retain(|quota| quota.entity == entity);
+    let changes = match quotas::changes(&typed, &before) {
+        Ok(changes) => changes,
+        Err(text) => {
+            let mut page = page(&request, name, &typed).await?;
+            page.frame.notice = Some(Notice {
+                is_success: false,
+                text,
+            });
+            return render(&request, &page);
+        }
+    };
+    let url = user_url(&name);
+    if !changes.is_empty()
+        && let Err(error) = admin.alter_quotas(&entity, &changes, false).await
+    {
+        return Ok(request.redirect_error(&url, &error));
     }
-    let mut text = format!("Deleted user {name}.");
-    if form.with_rules.is_some() {
-        let removed = admin.delete_acls(&[acl_filter(&name)]).await?;
-        text = format!("{text} {} deleted.", counted(removed.len() as i64, "ACL"));
-    }
-    Ok(request.redirect_success("/ui/access/users", text))
+    let text = format!("The quotas of {name} apply from the next request.");
+    Ok(request.redirect_success(&url, text))
 }

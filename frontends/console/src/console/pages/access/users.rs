@@ -1,6 +1,6 @@
 //! Lists the users who have a password, with a form to add one.
 
-use super::{Tab, denied_page, find_acls, may_change};
+use super::{Tab, denied_page, find_acls, may_change, user_url};
 use crate::console::format;
 use crate::console::pages::login::NOT_PRIVATE;
 use crate::console::{
@@ -14,7 +14,8 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidelog_client::{AclBindingFilter, Admin, Error, ScramCredential, ScramHash};
+use tidelog_client::{AclBindingFilter, ScramCredential, ScramHash};
+use tidelog_ops::quota::Quotas;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access/users", get(list).post(add))
@@ -61,7 +62,7 @@ async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Re
     for acl in acls.iter().flatten() {
         *counts.entry(&acl.principal).or_default() += 1;
     }
-    users.retain(|user| user.name.contains(query.find.trim()));
+    users.retain(|user| format::is_found(&user.name, &query.find));
     let base = format!("/ui/access/users?find={}&", encoded(&query.find));
     let pagination = Pagination::new(users.len(), query.page, base);
     let rows = pagination.select(users).into_iter();
@@ -112,34 +113,31 @@ async fn add(request: PageRequest, Form(new): Form<NewUserForm>) -> Result<Respo
         let text = format!("User {name} already exists.");
         return Ok(request.redirect_failure("/ui/access/users", text));
     }
-    let hashes = [ScramHash::Sha256, ScramHash::Sha512];
-    set_password(&request, &admin, (name, &new.password), &hashes).await?;
-    let url = format!("/ui/access/users/{}", encoded(name));
-    Ok(request.redirect_success(&url, format!("Added user {name}.")))
+    check_password(&request, &new.password)?;
+    let quotas = super::find_quotas(&request, &admin)
+        .await?
+        .unwrap_or_default();
+    let credentials = [ScramHash::Sha256, ScramHash::Sha512].map(ScramCredential::new);
+    let added = admin.replace_password(name, &new.password, &credentials, &[]);
+    if let Err(error) = added.await {
+        return Ok(request.redirect_error("/ui/access/users", &error));
+    }
+    let mut text = format!("Added user {name}.");
+    for clause in Quotas::of(&quotas).inherited_by(name) {
+        text += &format!(" Note that {clause}.");
+    }
+    Ok(request.redirect_success(&user_url(name), text))
 }
 
-/// Sets a user's password for these mechanisms.
-///
 /// # Errors
-/// Fails if the password is empty or the connection is not private.
-pub async fn set_password(
-    request: &PageRequest,
-    admin: &Admin,
-    (name, password): (&str, &str),
-    hashes: &[ScramHash],
-) -> Result<()> {
+/// Fails if a new password is empty, or the connection is not private.
+pub fn check_password(request: &PageRequest, password: &str) -> Result<()> {
     if !request.is_private {
         return Err(PageError::Rejected(NOT_PRIVATE.to_owned()));
     }
     if password.is_empty() {
         let reason = "Enter a password.";
         return Err(PageError::Rejected(reason.to_owned()));
-    }
-    // A request may name each user only once.
-    for hash in hashes {
-        let credential = ScramCredential::new(*hash);
-        let set: Result<(), Error> = admin.set_password(name, password, credential).await;
-        set?;
     }
     Ok(())
 }

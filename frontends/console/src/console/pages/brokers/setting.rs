@@ -13,6 +13,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Operation};
+use tidelog_ops::broker_overrides;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -29,12 +30,15 @@ struct Page {
     setting: ConfigDescription,
     /// The previously submitted value, or the current one.
     value: String,
+    /// Whether the previously submitted value was for the cluster default.
+    is_default: bool,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ValueQuery {
     value: Option<String>,
+    all: String,
 }
 
 async fn show_form(
@@ -55,6 +59,7 @@ async fn show_form(
     let page = Page {
         frame: request.frame(Section::Brokers, format!("{name} of broker {id}")),
         value: typed.value.unwrap_or_else(present),
+        is_default: typed.all == "yes",
         header,
         setting,
     };
@@ -80,31 +85,38 @@ async fn change(
 ) -> Result<Response> {
     let settings = format!("/ui/brokers/{id}/settings");
     let retry_url = format!(
-        "{settings}/{}?value={}",
+        "{settings}/{}?value={}&all={}",
         encoded(&name),
-        encoded(&form.value)
+        encoded(&form.value),
+        encoded(&form.all)
     );
     let change = match read_change(&name, &form.value, &form.reset) {
         Ok(change) => change,
         Err(error) => return Ok(request.redirect_failure(&retry_url, error)),
     };
-    let (resource, scope) = match form.all.as_str() {
-        "yes" => (ConfigResource::AllBrokers, "all brokers".to_owned()),
-        _ => (ConfigResource::Broker(id), format!("broker {id}")),
+    let is_default = form.all == "yes";
+    let (resource, subject) = match is_default {
+        true => (
+            ConfigResource::AllBrokers,
+            format!("The cluster default of {name}"),
+        ),
+        false => (ConfigResource::Broker(id), format!("{name} of broker {id}")),
     };
-    let admin = request.admin().await?;
-    let changed = admin.alter_configs(&resource, std::slice::from_ref(&change), false);
-    if let Err(error) = changed.await {
-        return Ok(request.redirect_failure(&retry_url, error.to_string()));
+    let (admin, changes) = (request.admin().await?, std::slice::from_ref(&change));
+    if let Err(error) = admin.alter_configs(&resource, changes, false).await {
+        return Ok(request.redirect_error(&retry_url, &error));
     }
-    let message = match change {
-        ConfigChange::Set(_, value) if value.is_empty() => {
-            format!("{name} of {scope} is now empty.")
-        }
-        ConfigChange::Set(_, value) => format!("{name} of {scope} is now {value}."),
-        ConfigChange::Delete(_) => {
-            format!("The override of {name} for {scope} was removed.")
-        }
+    let mut message = match &change {
+        ConfigChange::Set(_, value) if value.is_empty() => format!("{subject} is now empty."),
+        ConfigChange::Set(_, value) => format!("{subject} is now {value}."),
+        ConfigChange::Delete(_) if is_default => format!("{subject} was removed."),
+        ConfigChange::Delete(_) => format!("The override of {name} for broker {id} was removed."),
     };
+    if is_default {
+        let exceptions = broker_overrides::exceptions(&admin, changes).await;
+        if !exceptions.is_empty() {
+            message += &format!(" However, {}.", exceptions.join("; "));
+        }
+    }
     Ok(request.redirect_success(&settings, message))
 }

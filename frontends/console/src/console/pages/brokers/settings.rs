@@ -1,6 +1,7 @@
 //! A broker's settings.
 
 use super::{BrokerHeader, Tab, may};
+use crate::console::format::is_found;
 use crate::console::pages::settings::SettingsTable;
 use crate::console::{Console, Frame, PageError, PageRequest, Result, Section, render};
 use askama::Template;
@@ -46,7 +47,7 @@ async fn show(
     let has_all = query.show == "all" || !search.is_empty();
     rows.retain(|row| {
         let is_set = row.entry.source != ConfigSource::Default;
-        (has_all || is_set) && row.entry.name.contains(search)
+        (has_all || is_set) && is_found(&row.entry.name, search)
     });
     let page = Page {
         frame: request.frame(Section::Brokers, format!("Settings of broker {id}")),

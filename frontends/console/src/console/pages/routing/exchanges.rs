@@ -1,7 +1,8 @@
 //! The list of exchanges, and the page of one.
 
-use super::core;
 use super::picture::{Picture, Topology, kind_name, label};
+use super::{core, headers};
+use crate::console::format::is_found;
 use crate::console::{Frame, PageError, PageRequest, Pagination, Result, Section, encoded, render};
 use askama::Template;
 use axum::extract::Query;
@@ -10,10 +11,9 @@ use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
-    Binding, DEFAULT_NAMESPACE, Destination, Exchange, ExchangeKind, NAME_BYTES_MAX, Protocol,
-    QueueKind,
+    Binding, DEFAULT_NAMESPACE, Destination, Exchange, NAME_BYTES_MAX, Protocol,
 };
-use tidelog_messaging::{Client, Table, Value};
+use tidelog_messaging::{Client, Message, Messaging, RouteStep};
 
 const HEADERS_BYTES_MAX: usize = 4096;
 
@@ -85,7 +85,7 @@ pub async fn list(request: PageRequest, Query(query): Query<PageQuery>) -> Resul
             *counts.entry(binding.source).or_default() += 1;
         }
         let mut exchanges = core.exchanges(&client);
-        exchanges.retain(|exchange| exchange.name.contains(&query.find));
+        exchanges.retain(|exchange| is_found(&exchange.name, &query.find));
         rows.extend(exchanges.into_iter().map(|exchange| Row {
             bindings: counts.get(&exchange.name).copied().unwrap_or(0),
             exchange,
@@ -113,13 +113,6 @@ struct BindingRow {
 
 impl BindingRow {
     fn of(binding: &Binding) -> BindingRow {
-        let argument = |(name, value): &(String, Value)| match (value.as_str(), value.as_integer())
-        {
-            (Some(text), _) => format!("{name}={text}"),
-            (_, Some(integer)) => format!("{name}={integer}"),
-            _ => format!("{name}={value:?}"),
-        };
-        let arguments: Vec<String> = binding.arguments.iter().map(argument).collect();
         let (kind, name, address) = match &binding.destination {
             Destination::Queue(name) => ("queue", name, None),
             Destination::Exchange(name) => {
@@ -128,7 +121,7 @@ impl BindingRow {
         };
         BindingRow {
             key: binding.key.clone(),
-            arguments: arguments.join(", "),
+            arguments: headers::format(&binding.arguments),
             kind,
             destination: name.clone(),
             address,
@@ -143,23 +136,28 @@ struct ExchangePage {
     row: Row,
     key: String,
     headers: String,
-    has_headers: bool,
     picture: Option<Picture>,
+    /// Why the message cannot be followed.
+    failure: Option<String>,
     bindings: Vec<BindingRow>,
     pagination: Pagination,
 }
 
-/// A value that looks like an integer is one.
-fn parse_headers(text: &str) -> Table {
-    let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
-    let header = |(name, value): (&str, &str)| {
-        let value = value.trim();
-        let value = value
-            .parse()
-            .map_or_else(|_| Value::text(value), Value::I64);
-        (name.trim().to_owned(), value)
+/// # Errors
+/// Returns a sentence for the user.
+async fn follow(
+    core: &dyn Messaging,
+    client: &Client,
+    query: &PageQuery,
+) -> Result<Vec<RouteStep>, String> {
+    let message = Message {
+        exchange: Some(query.name.clone()),
+        routing_key: query.key.clone(),
+        properties: headers::parse(&query.headers)?,
+        ..Message::default()
     };
-    pairs.map(header).collect()
+    let route = core.explain_route(client, &message).await;
+    route.map_err(|error| format!("The broker would refuse the message: {error}."))
 }
 
 pub async fn show(request: PageRequest, Query(query): Query<PageQuery>) -> Result<Response> {
@@ -178,15 +176,13 @@ pub async fn show(request: PageRequest, Query(query): Query<PageQuery>) -> Resul
     let exchange = exchange.filter(|_| core.namespaces(&request.user).contains(&client.namespace));
     let exchange =
         exchange.ok_or_else(|| PageError::NotFound(format!("exchange {}", query.name)))?;
-    let picture = key.map(|key| {
-        let queues = core.queues(&client);
-        let has_queue = queues
-            .iter()
-            .map(|queue| &queue.definition)
-            .any(|queue| queue.name == key && !matches!(queue.kind, QueueKind::Forwarder { .. }));
-        let topology = Topology::new(&exchanges, &all, has_queue);
-        topology.follow(exchange, key, &parse_headers(&query.headers))
-    });
+    let (mut picture, mut failure) = (None, None);
+    if key.is_some() {
+        match follow(core, &client, &query).await {
+            Ok(route) => picture = Some(Topology::new(&exchanges, &all).draw(exchange, &route)),
+            Err(reason) => failure = Some(reason),
+        }
+    }
     let own: Vec<&Binding> = all.iter().filter(|b| b.source == query.name).collect();
     let base = address(namespace, &query.name) + "&";
     let pagination = Pagination::new(own.len(), query.page, base);
@@ -197,9 +193,9 @@ pub async fn show(request: PageRequest, Query(query): Query<PageQuery>) -> Resul
             bindings: own.len(),
         },
         key: key.unwrap_or_default().to_owned(),
-        has_headers: exchange.kind == ExchangeKind::Headers || !query.headers.is_empty(),
         headers: query.headers.clone(),
         picture,
+        failure,
         bindings: pagination
             .select(own)
             .into_iter()

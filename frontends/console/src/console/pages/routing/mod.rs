@@ -2,6 +2,7 @@
 //! which applies the user's ACLs.
 
 mod exchanges;
+mod headers;
 mod picture;
 
 use crate::console::{Console, PageError, PageRequest, Result};

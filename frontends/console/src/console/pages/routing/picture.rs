@@ -1,14 +1,11 @@
-//! Follows a routing key through the bindings that a user may see, and lays out the way from left
-//! to right. The core's own matchers decide which bindings apply.
+//! Lays out the route that the messaging core has explained, from left to right.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidelog_messaging::Table;
-use tidelog_messaging::catalog::{Binding, Destination, Exchange, ExchangeKind, QueueId};
-use tidelog_messaging::routing::{self, Hop, Origin, Router, Target};
+use tidelog_messaging::RouteStep;
+use tidelog_messaging::catalog::{Binding, Destination, Exchange, ExchangeKind};
+use tidelog_messaging::routing::Passage;
 
-/// A page shows no route for a message that takes more.
-const ROUTING_STEPS_MAX: usize = 2_000_000;
 const NODES_MAX: usize = 60;
 /// The characters that fit in a box.
 const TEXT_CHARS_MAX: usize = 26;
@@ -53,11 +50,9 @@ impl Picture {
         let queues = self.nodes.iter().filter(|node| node.is_queue);
         let names: Vec<&str> = queues.map(|node| &*node.name).collect();
         let rest = if self.is_cut { ", and further" } else { "" };
-        let has_choice = self.nodes.iter().any(|node| node.reason == CHOICE);
-        let verb = if has_choice { "can reach" } else { "reaches" };
         match names.join(", ") {
             names if names.is_empty() && !self.is_cut => "The message reaches no queue.".to_owned(),
-            names => format!("The message {verb} {names}{rest}."),
+            names => format!("The message reaches {names}{rest}."),
         }
     }
 
@@ -111,86 +106,39 @@ pub fn kind_name(exchange: &Exchange) -> String {
     }
 }
 
-/// The reason of a hash exchange's bindings. Its choice depends on bindings that may be hidden.
-const CHOICE: &str = "one of these";
-
-/// One exchange, whose targets are the positions of its bindings.
-struct Single(Router);
-
-impl routing::Topology for Single {
-    fn hop(&self, _exchange: &str) -> Option<Hop<'_>> {
-        Some(Hop {
-            router: &self.0,
-            alternate: None,
-            forwarder: None,
-        })
-    }
-
-    fn queue_id(&self, _queue: &str) -> Option<QueueId> {
-        None
-    }
-}
-
+/// The exchanges and bindings that the user may see, from which the boxes get their labels.
 pub struct Topology<'a> {
     exchanges: HashMap<&'a str, &'a Exchange>,
-    bindings: HashMap<&'a str, Vec<&'a Binding>>,
-    /// Whether a queue has the routing key as its name.
-    has_queue: bool,
+    bindings: &'a [Binding],
 }
 
 impl<'a> Topology<'a> {
-    pub fn new(exchanges: &'a [Arc<Exchange>], all: &'a [Binding], has_queue: bool) -> Self {
-        let mut bindings: HashMap<&str, Vec<&Binding>> = HashMap::new();
-        for binding in all {
-            bindings.entry(&binding.source).or_default().push(binding);
-        }
+    pub fn new(exchanges: &'a [Arc<Exchange>], bindings: &'a [Binding]) -> Self {
         Topology {
             exchanges: exchanges.iter().map(|e| (&*e.name, &**e)).collect(),
             bindings,
-            has_queue,
         }
     }
 
-    /// Where the exchange sends the message, and why.
-    fn next(&self, exchange: &Exchange, key: &str, headers: &Table) -> Vec<(Destination, String)> {
-        if exchange.name.is_empty() {
-            let queue = (Destination::Queue(key.to_owned()), "by name".to_owned());
-            return Vec::from_iter(self.has_queue.then_some(queue));
-        }
-        let bindings = self.bindings.get(&*exchange.name);
-        let bindings = bindings.map_or(&[][..], Vec::as_slice);
-        let is_hash = exchange.kind == ExchangeKind::Hash;
-        let mut router = Router::new(match is_hash {
-            true => ExchangeKind::Fanout,
-            false => exchange.kind,
-        });
-        for (position, binding) in (0..).zip(bindings) {
-            let target = Target::Queue(QueueId(position));
-            // The catalog has accepted the binding.
-            let _ = router.bind(target, &binding.key, &binding.arguments);
-        }
-        let start = (&*exchange.name, Origin::Publisher);
-        let message = tidelog_messaging::Message {
-            properties: headers.clone(),
-            ..Default::default()
+    fn reason(&self, step: &RouteStep) -> String {
+        let kind = self.exchanges.get(&*step.source).map(|it| it.kind);
+        let reason = match (step.passage, kind) {
+            (Passage::Name, _) => "by name",
+            (Passage::Alternate, _) => "alternate",
+            (_, Some(ExchangeKind::Fanout)) => "any key",
+            (_, Some(ExchangeKind::Headers)) => "by headers",
+            (_, Some(ExchangeKind::Hash)) => "by hash",
+            _ => {
+                let all = self.bindings.iter();
+                let mut own =
+                    all.filter(|it| it.source == step.source && it.destination == step.destination);
+                match (own.next(), own.next()) {
+                    (Some(only), None) => return format!("key {}", only.key),
+                    _ => "by key",
+                }
+            }
         };
-        let steps = routing::Steps::new(ROUTING_STEPS_MAX);
-        let matching = routing::route(&Single(router), start, &[key], &message, steps);
-        let matching = matching.unwrap_or_default();
-        let step = |position: &QueueId| {
-            let binding = bindings[position.0 as usize];
-            let reason = match exchange.kind {
-                ExchangeKind::Direct | ExchangeKind::Topic => format!("key {}", binding.key),
-                ExchangeKind::Fanout => "any key".to_owned(),
-                ExchangeKind::Headers => "by headers".to_owned(),
-                ExchangeKind::Hash => CHOICE.to_owned(),
-            };
-            (binding.destination.clone(), reason)
-        };
-        match exchange.alternate.clone().filter(|_| matching.is_empty()) {
-            Some(name) => vec![(Destination::Exchange(name), "alternate".to_owned())],
-            None => matching.iter().map(step).collect(),
-        }
+        reason.to_owned()
     }
 
     /// `None` for an exchange that is missing or hidden.
@@ -209,7 +157,7 @@ impl<'a> Topology<'a> {
         })
     }
 
-    pub fn follow(&self, first: &Exchange, key: &str, headers: &Table) -> Picture {
+    pub fn draw(&self, first: &Exchange, route: &[RouteStep]) -> Picture {
         let mut picture = Picture::default();
         // In the order of the picture's nodes.
         let mut reached = vec![Destination::Exchange(first.name.clone())];
@@ -221,16 +169,17 @@ impl<'a> Topology<'a> {
             let Some(Destination::Exchange(name)) = reached.get(from) else {
                 continue;
             };
-            for (destination, reason) in self.next(self.exchanges[&**name], key, headers) {
-                if let Some(to) = reached.iter().position(|other| *other == destination) {
+            let name = name.clone();
+            for step in route.iter().filter(|step| step.source == name) {
+                if let Some(to) = reached.iter().position(|other| *other == step.destination) {
                     picture.connect(from, to);
                 } else if reached.len() == NODES_MAX {
                     picture.is_cut = true;
                     break;
-                } else if let Some(node) = self.node(&destination, reason) {
+                } else if let Some(node) = self.node(&step.destination, self.reason(step)) {
                     let to = picture.add(node, picture.nodes[from].x + STEP.0);
                     picture.connect(from, to);
-                    reached.push(destination);
+                    reached.push(step.destination.clone());
                 }
             }
         }
@@ -242,51 +191,38 @@ impl<'a> Topology<'a> {
 mod tests {
     use super::*;
 
-    fn follow(bindings: &[(&str, &str, Destination)], key: &str) -> Picture {
-        let exchange = |(name, kind, alternate): (&str, _, Option<&str>)| Exchange {
-            name: name.to_owned(),
-            kind,
-            alternate: alternate.map(str::to_owned),
-            ..Exchange::default()
-        };
-        let exchanges = [
-            ("events", ExchangeKind::Topic, Some("rest")),
-            ("rest", ExchangeKind::Fanout, None),
-        ];
-        let exchanges = exchanges.map(exchange).map(Arc::new);
-        let binding = |(source, key, destination): &(&str, &str, Destination)| Binding {
-            namespace: String::new(),
-            source: (*source).to_owned(),
-            destination: destination.clone(),
-            key: (*key).to_owned(),
-            arguments: Table::new(),
-        };
-        let bindings: Vec<Binding> = bindings.iter().map(binding).collect();
-        Topology::new(&exchanges, &bindings, false).follow(&exchanges[0], key, &Table::new())
+    fn draw(route: impl IntoIterator<Item = (&'static str, Destination)>) -> Picture {
+        let exchanges = ["events", "rest"].map(|name| {
+            Arc::new(Exchange {
+                name: name.to_owned(),
+                ..Exchange::default()
+            })
+        });
+        let route = route.into_iter().map(|(source, destination)| RouteStep {
+            source: source.to_owned(),
+            destination,
+            passage: Passage::Binding,
+        });
+        Topology::new(&exchanges, &[]).draw(&exchanges[0], &Vec::from_iter(route))
     }
 
     #[test]
-    fn a_key_follows_matching_bindings_and_the_alternate_through_a_cycle() {
-        let queue = |name: &str| Destination::Queue(name.to_owned());
-        let bindings = [
-            ("events", "order.*", queue("orders")),
-            ("events", "*.paid", queue("orders")),
-            ("rest", "", Destination::Exchange("events".to_owned())),
-            ("rest", "", queue("unrouted")),
-        ];
-        let paid = follow(&bindings, "order.paid");
-        assert_eq!(paid.summary(), "The message reaches orders.");
-        assert_eq!((paid.nodes.len(), paid.edges.len()), (2, 1));
-        let other = follow(&bindings, "other");
-        assert_eq!(other.summary(), "The message reaches unrouted.");
-        assert_eq!(other.nodes[1].reason, "alternate");
-        assert_eq!(follow(&[], "a").summary(), "The message reaches no queue.");
+    fn each_entry_of_a_cycle_has_one_box() {
+        let exchange = |name: &str| Destination::Exchange(name.to_owned());
+        let picture = draw([
+            ("events", exchange("rest")),
+            ("rest", exchange("events")),
+            ("rest", Destination::Queue("orders".to_owned())),
+            ("rest", Destination::Queue("orders".to_owned())),
+        ]);
+        assert_eq!(picture.summary(), "The message reaches orders.");
+        assert_eq!((picture.nodes.len(), picture.edges.len()), (3, 2));
+        assert_eq!(draw([]).summary(), "The message reaches no queue.");
     }
 
     #[test]
     fn a_large_picture_is_cut() {
-        let binding = |n| ("events", "#", Destination::Queue(format!("q{n}")));
-        let picture = follow(&Vec::from_iter((0..1000).map(binding)), "a");
+        let picture = draw((0..1000).map(|n| ("events", Destination::Queue(format!("q{n}")))));
         assert_eq!((picture.nodes.len(), picture.is_cut), (NODES_MAX, true));
     }
 }
