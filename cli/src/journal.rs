@@ -86,7 +86,7 @@ fn preview_rebuild(config: &BrokerConfig, lost: JournalId) -> Result<()> {
     let Err(refusal) = broker.layout.check() else {
         bail!("the broker does not refuse its journal, so there is nothing to order: start it");
     };
-    if !refusal.to_string().contains(&lost.to_string()) {
+    if refusal.lost_journal() != Some(lost) {
         bail!("the broker does not refuse journal {lost}: {refusal}");
     }
     let me = config.broker_id();

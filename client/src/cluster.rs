@@ -1,5 +1,6 @@
 //! The cluster's metadata cache and a pool of broker connections that are opened on demand.
 
+use crate::attempt::LOOK_UP_TOPIC;
 use crate::boxed;
 use crate::config::ClientConfig;
 use crate::connection::Connection;
@@ -171,7 +172,7 @@ impl Cluster {
                 Ok(errors) => match (self.metadata().topic(name), errors.get(name)) {
                     (Some(topic), _) if !topic.partitions.is_empty() => return Ok(topic.clone()),
                     (_, Some(code)) if !code.is_unknown_topic() => {
-                        Error::broker(format!("topic {name:?}"), *code)
+                        Error::broker(format!("{LOOK_UP_TOPIC} {name:?}"), *code)
                     }
                     _ => Error::UnknownTopic {
                         topic: name.to_owned(),

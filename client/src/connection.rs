@@ -28,14 +28,13 @@ use socket2::Socket;
 use std::marker::PhantomData;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tidelog_values::sentences::REACHES_NO_MAJORITY;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 const UNSUPPORTED_VERSION: i16 = 35;
-const NO_MAJORITY: &str =
-    "the broker reaches no majority of its cluster, and cannot check users or permissions";
 
 /// A handle; clones share the connection.
 #[derive(Debug, Clone)]
@@ -451,7 +450,10 @@ impl Connection {
         let state = self.inner.waiting.state.lock();
         let failure = match &state.closed {
             _ if self.inner.versions.lacks_majority => {
-                Failure::new(NO_MAJORITY, ErrorKind::NoMajority)
+                let reason = format!(
+                    "the broker {REACHES_NO_MAJORITY} of its cluster, and cannot check users or permissions"
+                );
+                Failure::new(reason, ErrorKind::NoMajority)
             }
             Some(failure) => failure.clone(),
             None => Failure::new("closed", None),

@@ -19,6 +19,8 @@
 #![warn(missing_docs)]
 
 mod admin;
+#[doc(hidden)]
+pub mod attempt;
 mod batch;
 mod cluster;
 mod config;
@@ -113,6 +115,7 @@ pub use security::{TlsBuilder, TlsConfig};
 pub use share::{Acknowledgement, Job, ShareConfig, ShareConsumer, Verdict, Worker};
 pub use tidelog_proto_kafka::TopicPartition;
 pub use tidelog_records::Compression;
+pub use tidelog_values::problems::{ObstacleCode, Severity};
 pub use trace::{NotATraceparent, TraceContext};
 pub use waits::WaitHook;
 

@@ -1,5 +1,6 @@
 //! Looks up the start offset, end offset or offset for a timestamp of partitions.
 
+use crate::attempt::{FIND_OFFSETS, OFFSETS_OF};
 use crate::boxed;
 use crate::cluster::{Cluster, Lane};
 use crate::consumer::Isolation;
@@ -45,7 +46,7 @@ pub(crate) async fn find(
 ) -> Result<PartitionMap<i64>> {
     let mut found = PartitionMap::new();
     let mut open = keys;
-    let mut retry = cluster.retry("find offsets");
+    let mut retry = cluster.retry(FIND_OFFSETS);
     loop {
         open.retain(|key, position| match position {
             StartPosition::Offset(offset) => {
@@ -77,7 +78,7 @@ pub(crate) async fn find_at_leader(
     isolation: Isolation,
 ) -> PartitionMap<Result<i64>> {
     let mut found = PartitionMap::new();
-    let mut missing = Error::broker("find offsets", ErrorCode::OFFSET_NOT_AVAILABLE);
+    let mut missing = Error::broker(FIND_OFFSETS, ErrorCode::OFFSET_NOT_AVAILABLE);
     // A timestamp after the last record needs a second request, for the end offset.
     for _ in 0..2 {
         let keys: Vec<_> = open.keys().cloned().collect();
@@ -186,7 +187,7 @@ async fn list_offsets(
         let name = topic.name.0.to_string();
         for partition in topic.partitions {
             let index = partition.partition_index;
-            let operation = format!("offsets of {name}-{index}");
+            let operation = format!("{OFFSETS_OF} {name}-{index}");
             let checked = Error::check_read(operation, partition.error_code);
             results.push(((name.clone(), index), checked.map(|()| partition.offset)));
         }

@@ -11,7 +11,6 @@
 mod api_handle;
 pub mod authentication;
 mod handle;
-pub mod health;
 pub mod link;
 pub mod origin;
 mod rest_api;
@@ -27,7 +26,7 @@ pub use schema_registry::{
 };
 pub use state_topic::{LogPosition, StateError, StateRead, StateRecord, StateTopic};
 pub use tidelog_budget as budget;
-pub use tidelog_proto_inspection::{access, plans, quotas};
+pub use tidelog_proto_inspection::{access, health, plans, quotas};
 
 /// The client id of the console. Its reads from remote storage do not evict those of consumers.
 pub const CONSOLE_CLIENT_ID: &str = "tidelog-console";

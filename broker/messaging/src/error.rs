@@ -2,6 +2,7 @@
 
 use crate::catalog::Kind;
 use tidelog_budget::BudgetError;
+use tidelog_values::sentences::RefusedAccess;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -12,7 +13,7 @@ pub enum Error {
     #[error("{kind} '{name}' does not exist")]
     NotFound { kind: Kind, name: String },
     /// The user lacks a permission. `access` is `read`, `write` or `configure`.
-    #[error("{access} access to {kind} '{name}' is refused")]
+    #[error("{}", RefusedAccess::sentence(.access, .kind, .name))]
     Forbidden {
         access: &'static str,
         kind: Kind,

@@ -9,6 +9,7 @@ use crate::{Client, Delivery, Message, Publication, Result, Table, Vault};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
+pub use tidelog_values::problems::ObstacleCode;
 
 /// The time limit for forwarding one message. A call of [`Forwarder::forward`] that takes longer is
 /// cancelled, and its delivery has failed.
@@ -124,7 +125,10 @@ pub trait Forwarders: Send + Sync + 'static {
 
     /// Returns the reasons for which the queue's forwarder or its dead letters are held up now. The
     /// queue must come from [`Definitions`](crate::Definitions), which has authorized the user.
-    fn obstacles<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<Vec<String>>>;
+    fn obstacles<'a>(
+        &'a self,
+        queue: &'a Queue,
+    ) -> BoxFuture<'a, Result<Vec<(ObstacleCode, String)>>>;
 
     /// The queue must come from [`Definitions`](crate::Definitions), which has authorized the user.
     fn forwarding_health<'a>(&'a self, queue: &'a Queue)

@@ -44,7 +44,14 @@ use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerAction;
 use tidelog_replication::BrokerId;
 use tidelog_replication::tasks;
+use tidelog_values::sentences::REACHES_NO_MAJORITY;
 use tokio::io::{DuplexStream, duplex};
+
+static NO_MAJORITY: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+    format!(
+        "This broker {REACHES_NO_MAJORITY} of its cluster, and cannot check users or permissions"
+    )
+});
 
 /// The buffer size of an in-process connection, per direction.
 const CONNECTION_BUFFER_BYTES: usize = 256 << 10;
@@ -268,9 +275,7 @@ impl BrokerHandle for FrontEnd {
     fn authentication_obstacle(&self) -> &'static str {
         match health::metadata_problems(&self.broker().cluster).is_empty() {
             true => "This broker has not caught up with the cluster yet",
-            false => {
-                "This broker reaches no majority of its cluster, and cannot check users or permissions"
-            }
+            false => &NO_MAJORITY,
         }
     }
 

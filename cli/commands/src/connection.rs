@@ -2,6 +2,7 @@
 
 use crate::color::{cell, plain_json};
 use crate::date_time::rfc3339;
+use crate::lost_majority::Symptom;
 use crate::output::{Table, Target};
 use crate::units::size;
 use anyhow::{Result, bail};
@@ -56,7 +57,8 @@ async fn list(admin: &Admin, text: &str, json: bool) -> Result<()> {
         eprintln!("tidelog: broker {id} is down, so it was not asked");
     }
     if !connections.gaps.is_empty() {
-        bail!("the output is incomplete: {}", connections.gaps.join("; "));
+        let gaps = connections.gaps.join("; ");
+        bail!(Symptom(format!("the output is incomplete: {gaps}")));
     }
     Ok(())
 }

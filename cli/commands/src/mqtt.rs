@@ -3,6 +3,7 @@
 use crate::color::{cell, plain, plain_json};
 use crate::date_time::rfc3339;
 use crate::dry_run::{DryRun, would};
+use crate::lost_majority::Symptom;
 use crate::output::{Table, Target};
 use crate::partitions::pattern::matches;
 use anyhow::{Result, bail};
@@ -92,7 +93,7 @@ async fn list(admin: &Admin, pattern: &str, json: bool) -> Result<()> {
         table.print(&mut out)?;
     }
     match sessions.gap {
-        Some(gap) => bail!("the output is incomplete: {gap}"),
+        Some(gap) => bail!(Symptom(format!("the output is incomplete: {gap}"))),
         None => Ok(()),
     }
 }

@@ -172,10 +172,8 @@ impl Target {
         let from_environment = variable("TIDELOG_REGISTRY").map(Urls::from);
         let chosen = choose(is_explicit, profile.registry_urls(), from_environment);
         let of_dev = || (bootstrap == BOOTSTRAP).then(|| Urls::from(REGISTRY.to_owned()));
-        let urls = self.registry.clone().or(chosen).or_else(of_dev).context(
-            "no schema registry is specified; use --registry URL, TIDELOG_REGISTRY or a profile \
-             with a registry. Tidelog serves it at each broker's http.listener, port 9292 by default",
-        )?;
+        let urls = self.registry.clone().or(chosen).or_else(of_dev);
+        let urls = urls.ok_or(registry::Unspecified)?;
         registry::access(&urls, &profile, &bootstrap, &self.login)
     }
 
@@ -354,7 +352,9 @@ fn run_pinned(command: Pin<&mut dyn Future<Output = Result<()>>>) -> Result<()> 
         .build()
         .context("start the runtime")?;
     let done = match (runtime.block_on(command), wait_notice::cluster()) {
-        (Err(error), Some(cluster)) if lost_majority::may_explain(&error) => {
+        (Err(error), Some(cluster))
+            if lost_majority::may_explain(&error) || wait_notice::was_unserved() =>
+        {
             Err(runtime.block_on(lost_majority::explain(error, cluster)))
         }
         (done, _) => done,

@@ -3,11 +3,13 @@
 
 use crate::cluster::diagnosis;
 use crate::color;
+use crate::lost_majority::{is_unserved, quorum_error};
 use std::collections::HashMap;
 use std::io::{IsTerminal, stderr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tidelog_client::{ClientConfig, Error, ErrorCode, ErrorKind, RetryPolicy, WaitHook};
+use tidelog_client::{ClientConfig, Error, ErrorKind, RetryPolicy, WaitHook};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -19,6 +21,12 @@ static REPORTER: LazyLock<Arc<Reporter>> = LazyLock::new(Arc::default);
 /// The configuration of the command's latest client.
 pub fn cluster() -> Option<ClientConfig> {
     lock(&REPORTER.cluster).clone()
+}
+
+/// Whether the command has waited for a leader or a coordinator. Its error may have only the text of
+/// that cause.
+pub fn was_unserved() -> bool {
+    REPORTER.was_unserved.load(Ordering::Relaxed)
 }
 
 /// The wait hook. All clients of a command share its state, so that each cause is reported once.
@@ -34,6 +42,7 @@ struct Reporter {
     /// The client configuration for diagnosis. It has no wait hook, because this module reports the
     /// result.
     cluster: Mutex<Option<ClientConfig>>,
+    was_unserved: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -63,7 +72,7 @@ impl Reporter {
     /// Why the metadata quorum has no leader, if that is the case and a broker reports it.
     async fn diagnose(&self) -> Option<String> {
         let cluster = lock(&self.cluster).clone()?;
-        let diagnosis = crate::lost_majority::quorum_error(cluster);
+        let diagnosis = quorum_error(cluster);
         timeout(diagnosis::REQUEST_TIMEOUT, diagnosis)
             .await
             .ok()?
@@ -78,6 +87,7 @@ impl WaitHook for Hook {
             return;
         }
         let is_unserved = is_unserved(cause);
+        self.0.was_unserved.fetch_or(is_unserved, Ordering::Relaxed);
         let is_specific = !is_timeout(cause) && !is_leaderless(cause) && !is_unserved;
         let Some(runtime) = Handle::try_current().ok().filter(|_| !is_specific) else {
             return self.0.print(&message);
@@ -105,17 +115,6 @@ fn is_timeout(cause: &Error) -> bool {
 /// Whether the error names a partition without a leader, which does not say why.
 fn is_leaderless(cause: &Error) -> bool {
     matches!(cause, Error::NoLeader { .. })
-}
-
-/// Whether a broker has refused to act as a leader or a coordinator, which does not say why either.
-fn is_unserved(cause: &Error) -> bool {
-    let codes = [
-        ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        ErrorCode::NOT_COORDINATOR,
-        ErrorCode::COORDINATOR_NOT_AVAILABLE,
-    ];
-    cause.code().is_some_and(|code| codes.contains(&code))
-        && !cause.to_string().contains("no majority")
 }
 
 /// Describes the cause without details that vary between attempts.

@@ -12,11 +12,8 @@ use tidelog_replication::forced::StoredReplicas;
 use tidelog_replication::state_files::{IDENTITY, PARTITIONS};
 use tidelog_replication::{BrokerId, ReplicationError, replica_dir};
 use tidelog_storage::error::StorageError;
+use tidelog_storage::log::inspect::SHORT_LOG;
 use tokio::sync::watch;
-
-/// Part of the reason for a short log. The check also rejects a log that was compacted beyond its
-/// checkpoint, which does not show that anything is missing.
-const SHORT_LOG: &str = "do not reach their checkpoint";
 
 /// A replica whose valid batches end before its checkpoint.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +57,7 @@ fn compare(data: &Path, journal: &Path) -> Result<BTreeSet<ShortReplica>> {
             // The scan of the segments reports the files that cannot be read.
             if let Err(ReplicationError::Storage(StorageError::Corrupt { reason, .. })) =
                 stored.check_segments(partition.group, &dir)
-                && reason.contains(SHORT_LOG)
+                && reason.starts_with(SHORT_LOG)
             {
                 short.insert(ShortReplica { dir, reason });
             }

@@ -2,6 +2,7 @@
 //! of messaging protocols. Only Tidelog brokers have them.
 
 use super::{Admin, text};
+use crate::attempt::LIST_ACCESS_KEYS;
 use crate::boxed;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
@@ -66,7 +67,7 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn list_access_keys(&self) -> Result<Vec<AccessKey>> {
-        const OPERATION: &str = "list the access keys";
+        const OPERATION: &str = LIST_ACCESS_KEYS;
         let request = DescribeUserScramCredentialsRequest::default()
             .with_users(Some(Vec::new()))
             .with_unknown_tagged_field(TAG, Bytes::new());

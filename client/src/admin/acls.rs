@@ -1,6 +1,7 @@
 //! Access control lists (ACLs).
 
 use super::{Admin, text};
+use crate::attempt::LIST_ACLS;
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -249,7 +250,7 @@ impl Admin {
             .with_host_filter(incoming.host_filter)
             .with_operation(incoming.operation)
             .with_permission_type(incoming.permission_type);
-        let operation_name = "list the ACLs";
+        let operation_name = LIST_ACLS;
         let found = self.call_controller(operation_name, &request, |_, response| {
             Error::check(
                 operation_name,

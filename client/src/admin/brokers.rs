@@ -1,6 +1,7 @@
 //! Lists the brokers and their API versions, and unregisters brokers.
 
 use super::{Admin, ClusterInfo};
+use crate::attempt::DESCRIBE_CLUSTER;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
@@ -37,7 +38,7 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_brokers(&self) -> Result<(ClusterInfo, Vec<BrokerInfo>)> {
-        let mut retry = self.cluster.retry("describe the cluster");
+        let mut retry = self.cluster.retry(DESCRIBE_CLUSTER);
         let mut response = loop {
             let attempt = async {
                 let connection = self.cluster.any().await?;
@@ -47,7 +48,7 @@ impl Admin {
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
                 let message = response.error_message.as_deref();
-                Error::check("describe the cluster", response.error_code, message)?;
+                Error::check(DESCRIBE_CLUSTER, response.error_code, message)?;
                 Ok(response)
             };
             match attempt.await {

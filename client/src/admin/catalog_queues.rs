@@ -2,6 +2,9 @@
 //! brokers support them.
 
 use super::{Admin, text};
+use crate::attempt::{
+    ALTER_QUEUE, CREATE_QUEUE, CREATE_SUBSCRIPTION, DELETE_QUEUE, DESCRIBE_QUEUE,
+};
 use crate::boxed;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
@@ -16,6 +19,7 @@ use tidelog_proto_kafka::catalog_queues::{
     TAG,
 };
 use tidelog_values::cold::CollectMap as _;
+use tidelog_values::problems::ObstacleCode;
 
 /// Settings to give a new queue, or to change on an existing one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -113,6 +117,16 @@ pub struct DeclaredQueue {
     /// The reasons for which the queue's forwarder or its dead letters are held up, such as a
     /// missing permission. Only [`Admin::describe_queue`] returns them.
     pub obstacles: Vec<String>,
+    /// The code of each of the `obstacles`, in the same order.
+    pub obstacle_codes: Vec<ObstacleCode>,
+}
+
+impl DeclaredQueue {
+    /// The text of the first obstacle with this code.
+    pub fn obstacle(&self, code: ObstacleCode) -> Option<&str> {
+        let position = self.obstacle_codes.iter().position(|it| *it == code)?;
+        self.obstacles.get(position).map(String::as_str)
+    }
 }
 
 /// The records and consumers of a declared queue.
@@ -174,6 +188,9 @@ fn declared(queue: &DescribedQueue) -> DeclaredQueue {
         default_dead_letter_queue: Some(queue.default_dead_letter_queue.to_string())
             .filter(|name| !name.is_empty()),
         obstacles: queue.obstacles.iter().map(ToString::to_string).collect(),
+        obstacle_codes: (0..queue.obstacles.len())
+            .map(|at| ObstacleCode::of(queue.obstacle_codes.get(at).copied().unwrap_or(0)))
+            .collect(),
         policy: queue.policy.as_ref().map(ToString::to_string),
         settings: queue.settings.iter().filter_map(pair).collect_map(),
         ignored_settings: queue.ignored_settings.iter().filter_map(pair).collect_map(),
@@ -224,7 +241,7 @@ impl Admin {
             settings: settings.encoded(),
             ..request(CREATE, name)
         };
-        let response = self.call_catalog("create queue", &request).await?;
+        let response = self.call_catalog(CREATE_QUEUE, &request).await?;
         let queue = response.queues.first().map(declared);
         Ok((queue.unwrap_or_default(), response.is_new))
     }
@@ -254,7 +271,7 @@ impl Admin {
             settings: settings.encoded(),
             ..request(CREATE, name)
         };
-        let response = self.call_catalog("create subscription", &request).await?;
+        let response = self.call_catalog(CREATE_SUBSCRIPTION, &request).await?;
         let queue = response.queues.first().map(declared);
         Ok((queue.unwrap_or_default(), response.is_new))
     }
@@ -338,7 +355,7 @@ impl Admin {
             settings: changes.encoded(),
             ..request(ALTER, name)
         };
-        self.call_catalog("alter queue", &request).await.map(drop)
+        self.call_catalog(ALTER_QUEUE, &request).await.map(drop)
     }
 
     /// Removes the records that are not in flight from a queue, and returns their number. The dead
@@ -390,7 +407,7 @@ impl Admin {
             if_unused: conditions.if_unused,
             ..request(DELETE, name)
         };
-        let response = self.call_catalog("delete queue", &request).await?;
+        let response = self.call_catalog(DELETE_QUEUE, &request).await?;
         Ok(count(response.removed))
     }
 
@@ -405,7 +422,7 @@ impl Admin {
     #[boxed]
     pub async fn describe_queue(&self, name: &str) -> Result<Option<DeclaredQueue>> {
         let request = request(DESCRIBE, name);
-        let response = self.call_catalog("describe queue", &request).await?;
+        let response = self.call_catalog(DESCRIBE_QUEUE, &request).await?;
         Ok(response.queues.first().map(declared))
     }
 

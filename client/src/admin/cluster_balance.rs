@@ -1,6 +1,7 @@
 //! Describes the balancing of replicas and leaders. Only Tidelog brokers support this.
 
 use super::Admin;
+use crate::attempt::DESCRIBE_BALANCING;
 use crate::boxed;
 use crate::error::{Error, ErrorCode, Result};
 use bytes::Bytes;
@@ -103,7 +104,7 @@ impl Admin {
     /// This method is cancel safe. It changes nothing.
     #[boxed]
     pub async fn describe_balance(&self) -> Result<ClusterBalance> {
-        const OPERATION: &str = "describe the balancing";
+        const OPERATION: &str = DESCRIBE_BALANCING;
         let request =
             DescribeConfigsRequest::default().with_unknown_tagged_field(TAG, Bytes::new());
         let response = self.call_controller(OPERATION, &request, |connection, response| {

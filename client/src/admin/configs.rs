@@ -1,6 +1,7 @@
 //! Describes and alters the configs of topics, brokers and groups.
 
 use super::{Admin, as_unknown_topic, missing_from_response, text};
+use crate::attempt::{ALTER_SETTINGS, LIST_CONFIG_RESOURCES, SETTINGS_OF};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::connection::Connection;
@@ -237,7 +238,11 @@ fn configs_of_each(
         });
         let result = result.ok_or_else(|| missing_from_response(connection, &name))?;
         let message = result.error_message.as_deref();
-        match Error::check(format!("settings of {target}"), result.error_code, message) {
+        match Error::check(
+            format!("{SETTINGS_OF} {target}"),
+            result.error_code,
+            message,
+        ) {
             Err(error) if !error.is_unknown_topic() => return Err(error),
             _ => all.push(
                 result
@@ -326,7 +331,11 @@ impl Admin {
                 let result =
                     result.ok_or_else(|| missing_from_response(&connection, &target.name()))?;
                 let message = result.error_message.as_deref();
-                Error::check(format!("settings of {target}"), result.error_code, message)?;
+                Error::check(
+                    format!("{SETTINGS_OF} {target}"),
+                    result.error_code,
+                    message,
+                )?;
                 Ok(result.configs)
             };
             let error = match attempt.await {
@@ -387,7 +396,7 @@ impl Admin {
                 let result = response.responses.first();
                 let result =
                     result.ok_or_else(|| missing_from_response(&connection, &target.name()))?;
-                let operation = format!("alter the settings of {target}");
+                let operation = format!("{ALTER_SETTINGS} {target}");
                 Error::check(
                     operation,
                     result.error_code,
@@ -420,7 +429,7 @@ impl Admin {
     #[boxed]
     pub async fn list_config_resources(&self) -> Result<Vec<ConfigResource>> {
         let request = ListConfigResourcesRequest::default();
-        let mut retry = self.cluster.retry("list config resources");
+        let mut retry = self.cluster.retry(LIST_CONFIG_RESOURCES);
         let response = loop {
             let attempt = async {
                 let connection = self.cluster.any().await?;
@@ -433,7 +442,7 @@ impl Admin {
                 }
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
-                Error::check("list config resources", response.error_code, None)?;
+                Error::check(LIST_CONFIG_RESOURCES, response.error_code, None)?;
                 Ok(response)
             };
             match attempt.await {

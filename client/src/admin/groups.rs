@@ -3,6 +3,7 @@
 use super::streams_groups::{self, StreamsTask};
 use super::{Admin, share_groups, text};
 use crate::TopicPartition;
+use crate::attempt::{DELETE_GROUP, DELETE_OFFSETS, DESCRIBE_GROUP, LIST_GROUPS};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, ErrorCode, Result};
@@ -117,7 +118,7 @@ impl Admin {
         &self,
         ask: impl Fn(i32) -> F,
     ) -> Result<Vec<T>> {
-        let mut retry = self.cluster.retry("list the groups");
+        let mut retry = self.cluster.retry(LIST_GROUPS);
         self.cluster.refresh().await?;
         loop {
             let brokers: Vec<i32> = self.cluster.metadata().brokers.keys().copied().collect();
@@ -131,11 +132,11 @@ impl Admin {
 
     /// The groups that a broker coordinates.
     pub(super) async fn groups_at(&self, broker: i32) -> Result<Vec<GroupListing>> {
-        let deadline = self.cluster.retry("list the groups").deadline();
+        let deadline = self.cluster.retry(LIST_GROUPS).deadline();
         let connection = self.cluster.broker(broker, Lane::Main).await?;
         let request = ListGroupsRequest::default();
         let response = self.cluster.send(&connection, &request, deadline).await?;
-        Error::check("list the groups", response.error_code, None)?;
+        Error::check(LIST_GROUPS, response.error_code, None)?;
         let groups = response.groups.into_iter().map(|group| GroupListing {
             group_id: group.group_id.0.to_string(),
             state: group.group_state.to_string(),
@@ -341,7 +342,7 @@ impl Admin {
                 .with_topics(topics.clone())
         };
         let check = |response: &OffsetDeleteResponse| {
-            let operation = || format!("delete offsets of group {group_id:?}");
+            let operation = || format!("{DELETE_OFFSETS} group {group_id:?}");
             Error::check(operation(), response.error_code, None)?;
             let mut partitions = response.topics.iter().flat_map(|t| &t.partitions);
             partitions.try_for_each(|p| Error::check(operation(), p.error_code, None))
@@ -410,7 +411,7 @@ impl Admin {
         let check = |response: &DeleteGroupsResponse| {
             let mut results = response.results.iter();
             results.try_for_each(|result| {
-                let operation = format!("delete group {group_id:?}");
+                let operation = format!("{DELETE_GROUP} {group_id:?}");
                 Error::check(operation, result.error_code, None)
             })
         };
@@ -448,14 +449,14 @@ async fn describe_consumer_group(coordinator: &Coordinator) -> Result<GroupDescr
     let check = |response: &ConsumerGroupDescribeResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {
-            let operation = format!("describe group {:?}", coordinator.name());
+            let operation = format!("{DESCRIBE_GROUP} {:?}", coordinator.name());
             Error::check(operation, group.error_code, group.error_message.as_deref())
         })
     };
     let described = coordinator.call("describe the group", i16::MAX, build, check);
     let mut groups = described.await?.groups.into_iter();
     let group = groups.next().ok_or_else(|| {
-        let operation = format!("describe group {:?}", coordinator.name());
+        let operation = format!("{DESCRIBE_GROUP} {:?}", coordinator.name());
         Error::broker(operation, ErrorCode::GROUP_ID_NOT_FOUND)
     })?;
     Ok(group.into())
@@ -498,7 +499,7 @@ async fn describe_classic_group(coordinator: &Coordinator) -> Result<GroupDescri
         groups.try_for_each(|group| {
             // Newer versions return GROUP_ID_NOT_FOUND; older ones describe a dead group.
             let not_found = ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND;
-            let operation = format!("describe group {:?}", coordinator.name());
+            let operation = format!("{DESCRIBE_GROUP} {:?}", coordinator.name());
             Error::check(
                 operation,
                 if not_found { 0 } else { group.error_code },

@@ -33,6 +33,7 @@ mod topic_recovery;
 mod transactions;
 mod users;
 
+use crate::attempt::{ADD_PARTITIONS, DELETE_TOPIC};
 pub use access_keys::AccessKey;
 pub use acls::{AclBinding, AclBindingFilter, NameFilter, NamePattern, Operation, ResourceType};
 pub use brokers::ApiRange;
@@ -208,7 +209,7 @@ impl Admin {
         let response = self.cluster.send(&connection, &request, deadline).await?;
         let results = response.responses.into_iter().map(|result| {
             let name = result.name.map(|n| n.0.to_string()).unwrap_or_default();
-            let operation = format!("delete topic {name:?}");
+            let operation = format!("{DELETE_TOPIC} {name:?}");
             let message = result.error_message.as_deref();
             let checked = Error::check(operation, result.error_code, message);
             let checked = checked.map_err(|error| as_unknown_topic(error, &name));
@@ -274,7 +275,7 @@ impl Admin {
         self.call_controller("add partitions", &request, |connection, response| {
             let result = response.results.first();
             let result = result.ok_or_else(|| missing_from_response(connection, topic))?;
-            let operation = format!("add partitions to topic {topic:?}");
+            let operation = format!("{ADD_PARTITIONS} {topic:?}");
             let added = Error::check(
                 operation,
                 result.error_code,

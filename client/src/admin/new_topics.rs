@@ -1,6 +1,7 @@
 //! Creates topics.
 
 use super::{Admin, missing_from_response, text, topic_name};
+use crate::attempt::CREATE_TOPIC;
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::create_topics_request::{
@@ -116,7 +117,7 @@ impl Admin {
         }
         let results = response.topics.into_iter().map(|result| {
             let name = result.name.0.to_string();
-            let operation = format!("create topic {name:?}");
+            let operation = format!("{CREATE_TOPIC} {name:?}");
             let message = result.error_message.as_deref();
             let checked = Error::check(operation, result.error_code, message);
             (name, checked)

@@ -2,6 +2,7 @@
 
 use super::{Admin, text};
 use crate::TopicPartition;
+use crate::attempt::{DELETE_RECORDS, DESCRIBE_LOG_DIRS, DESCRIBE_PRODUCERS};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
@@ -124,7 +125,7 @@ impl Admin {
                     let name: &str = &topic.name.0;
                     let topic_partition = TopicPartition::new(name, partition.partition_index);
                     Error::check(
-                        format!("delete records of {topic_partition}"),
+                        format!("{DELETE_RECORDS} {topic_partition}"),
                         partition.error_code,
                         None,
                     )?;
@@ -160,7 +161,7 @@ impl Admin {
                 let sent = self.cluster.send(&connection, &request, retry.deadline());
                 let response = sent.await?;
                 for partition_response in response.topics.iter().flat_map(|t| &t.partitions) {
-                    let operation = format!("describe the producers of {partition}");
+                    let operation = format!("{DESCRIBE_PRODUCERS} {partition}");
                     Error::check(
                         operation,
                         partition_response.error_code,
@@ -209,7 +210,7 @@ impl Admin {
                 let sent = self.cluster.send(&connection, &request, retry.deadline());
                 let response = sent.await?;
                 for dir in &response.results {
-                    let operation = format!("describe the log directories of broker {broker}");
+                    let operation = format!("{DESCRIBE_LOG_DIRS} broker {broker}");
                     Error::check(operation, dir.error_code, None)?;
                 }
                 Ok(response)

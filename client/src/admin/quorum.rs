@@ -1,6 +1,7 @@
 //! Describes the metadata quorum: its voters and their replication progress.
 
 use super::{Admin, missing_from_response, text};
+use crate::attempt::DESCRIBE_QUORUM;
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -67,7 +68,7 @@ impl Admin {
             .with_topic_name(TopicName(text(METADATA_TOPIC)))
             .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let operation = "describe the metadata quorum";
+        let operation = DESCRIBE_QUORUM;
         let mut retry = self.cluster.retry(operation);
         loop {
             let attempt = async {

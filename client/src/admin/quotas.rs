@@ -1,6 +1,7 @@
 //! Client quotas: per-broker limits for users, client IDs and IP addresses.
 
 use super::{Admin, text};
+use crate::attempt::{ALTER_QUOTA, LIST_QUOTAS};
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -124,7 +125,7 @@ impl Admin {
                 .with_match(name.map(text))
         });
         let request = DescribeClientQuotasRequest::default().with_components(components.collect());
-        let operation = "list the quotas";
+        let operation = LIST_QUOTAS;
         let described = self.call_controller(operation, &request, |_, response| {
             Error::check(
                 operation,
@@ -191,7 +192,7 @@ impl Admin {
             .with_validate_only(validate_only);
         let altered = self.call_controller("alter the quota", &request, |_, response| {
             response.entries.iter().try_for_each(|entry| {
-                let operation = format!("alter the quota of {target}");
+                let operation = format!("{ALTER_QUOTA} {target}");
                 Error::check(operation, entry.error_code, entry.error_message.as_deref())
             })
         });

@@ -2,6 +2,7 @@
 
 use super::{Admin, text};
 use crate::TopicPartition;
+use crate::attempt::LIST_REASSIGNMENTS;
 use crate::boxed;
 use crate::error::{Error, Result};
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -136,7 +137,7 @@ impl Admin {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.broker_timeout_ms())
             .with_topics(topics);
-        let operation = "list the reassignments";
+        let operation = LIST_REASSIGNMENTS;
         let requested = self.call_controller(operation, &request, |_, response| {
             Error::check(
                 operation,

@@ -3,6 +3,7 @@
 use super::groups::{GroupDescription, GroupMember, sorted_by_id};
 use super::{Admin, text};
 use crate::TopicPartition;
+use crate::attempt::{DESCRIBE_GROUP, DESCRIBE_OFFSETS};
 use crate::boxed;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::{Coordinator, Kind};
@@ -140,7 +141,7 @@ impl Admin {
         group_id: &str,
     ) -> Result<BTreeMap<TopicPartition, Result<ShareGroupProgress>>> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
-        let operation = || format!("describe the offsets of share group {group_id:?}");
+        let operation = || format!("{DESCRIBE_OFFSETS} share group {group_id:?}");
         let build = |_: i16| DescribeShareGroupOffsetsRequest {
             groups: vec![describe::RequestGroup {
                 group_id: text(group_id),
@@ -336,7 +337,7 @@ pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescripti
     let build = |_: i16| {
         ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(coordinator.key())])
     };
-    let operation = || format!("describe group {:?}", coordinator.name());
+    let operation = || format!("{DESCRIBE_GROUP} {:?}", coordinator.name());
     let check = |response: &ShareGroupDescribeResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {

@@ -2,6 +2,7 @@
 
 use super::groups::{GroupDescription, GroupMember, sorted_by_id};
 use crate::TopicPartition;
+use crate::attempt::DESCRIBE_GROUP;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::Coordinator;
 use kafka_protocol::protocol::StrBytes;
@@ -71,7 +72,7 @@ pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescripti
         group_ids: vec![coordinator.key()],
         ..StreamsGroupDescribeRequest::default()
     };
-    let operation = || format!("describe group {:?}", coordinator.name());
+    let operation = || format!("{DESCRIBE_GROUP} {:?}", coordinator.name());
     let check = |response: &StreamsGroupDescribeResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {

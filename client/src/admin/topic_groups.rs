@@ -4,6 +4,7 @@
 use super::groups::GroupListing;
 use super::share_groups::SHARE;
 use super::{Admin, text, topic_name};
+use crate::attempt::DESCRIBE_OFFSETS;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, ErrorCode, Result};
@@ -151,7 +152,7 @@ impl Admin {
         let mut readers = Vec::new();
         for group_response in response.groups {
             let operation = format!(
-                "describe the offsets of queue {:?}",
+                "{DESCRIBE_OFFSETS} queue {:?}",
                 group_response.group_id.as_str()
             );
             let message = group_response.error_message.as_deref();

@@ -2,6 +2,7 @@
 
 use super::{Admin, text};
 use crate::TopicPartition;
+use crate::attempt::{DESCRIBE_TRANSACTION, LIST_TRANSACTIONS};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
@@ -117,13 +118,13 @@ impl Admin {
         self.cluster.refresh().await?;
         let brokers: Vec<i32> = self.cluster.metadata().brokers.keys().copied().collect();
         for broker in brokers {
-            let mut retry = self.cluster.retry("list the transactions");
+            let mut retry = self.cluster.retry(LIST_TRANSACTIONS);
             let response = loop {
                 let attempt = async {
                     let connection = self.cluster.broker(broker, Lane::Main).await?;
                     let deadline = retry.deadline();
                     let response = self.cluster.send(&connection, &request, deadline).await?;
-                    Error::check("list the transactions", response.error_code, None)?;
+                    Error::check(LIST_TRANSACTIONS, response.error_code, None)?;
                     match response.unknown_state_filters.first() {
                         Some(state) => Err(Error::Config {
                             setting: "states",
@@ -160,7 +161,7 @@ impl Admin {
     #[boxed]
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Transaction, id);
-        let operation = || format!("describe transactional id {id:?}");
+        let operation = || format!("{DESCRIBE_TRANSACTION} {id:?}");
         let build = |_: i16| {
             let id = TransactionalId(coordinator.key());
             DescribeTransactionsRequest::default().with_transactional_ids(vec![id])

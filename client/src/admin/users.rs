@@ -1,6 +1,7 @@
 //! SCRAM users. Only the salted password is sent to the cluster, never the password itself.
 
 use super::{Admin, text};
+use crate::attempt::{LIST_USERS, LOOK_UP_USER};
 use crate::boxed;
 use crate::error::{Error, ErrorCode, Result};
 use crate::security::{ScramHash, salt};
@@ -127,7 +128,7 @@ impl Admin {
         // should reject a request with null.
         let users = Some(users.collect());
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
-        let operation = "list the users";
+        let operation = LIST_USERS;
         let described = self.call_controller(operation, &request, |_, response| {
             Error::check(
                 operation,
@@ -139,7 +140,7 @@ impl Admin {
                 if ErrorCode(user.error_code) == ErrorCode::RESOURCE_NOT_FOUND {
                     continue;
                 }
-                let operation = format!("look up user {:?}", &*user.user);
+                let operation = format!("{LOOK_UP_USER} {:?}", &*user.user);
                 Error::check(operation, user.error_code, user.error_message.as_deref())?;
                 let credentials = user.credential_infos.iter().filter_map(|info| {
                     Some(ScramCredential {

@@ -1,6 +1,7 @@
 //! Sends one Fetch request to a leader and splits the response by partition.
 
 use super::{ConsumerConfig, Isolation};
+use crate::attempt::FETCH;
 use crate::batch::{FetchedBatch, skip_aborted, split_batches};
 use crate::cluster::{Cluster, Lane};
 use crate::error::{Error, Result};
@@ -136,7 +137,7 @@ async fn try_fetch(
         .with_topics(topics);
     let limit = config.wait_max + cluster.config().request_timeout;
     let response = connection.send(version, &request, limit).await?;
-    Error::check("fetch", response.error_code, None)?;
+    Error::check(FETCH, response.error_code, None)?;
     Ok(response)
 }
 
@@ -185,7 +186,7 @@ fn read_partition(
 ) -> Result<PartitionResponse> {
     let operation = || {
         let (topic, partition) = (&target.topic, target.partition);
-        format!("fetch {topic}-{partition} from offset {}", target.offset)
+        format!("{FETCH} {topic}-{partition} from offset {}", target.offset)
     };
     Error::check_read(operation(), data.error_code)?;
     let records = data.records.unwrap_or_default();

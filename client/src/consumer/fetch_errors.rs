@@ -5,6 +5,7 @@
 //! fetches may need an operator, so that is returned as an error, once per call timeout.
 
 use crate::TopicPartition;
+use crate::attempt::FETCH;
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::waits::WaitReporter;
@@ -62,7 +63,7 @@ impl PartitionFailure {
             return Ok(());
         }
         Err(Error::Timeout {
-            what: format!("fetch {topic_partition}"),
+            what: format!("{FETCH} {topic_partition}"),
             waited_ms: waited.as_millis() as u64,
             last: error.to_string(),
         })
@@ -93,7 +94,7 @@ impl Outage {
             return Ok(());
         }
         Err(Error::Timeout {
-            what: "fetch".to_owned(),
+            what: FETCH.to_owned(),
             waited_ms: waited.as_millis() as u64,
             last: error.to_string(),
         })

@@ -5,6 +5,7 @@ use super::ProducerConfig;
 use super::outcome::{BatchError, Written};
 use super::partition_state::Batch;
 use super::transactional::Transactional;
+use crate::attempt::PRODUCE;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
 use crate::record_limit;
@@ -200,7 +201,7 @@ fn read_error(
     code: ErrorCode,
     partition_response: &PartitionProduceResponse,
 ) -> BatchError {
-    let operation = format!("produce to {}-{}", part.topic, part.partition);
+    let operation = format!("{PRODUCE} to {}-{}", part.topic, part.partition);
     let error = |operation: String, message: &Option<StrBytes>| Error::Broker {
         what: operation,
         code,

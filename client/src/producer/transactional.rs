@@ -7,6 +7,7 @@
 //! epoch.
 
 use crate::TopicPartition;
+use crate::attempt::ADD_TO_TRANSACTION;
 use crate::batch::ProducerStamp;
 use crate::cluster::{Cluster, Lane};
 use crate::consumer::Committer;
@@ -461,7 +462,7 @@ fn check_added(codes: impl Iterator<Item = i16>) -> Result<()> {
         code => u8::from(!code.is_retriable()),
     });
     match first {
-        Some(code) => Err(Error::broker("add a partition to the transaction", code)),
+        Some(code) => Err(Error::broker(ADD_TO_TRANSACTION, code)),
         None => Ok(()),
     }
 }

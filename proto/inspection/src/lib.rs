@@ -7,6 +7,7 @@
 pub mod access;
 pub mod access_change;
 mod copies;
+pub mod health;
 pub mod plans;
 pub mod quotas;
 pub mod validation;

@@ -104,6 +104,8 @@ tables! {
         parent: StrBytes, 0+, tag 8;
         /// The queue that gets the failed records because no target is set, or else empty.
         default_dead_letter_queue: StrBytes, 0+, tag 9;
+        /// The code of each of the `obstacles`, in the same order.
+        obstacle_codes: Vec<i32>, 0+, tag 20;
     }
 
     /// The messages that a queue has discarded for one reason.

@@ -158,7 +158,7 @@ fn if_lost(id: JournalId) -> String {
 
 impl JournalDirError {
     /// The journal that an operator can give up to overcome this refusal.
-    pub(super) fn lost_journal(&self) -> Option<JournalId> {
+    pub fn lost_journal(&self) -> Option<JournalId> {
         match self {
             JournalDirError::NotConfigured { id, .. }
             | JournalDirError::Empty { id, .. }

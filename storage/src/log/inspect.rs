@@ -14,6 +14,10 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+/// Begins the reason for a log that is shorter than its checkpoint. The check also rejects a log that
+/// was compacted beyond its checkpoint, which does not show that anything is missing.
+pub const SHORT_LOG: &str = "the segments do not reach their checkpoint";
+
 /// Read size when searching for the next valid batch.
 const SEARCH_BYTES: usize = 1 << 20;
 
@@ -185,7 +189,7 @@ pub fn check_against(dir: &Path, checkpoint: &[u8]) -> Result<(), StorageError> 
         true => Ok(()),
         false => Err(StorageError::corrupt(
             dir,
-            format!("the segments do not reach their checkpoint at offset {end}"),
+            format!("{SHORT_LOG} at offset {end}"),
         )),
     }
 }

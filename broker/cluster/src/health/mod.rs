@@ -18,6 +18,7 @@ mod status;
 pub mod trust_store;
 
 pub use partitions::Partitions;
+use tidelog_values::sentences::NO_METADATA_MAJORITY;
 
 use crate::cluster::Cluster;
 use serde_json::json;
@@ -244,7 +245,7 @@ impl MetadataGroup {
             let unreachable = unreachable(voters.iter().copied().collect());
             if unreachable.len() * 2 >= voters.len() {
                 let message = format!(
-                    "no majority of the metadata group is reachable, so metadata cannot \
+                    "{NO_METADATA_MAJORITY} group is reachable, so metadata cannot \
                      change: waiting for {}",
                     format_brokers(&unreachable)
                 );

@@ -13,6 +13,7 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_services::broker::Broker;
 use tidelog_broker_services::traces::RequestTrace;
 use tidelog_values::escape::printable;
+use tidelog_values::sentences::Denial;
 
 /// The broker, client and API of a request.
 #[derive(Clone)]
@@ -94,7 +95,7 @@ impl RequestContext {
             resource,
         };
         let (caller, name) = (shortened(self.session.principal.as_text()), shortened(name));
-        let message = format!("{caller} may not {permission} {name}.");
+        let message = Denial::sentence(caller, permission, name);
         ApiError::new(error_for(resource), message)
     }
 

@@ -16,10 +16,10 @@ use std::time::Duration;
 use tidelog_broker_cluster::rpc::{ForwarderStatus, QueueCall};
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_queues::{QueuePartition, partitions_of, served_replica};
-use tidelog_messaging::catalog::{Queue, QueueId, QueueSettings};
+use tidelog_messaging::catalog::{Queue, QueueId, QueueKind, QueueSettings};
 use tidelog_messaging::{
-    Client, Forwarder, Forwarders, ForwardingFailure, ForwardingHealth, Message, Publication,
-    Result, Table, Vault,
+    Client, Forwarder, Forwarders, ForwardingFailure, ForwardingHealth, Message, ObstacleCode,
+    Publication, Result, Table, Vault,
 };
 use tokio::time::sleep;
 
@@ -98,16 +98,31 @@ impl Forwarders for Core {
         handlers.insert(handler, forwarder);
     }
 
-    fn obstacles<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, Result<Vec<String>>> {
+    fn obstacles<'a>(
+        &'a self,
+        queue: &'a Queue,
+    ) -> BoxFuture<'a, Result<Vec<(ObstacleCode, String)>>> {
         Box::pin(async move {
             let (forwarding, mut all) = (queue.settings.forwarding.as_ref(), BTreeSet::new());
             let pause = forwarding.and_then(|it| it.pause.as_ref());
-            all.extend(pause.map(|reason| format!("the forwarder is paused: {reason}")));
+            all.extend(pause.map(|reason| {
+                (
+                    ObstacleCode::ForwarderPaused,
+                    format!("the forwarder is paused: {reason}"),
+                )
+            }));
+            let waiting = match queue.definition.kind {
+                QueueKind::Forwarder { .. } => ObstacleCode::DueMessagesWait,
+                _ => ObstacleCode::DeadLettersWait,
+            };
             for status in statuses(self, queue).await? {
                 if status.is_failing && forwarding.is_some() && pause.is_none() {
-                    all.insert(format!("the forwarder fails: {}", status.failure));
+                    all.insert((
+                        ObstacleCode::ForwarderFails,
+                        format!("the forwarder fails: {}", status.failure),
+                    ));
                 }
-                all.extend(status.obstacles);
+                all.extend(status.obstacles.into_iter().map(|text| (waiting, text)));
             }
             Ok(all.into_iter().collect())
         })

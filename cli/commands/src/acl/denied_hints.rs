@@ -5,6 +5,7 @@ use tidelog_client::{Error, ErrorCode, Operation, ResourceType};
 use tidelog_ops::acl::format::{
     grant_command, operations, parse_operation, parse_resource_type, user,
 };
+use tidelog_values::sentences::{Denial, RefusedAccess};
 
 /// The user that this process authenticates as, if known.
 static CURRENT_USER: OnceLock<String> = OnceLock::new();
@@ -29,42 +30,6 @@ pub fn current_principal() -> Option<String> {
     CURRENT_USER.get().map(|name| format!("User:{name}"))
 }
 
-/// Maps prefixes of the client's error messages to the denied operation. They are the only clue
-/// when a broker returns just an error code.
-const OPERATION_BY_PREFIX: &[(&str, Operation)] = &[
-    ("produce", Operation::Write),
-    ("add a partition to the transaction", Operation::Write),
-    ("InitProducerId", Operation::IdempotentWrite),
-    ("create topic", Operation::Create),
-    ("create queue", Operation::Create),
-    ("create subscription", Operation::Create),
-    ("create exchange", Operation::Create),
-    ("create webhook", Operation::Create),
-    ("alter queue", Operation::AlterConfigs),
-    ("alter subscription", Operation::AlterConfigs),
-    ("alter webhook", Operation::AlterConfigs),
-    ("delete queue", Operation::Delete),
-    ("delete subscription", Operation::Delete),
-    ("delete exchange", Operation::Delete),
-    ("delete webhook", Operation::Delete),
-    ("delete topic", Operation::Delete),
-    ("delete records", Operation::Delete),
-    ("delete group", Operation::Delete),
-    ("delete offsets of", Operation::Delete),
-    ("add partitions", Operation::Alter),
-    ("settings of", Operation::DescribeConfigs),
-    ("alter the settings", Operation::AlterConfigs),
-    ("list the quotas", Operation::DescribeConfigs),
-    ("alter the quota", Operation::AlterConfigs),
-    ("list", Operation::Describe),
-    ("look up", Operation::Describe),
-    ("describe", Operation::Describe),
-    ("topic", Operation::Describe),
-    ("offsets of", Operation::Describe),
-    ("find offsets", Operation::Describe),
-    ("fetch", Operation::Read),
-];
-
 fn resource_type_of(code: ErrorCode) -> Option<ResourceType> {
     Some(match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => ResourceType::Topic,
@@ -76,49 +41,21 @@ fn resource_type_of(code: ErrorCode) -> Option<ResourceType> {
     })
 }
 
-/// Parses the error message of a Tidelog broker: `User:ann may not Write Topic orders.`
-fn parse_denial(message: &str) -> Option<(&str, Operation, ResourceType, &str)> {
-    let (principal, permission) = message.rsplit_once(" may not ")?;
-    let mut words = permission.splitn(3, ' ');
-    let (operation, kind) = (words.next()?, words.next()?);
-    let name = words.next()?;
-    let name = name.strip_suffix('.').unwrap_or(name);
+/// The permission that a Tidelog broker has named in its message.
+fn denied_permission(message: &str) -> Option<(&str, Operation, ResourceType, &str)> {
+    let denial = Denial::parse(message)?;
     Some((
-        user(principal),
-        parse_operation(operation)?,
-        parse_resource_type(kind)?,
-        name,
+        user(denial.principal),
+        parse_operation(denial.operation)?,
+        parse_resource_type(denial.resource_type)?,
+        denial.name,
     ))
-}
-
-/// Parses the refusal of a queue or an exchange: `write access to queue 'failed' is refused`.
-fn parse_refusal(message: &str) -> Option<(&str, &str)> {
-    let (access, entry) = message.split_once(" access to ")?;
-    let (_, name) = entry.strip_suffix("' is refused")?.split_once(" '")?;
-    Some((access, name))
-}
-
-/// Extracts the resource name from an error: a quoted name or the topic of a partition.
-fn name_in(what: &str) -> Option<&str> {
-    if let Some((_, rest)) = what.split_once('"') {
-        return rest.split_once('"').map(|(name, _)| name);
-    }
-    let partition = what.split(' ').find_map(|word| {
-        let (topic, partition) = word.trim_end_matches(':').rsplit_once('-')?;
-        partition.parse::<u32>().is_ok().then_some(topic)
-    });
-    partition.filter(|topic| !topic.is_empty())
 }
 
 /// For an authorization error, the command with which an administrator grants the missing
 /// permission.
 pub fn remedy(error: &Error) -> Option<String> {
-    let Error::Broker {
-        what,
-        code,
-        message,
-    } = error
-    else {
+    let (Error::Broker { code, message, .. }, Some(attempt)) = (error, error.attempt()) else {
         return None;
     };
     let kind = resource_type_of(*code)?;
@@ -127,7 +64,7 @@ pub fn remedy(error: &Error) -> Option<String> {
         Some(purpose) if (operation, kind) == (Operation::Describe, ResourceType::Topic) => purpose,
         _ => operation,
     };
-    let grant = match message.as_deref().and_then(parse_denial) {
+    let grant = match message.as_deref().and_then(denied_permission) {
         Some((user, operation, kind, name)) => {
             grant_command(user, with_purpose(operation, kind), kind, name)
         }
@@ -138,19 +75,18 @@ pub fn remedy(error: &Error) -> Option<String> {
                 ResourceType::Group => "GROUP",
                 _ => "ID",
             };
-            let attempted = OPERATION_BY_PREFIX
-                .iter()
-                .find(|(prefix, _)| what.starts_with(prefix));
             let fallback = match kind {
                 ResourceType::Cluster => Operation::Alter,
                 ResourceType::TransactionalId => Operation::Write,
                 ResourceType::DelegationToken => Operation::Describe,
                 _ => Operation::Read,
             };
-            let attempted = attempted.map(|(_, operation)| *operation);
-            let attempted = attempted.filter(|operation| operations(kind).contains(operation));
-            let own_name = name_in(what).unwrap_or(name);
-            let refusal = message.as_deref().and_then(parse_refusal);
+            let attempted = attempt
+                .operation
+                .filter(|operation| operations(kind).contains(operation));
+            let own_name = attempt.name.unwrap_or(name);
+            let refusal = message.as_deref().and_then(RefusedAccess::parse);
+            let refusal = refusal.map(|refused| (refused.access, refused.name));
             // The refusal may concern another entry, such as a dead-letter target. It omits the prefix of
             // a virtual host.
             let name = match refusal {
@@ -159,9 +95,7 @@ pub fn remedy(error: &Error) -> Option<String> {
             };
             let operation = match refusal {
                 Some(("write", _)) => Operation::Write,
-                Some(("read", _))
-                    if what.contains("subscription \"") || what.contains("webhook \"") =>
-                {
+                Some(("read", _)) if attempt.is_subscription => {
                     let topic = grant_command(me, Operation::Read, kind, "TOPIC");
                     let group = grant_command(me, Operation::Read, ResourceType::Group, name);
                     return Some(format!(

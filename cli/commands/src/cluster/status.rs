@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{
     Admin, ClientConfig, ClusterInfo, Error, ErrorKind, PartitionInfo, Reassignment, RetryPolicy,
-    TopicInfo,
+    Severity, TopicInfo,
 };
+use tidelog_ops::diagnosis::{Facts, partition_list as list, problems};
 use tidelog_ops::inspection;
-use tidelog_values::cold::ColdSort as _;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Elections and the last steps of reassignments take less than this, so only longer-lasting
@@ -266,57 +266,47 @@ impl<'a> Status<'a> {
     /// The reasons why the cluster is not fully available; empty if it is. Under-replication is one
     /// only on request, because it is normal after the loss of a broker.
     fn problems(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self.diagnosis.quorum_error.iter().cloned().collect();
-        if !self.without_leader.is_empty() {
-            let which = list(&self.without_leader);
-            problems.push(format!("partitions without a leader: {which}"));
-        }
-        let unwritable = &self.diagnosis.unwritable;
-        for (partitions, problem) in [
-            (
-                &unwritable.lack_replicas,
-                "partitions that reject writes because too few replicas are in sync",
-            ),
-            (
-                &unwritable.lack_disks,
-                "partitions that reject writes because disks are full or hang",
-            ),
-            (
-                &unwritable.unknown,
-                "under-replicated partitions whose state is unknown because their settings cannot \
-                 be read, which needs DescribeConfigs",
-            ),
-        ] {
-            if !partitions.is_empty() {
-                problems.push(format!("{problem}: {}", list(partitions)));
-            }
-        }
-        if self.needs_replication {
-            problems.extend(self.replication_problems());
-        }
-        problems
+        let all = problems(&self.facts()).into_iter();
+        all.filter(|problem| self.needs_replication || problem.severity == Severity::Failure)
+            .map(|problem| problem.text)
+            .collect()
     }
 
-    fn replication_problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        for broker in self.brokers.iter().filter(|it| it.address.is_none()) {
-            if broker.replicas > 0 || self.diagnosis.voters.contains(&broker.id) {
-                problems.push(format!("broker {} is down", broker.id));
-            }
-        }
-        if !self.under_replicated.is_empty() {
-            let which = list(&self.under_replicated);
-            problems.push(format!("under-replicated partitions: {which}"));
-        }
+    fn facts(&self) -> Facts<'_> {
+        let unwritable = &self.diagnosis.unwritable;
+        let down = self.brokers.iter().filter(|broker| {
+            broker.address.is_none()
+                && (broker.replicas > 0 || self.diagnosis.voters.contains(&broker.id))
+        });
         // The replicas of such a broker may be in sync, but count towards no majority.
-        for finding in &self.diagnosis.recovery {
-            if diagnosis::DISK_FAULTS.contains(&&*finding.check)
+        let findings = self.diagnosis.recovery.iter().filter(|finding| {
+            diagnosis::DISK_FAULTS.contains(&&*finding.check)
                 || ["rebuild", "network-tunnel"].contains(&&*finding.check)
-            {
-                problems.push(finding.problem.clone());
-            }
+        });
+        Facts {
+            partitions: self.partitions,
+            quorum_error: self.diagnosis.quorum_error.as_deref(),
+            unavailable: vec![
+                ("partitions without a leader", &self.without_leader[..]),
+                (
+                    "partitions that reject writes because too few replicas are in sync",
+                    &unwritable.lack_replicas[..],
+                ),
+                (
+                    "partitions that reject writes because disks are full or hang",
+                    &unwritable.lack_disks[..],
+                ),
+                (
+                    "under-replicated partitions whose state is unknown because their settings \
+                     cannot be read, which needs DescribeConfigs",
+                    &unwritable.unknown[..],
+                ),
+            ],
+            under_replicated: (self.under_replicated.len(), self.under_replicated.clone()),
+            down: down.map(|broker| (broker.id, None)).collect(),
+            findings: findings.map(|finding| (&*finding.problem, "")).collect(),
+            ..Facts::default()
         }
-        problems
     }
 
     /// The voters of the metadata quorum that the cluster does not list.
@@ -432,21 +422,4 @@ impl<'a> Status<'a> {
         });
         Ok(writeln!(out, "{status}")?)
     }
-}
-
-/// Formats the number of partitions and the first few names, with the users' topics first.
-fn list(partitions: &[String]) -> String {
-    const SHOWN: usize = 5;
-    if partitions.is_empty() {
-        return "0".to_owned();
-    }
-    let mut shown: Vec<&str> = partitions.iter().map(String::as_str).collect();
-    shown.cold_sort_by_key(|name| name.starts_with('_'));
-    shown.truncate(SHOWN);
-    let more = if partitions.len() > SHOWN {
-        ", ..."
-    } else {
-        ""
-    };
-    format!("{}: {}{more}", partitions.len(), shown.join(", "))
 }

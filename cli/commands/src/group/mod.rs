@@ -140,7 +140,9 @@ pub(crate) fn fail_if_incomplete(reasons: impl IntoIterator<Item = String>) -> R
     let reasons: Vec<String> = reasons.into_iter().collect();
     if !reasons.is_empty() {
         let reasons = reasons.join("; ");
-        bail!("the output is incomplete: {reasons}; see `tidelog cluster status`");
+        bail!(crate::lost_majority::Symptom(format!(
+            "the output is incomplete: {reasons}; see `tidelog cluster status`"
+        )));
     }
     Ok(())
 }

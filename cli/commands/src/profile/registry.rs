@@ -125,6 +125,21 @@ pub(super) struct RegistryOptions {
     registry_ca: Option<PathBuf>,
 }
 
+/// The error of a command that needs a registry, and has no address for one.
+#[derive(Debug)]
+pub struct Unspecified;
+
+impl std::fmt::Display for Unspecified {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(
+            "no schema registry is specified; use --registry URL, TIDELOG_REGISTRY or a profile \
+             with a registry. Tidelog serves it at each broker's http.listener, port 9292 by default",
+        )
+    }
+}
+
+impl std::error::Error for Unspecified {}
+
 impl RegistryOptions {
     pub(super) fn apply_to(
         self,

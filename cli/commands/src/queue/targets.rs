@@ -2,15 +2,14 @@
 //! next.
 
 use crate::color::plain;
-use tidelog_client::Admin;
-use tidelog_ops::dead_letters::target;
+use tidelog_client::{Admin, ObstacleCode};
 use tidelog_ops::plan::Effect;
 use tidelog_ops::plan::queue::TARGET_LOST;
 use tidelog_ops::queue::declaration;
 
 pub async fn warn_if_missing(admin: &Admin, name: &str) {
-    let obstacles = declaration(admin, name).await.unwrap_or_default().obstacles;
-    if let Some(missing) = obstacles.iter().find(|it| target::is_missing(it)) {
+    let queue = declaration(admin, name).await.unwrap_or_default();
+    if let Some(missing) = queue.obstacle(ObstacleCode::MissingTarget) {
         eprintln!(
             "tidelog: warning: {}; create the target, or name a queue with --dead-letter-queue",
             plain(missing)

@@ -10,7 +10,6 @@ mod record;
 mod redrive;
 mod report;
 mod scan;
-pub mod target;
 mod warnings;
 
 pub use plan::Risk;

@@ -2,6 +2,7 @@
 //! recreated (KIP-516), or the offset is out of range.
 
 use super::{Event, Fetcher};
+use crate::attempt::FETCH;
 use crate::consumer::OffsetReset;
 use crate::consumer::epoch_ends::{self, EpochEnd, EpochQuery};
 use crate::consumer::partition::{Position, Start};
@@ -130,7 +131,7 @@ impl Fetcher {
         // Unless the leader has rejected the old ID, the metadata may be older than the position.
         let grace = self.cluster.config().unknown_topic_timeout;
         if !partition.was_topic_rejected && !partition.has_doubted_for(grace) {
-            let operation = format!("fetch {topic_partition}");
+            let operation = format!("{FETCH} {topic_partition}");
             let error = Error::broker(operation, ErrorCode::INCONSISTENT_TOPIC_ID);
             return self.on_partition_error(id, error);
         }

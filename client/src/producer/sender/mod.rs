@@ -12,6 +12,7 @@ use super::outcome::{BatchError, Written};
 use super::partition_state::{Batch, BatchId, PartitionState, Payload};
 use super::request::{self, BatchResults, Part};
 use super::transactional::Transactional;
+use crate::attempt::{INIT_PRODUCER_ID, PRODUCE};
 use crate::batch::{ClosedBatch, ProducerStamp};
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;
@@ -211,7 +212,7 @@ impl Sender {
         }
         let last = batch.causes.summary();
         Error::Timeout {
-            what: format!("produce to {}-{}", slot.topic, slot.partition),
+            what: format!("{PRODUCE} to {}-{}", slot.topic, slot.partition),
             waited_ms: self.config.delivery_timeout.as_millis() as u64,
             last: last.unwrap_or_else(|| "not sent yet".to_owned()),
         }
@@ -616,7 +617,7 @@ async fn init_producer(cluster: &Cluster) -> Result<ProducerStamp> {
         .with_producer_epoch(-1);
     let deadline = Instant::now() + cluster.config().request_timeout;
     let response = cluster.send(&connection, &request, deadline).await?;
-    Error::check("InitProducerId", response.error_code, None)?;
+    Error::check(INIT_PRODUCER_ID, response.error_code, None)?;
     Ok(ProducerStamp {
         id: response.producer_id.0,
         epoch: response.producer_epoch,

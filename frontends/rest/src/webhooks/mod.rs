@@ -33,6 +33,7 @@ use tidelog_messaging::{Messaging, SeekTarget};
 use tidelog_messaging::{SEALED_URL_REFUSAL, is_sealed_url};
 use tidelog_push::Sender;
 use tidelog_values::clock::now_ms;
+use tidelog_values::sentences::INCOMPLETE_WEBHOOK;
 use webhook::{Challenge, HANDLER, Parameters, QUEUE_PREFIX, Webhook};
 
 const API: &str = "Webhook";
@@ -188,7 +189,7 @@ impl Webhooks {
             origin: base_url.host().unwrap_or("localhost").to_owned(),
             allowed_rate: None,
         };
-        let pause = Some("its creation is incomplete".to_owned());
+        let pause = Some(INCOMPLETE_WEBHOOK.to_owned());
         let webhook = Webhook {
             name,
             topic,

@@ -6,6 +6,7 @@ use super::mqtt_layout::History;
 use super::omissions::Omissions;
 use super::records::RecordsWriter;
 use super::{catalog, deleted, private, queues};
+use crate::lost_majority::Symptom;
 use crate::output::Target;
 use crate::partial::Partial;
 use crate::progress::ProgressLine;
@@ -52,8 +53,8 @@ async fn wait_for_controller(admin: &Admin) -> Result<()> {
     while admin.describe_cluster().await?.controller.is_none() {
         ensure!(
             Instant::now() < deadline,
-            "cannot determine which topics exist, because the metadata quorum has no leader; \
-             `tidelog cluster status` shows which brokers are down, and --topic backs up single topics"
+            Symptom("cannot determine which topics exist, because the metadata quorum has no leader; \
+             `tidelog cluster status` shows which brokers are down, and --topic backs up single topics".to_owned())
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -8,7 +8,7 @@ use crate::declaration::kind::Kind;
 use crate::declaration::plan::{Action, Change};
 use anyhow::Result;
 use std::collections::BTreeMap;
-use tidelog_client::{Error, ErrorCode, Operation};
+use tidelog_client::{Error, ErrorCode, Operation, attempt};
 use tidelog_ops::validation::{SettingChange, Step, StepKind, problems};
 
 const DEAD_LETTER_EXCHANGE: &str = "dead.letter.exchange";
@@ -42,9 +42,8 @@ impl Cluster<'_> {
         let found = problems(self.admin, &steps).await?;
         let found = found.into_iter().filter_map(|problem| {
             let change = owners.get(problem.step as usize)?;
-            let (action, kind) = (change.action.name(), change.entry.kind.name());
             let error = Error::Broker {
-                what: format!("{action} {kind} {:?}", change.kafka_name()),
+                what: attempt_of(change),
                 code: ErrorCode(problem.error_code as i16),
                 message: Some(problem.error_message),
             };
@@ -52,6 +51,26 @@ impl Cluster<'_> {
         });
         Ok(found.collect())
     }
+}
+
+/// Names a change in an error, with the words from which a hint finds the missing permission.
+fn attempt_of(change: &Change<'_>) -> String {
+    let (action, kind, name) = (change.action, change.entry.kind, change.kafka_name());
+    let words = match (action, kind) {
+        (Action::Create, Kind::Queue) => attempt::CREATE_QUEUE,
+        (Action::Create, Kind::Subscription) => attempt::CREATE_SUBSCRIPTION,
+        (Action::Create, Kind::Exchange) => attempt::CREATE_EXCHANGE,
+        (Action::Create, Kind::Webhook) => attempt::CREATE_WEBHOOK,
+        (Action::Alter, Kind::Queue) => attempt::ALTER_QUEUE,
+        (Action::Alter, Kind::Subscription) => attempt::ALTER_SUBSCRIPTION,
+        (Action::Alter, Kind::Webhook) => attempt::ALTER_WEBHOOK,
+        (Action::Delete, Kind::Queue) => attempt::DELETE_QUEUE,
+        (Action::Delete, Kind::Subscription) => attempt::DELETE_SUBSCRIPTION,
+        (Action::Delete, Kind::Exchange) => attempt::DELETE_EXCHANGE,
+        (Action::Delete, Kind::Webhook) => attempt::DELETE_WEBHOOK,
+        _ => return format!("{} {} {name:?}", action.name(), kind.name()),
+    };
+    format!("{words} {name:?}")
 }
 
 fn step(kind: StepKind, entry: &Entry) -> Step {

@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::declaration::entry::Entry;
 use crate::declaration::kind::Kind;
-use crate::profile::registry::Urls;
+use crate::profile::registry::{Unspecified, Urls};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use serde_json::Value;
@@ -65,7 +65,7 @@ impl Cluster<'_> {
 
     pub(super) fn registry(&self) -> Result<Registry> {
         match (self.target.registry(), self.rest_url()?) {
-            (Err(error), Some(url)) if error.to_string().starts_with("no schema registry") => {
+            (Err(error), Some(url)) if error.is::<Unspecified>() => {
                 Ok(Registry::new(self.target.http_access(&url)?.config))
             }
             (registry, _) => registry,

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use tidelog_client::schemas::Method;
 use tidelog_ops::acl::evaluate::settings;
+use tidelog_values::sentences::INCOMPLETE_WEBHOOK;
 
 /// Marks a webhook whose creation was interrupted. Resuming the webhook completes it.
 const INCOMPLETE: &str = "incomplete";
@@ -36,7 +37,7 @@ impl Cluster<'_> {
                 entry.set_secret("url_query");
             }
             entry.set("paused", item["state"] == "paused");
-            if item["reason"] == "its creation is incomplete" {
+            if item["reason"] == INCOMPLETE_WEBHOOK {
                 entry.set(INCOMPLETE, true);
             }
             entry.add_to(entries);
@@ -56,11 +57,8 @@ impl Cluster<'_> {
             body.remove(field);
         }
         let path = format!("/webhooks/{}/check", entry.name());
-        match self.call(Method::Post, &path, Some(json!(body))).await {
-            // An older broker lacks this call.
-            Err(error) if error.to_string().ends_with("(HTTP status 404)") => Ok(()),
-            checked => checked.map(drop),
-        }
+        self.call(Method::Post, &path, Some(json!(body))).await?;
+        Ok(())
     }
 
     pub(super) async fn change_webhook(&self, change: &Change<'_>) -> Result<()> {

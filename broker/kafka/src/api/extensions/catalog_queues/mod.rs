@@ -23,7 +23,7 @@ use tidelog_messaging::catalog::{
 };
 use tidelog_messaging::filter::Filter;
 use tidelog_messaging::{
-    Client, DeleteConditions, Error, Messaging, SeekTarget, Table, User, Value,
+    Client, DeleteConditions, Error, Messaging, ObstacleCode, SeekTarget, Table, User, Value,
 };
 use tidelog_proto_kafka::catalog_queues::{
     ALTER, CREATE, DELETE, DELETE_MQTT_SESSION, DESCRIBE, DescribedQueue, EARLIEST, LATEST, LIST,
@@ -162,9 +162,12 @@ pub async fn respond(
         };
         described.ignored_settings = settings::ignored(context, &image, queue);
         let targets = if request.action == DESCRIBE {
-            described
-                .obstacles
-                .extend(targets::missing(&image, queue).map(text));
+            if let Some(missing) = targets::missing(&image, queue) {
+                described.obstacles.push(text(missing));
+                described
+                    .obstacle_codes
+                    .push(ObstacleCode::MissingTarget as i32);
+            }
             image.catalog.dead_letter_targets(queue)
         } else {
             Vec::from_iter(targets::named(&image.catalog, queue))
@@ -374,17 +377,18 @@ async fn describe(
     let counted = timeout(COUNT_TIME_MAX, core.count(&queue, false)).await;
     let counted = counted.ok().and_then(Result::ok);
     let counts = counted.unwrap_or_default();
-    let mut obstacles = Vec::new();
+    let mut obstacles = Vec::<(ObstacleCode, String)>::new();
     if counts.waiting_dead_letters > 0
         || (counts.ready + counts.leased + counts.delayed > 0
             && (queue.is_relay() || queue.settings.forwarding.is_some()))
     {
         let found = timeout(COUNT_TIME_MAX, core.obstacles(&queue)).await;
-        obstacles.extend(found.into_iter().flatten().flatten().map(text));
+        obstacles.extend(found.into_iter().flatten().flatten());
     }
     Ok(Some(DescribedQueue {
         settings: settings::listed(queue.settings.clone()),
-        obstacles,
+        obstacle_codes: obstacles.iter().map(|(code, _)| *code as i32).collect(),
+        obstacles: obstacles.into_iter().map(|(_, it)| text(it)).collect(),
         has_counts: counted.is_some(),
         ready: counts.ready as i64,
         in_flight: counts.leased as i64,

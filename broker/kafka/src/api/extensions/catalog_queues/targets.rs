@@ -18,8 +18,7 @@ pub fn named(catalog: &Catalog, source: &Queue) -> Option<Arc<Queue>> {
     (!target.definition.is_temporary && target.id != source.id).then(|| target.clone())
 }
 
-/// Explains a target that leads nowhere. Commands and the console recognize the words before the
-/// colon.
+/// Explains a target that leads nowhere.
 pub fn missing(image: &MetadataImage, source: &Arc<Queue>) -> Option<String> {
     let cause = image.catalog.missing_target_cause(source)?;
     let effect = match image.dead_letters_wait(source) {

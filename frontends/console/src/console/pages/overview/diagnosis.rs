@@ -1,13 +1,14 @@
-//! Diagnoses cluster health from the brokers' own reports, as `/readyz` and `tidelog cluster
-//! status` do, and suggests remedies.
+//! Gives the brokers' own reports to the [shared diagnosis](tidelog_ops::diagnosis), and links its
+//! problems to pages.
 
-use crate::console::format::{self, counted};
 use crate::stats::Cluster;
-use std::collections::BTreeMap;
+use tidelog_broker_api::health::HealthCode;
 pub use tidelog_broker_api::health::Severity;
-use tidelog_broker_api::health::{HealthCode, HealthLine};
 use tidelog_client::TopicPartition;
-use tidelog_values::cold::ColdSort as _;
+use tidelog_ops::diagnosis::{self, BrokerHealth, Facts, Subject};
+
+const NETWORK_REMEDY: &str =
+    "Check the routes, the MTU and the firewalls. The brokers' logs name the errors.";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -21,185 +22,86 @@ pub struct Problem {
 
 /// All problems, most severe first.
 pub fn find(cluster: &Cluster) -> Vec<Problem> {
-    let mut found = Vec::new();
-    found.extend(reported(cluster));
-    found.extend(unreachable(cluster));
-    found.extend(network_faults(cluster));
-    found.extend(unresponsive(cluster));
-    if !is_total_outage(cluster) {
-        found.extend(under_replicated(cluster));
-    }
-    found.extend(blocked_copies(cluster));
-    found.extend(stuck(cluster));
-    found.cold_sort_by_key(|problem| std::cmp::Reverse(problem.severity));
-    found
+    let problems = diagnosis::problems(&facts(cluster)).into_iter();
+    let shown = problems.map(|problem| Problem {
+        severity: problem.severity,
+        text: capitalized(problem.text),
+        remedy: problem.remedy,
+        link: link(problem.subject).map(|(url, label)| (url, label.to_owned())),
+    });
+    shown.collect()
 }
 
-fn is_total_outage(cluster: &Cluster) -> bool {
-    cluster.has_lost_majority && cluster.without_majority == cluster.partitions
-}
-
-/// Whether a line of a broker's report only repeats the summary, or the list of unreachable brokers.
-fn is_repetition(cluster: &Cluster, line: &HealthLine) -> bool {
-    let mut unreachable = cluster.brokers.iter().filter(|b| b.error.is_some());
-    match line.code() {
-        HealthCode::PeerUnreachable => unreachable.any(|broker| line.peer == Some(broker.id)),
-        HealthCode::NoMetadataMajority => cluster.has_lost_majority,
-        HealthCode::PartitionsUnavailable => is_total_outage(cluster),
-        _ => false,
-    }
-}
-
-/// The problems that brokers report about themselves and their partitions, deduplicated.
-fn reported(cluster: &Cluster) -> Vec<Problem> {
-    let mut reported: BTreeMap<(Severity, &str), Vec<i32>> = BTreeMap::new();
-    let report = || {
-        cluster
-            .brokers
-            .iter()
-            .filter_map(|b| Some((b, b.report.as_ref()?)))
+fn facts(cluster: &Cluster) -> Facts<'_> {
+    let mut facts = Facts {
+        partitions: cluster.partitions,
+        ..Facts::default()
     };
-    let any_ready = report().any(|(_, report)| report.reasons.is_empty());
-    for (broker, report) in report() {
-        let of_broker = if any_ready {
-            Severity::Warning
-        } else {
-            Severity::Failure
+    for finding in &cluster.network {
+        facts.findings.push((&finding.problem, NETWORK_REMEDY));
+    }
+    for broker in &cluster.brokers {
+        if let Some(error) = &broker.error {
+            facts.down.push((broker.id, Some(error)));
+        }
+        let Some(report) = &broker.report else {
+            facts
+                .silent
+                .extend(broker.error.is_none().then_some(broker.id));
+            continue;
         };
-        let reasons = report.reasons.iter().map(|reason| (of_broker, reason));
-        let notes = report
-            .notes
-            .iter()
-            .map(|note| (note.code().severity(), note));
-        for (severity, line) in reasons
-            .chain(notes)
-            .filter(|(_, line)| !is_repetition(cluster, line))
-        {
-            reported
-                .entry((severity, &line.text))
-                .or_default()
-                .push(broker.id);
+        facts.reports.push(BrokerHealth {
+            broker: broker.id,
+            reasons: &report.reasons,
+            notes: &report.notes,
+        });
+        facts
+            .copies
+            .extend(report.copies.map(|copies| (broker.id, copies)));
+        let (number, first) = &report.under_replicated;
+        facts.under_replicated.0 += number;
+        facts
+            .under_replicated
+            .1
+            .extend(first.iter().map(TopicPartition::to_string));
+        for blocked in &report.blocked_dead_letters {
+            let key = (blocked.group.as_str(), blocked.error.as_str());
+            *facts.blocked_dead_letters.entry(key).or_default() += blocked.records;
         }
     }
-    let problem = reported
-        .into_iter()
-        .map(|((severity, text), brokers)| Problem {
-            severity,
-            text: format!("{}: {text}", broker_names(&brokers)),
-            remedy: "",
-            link: None,
-        });
-    problem.collect()
-}
-
-fn unreachable(cluster: &Cluster) -> impl Iterator<Item = Problem> {
-    cluster.brokers.iter().filter_map(|broker| {
-        let problem = broker.error.as_ref()?;
-        Some(Problem {
-            severity: Severity::Warning,
-            text: format!("Broker {} is unreachable: {problem}", broker.id),
-            remedy: "",
-            link: Some((
-                format!("/ui/brokers/{}", broker.id),
-                "Show broker".to_owned(),
-            )),
-        })
-    })
-}
-
-fn network_faults(cluster: &Cluster) -> impl Iterator<Item = Problem> {
-    cluster.network.iter().map(|finding| Problem {
-        severity: Severity::Warning,
-        text: finding.problem.trim_end_matches('.').to_owned(),
-        remedy: "Check the routes, the MTU and the firewalls. The brokers' logs name the errors.",
-        link: None,
-    })
-}
-
-/// Without a broker's report, the state of its partitions is unknown.
-fn unresponsive(cluster: &Cluster) -> Option<Problem> {
-    let brokers = cluster.brokers.iter();
-    let silent = brokers.filter(|broker| broker.error.is_none() && broker.report.is_none());
-    let ids: Vec<i32> = silent.map(|broker| broker.id).collect();
-    (!ids.is_empty()).then(|| Problem {
-        severity: Severity::Warning,
-        text: format!("{} did not report in time", broker_names(&ids)),
-        remedy: "Reload the page.",
-        link: None,
-    })
-}
-
-fn under_replicated(cluster: &Cluster) -> Option<Problem> {
-    let report = cluster.brokers.iter().filter_map(|b| b.report.as_ref());
-    let (mut count, mut first) = (0, Vec::new());
-    for (number, partitions) in report.map(|report| &report.under_replicated) {
-        count += number;
-        first.extend(partitions.iter().map(TopicPartition::to_string));
+    facts.under_replicated.1.sort_unstable();
+    if cluster.has_lost_majority {
+        facts.summarized.push(HealthCode::NoMetadataMajority);
+        if cluster.without_majority == cluster.partitions {
+            facts.summarized.push(HealthCode::PartitionsUnavailable);
+            facts.under_replicated = Default::default();
+        }
     }
-    if count == 0 {
-        return None;
-    }
-    const NAMED_MAX: usize = 5;
-    // List user topics before internal ones.
-    first.cold_sort_by_key(|name| (name.starts_with('_'), name.clone()));
-    let more = if count > NAMED_MAX { ", …" } else { "" };
-    first.truncate(NAMED_MAX);
-    let first = first.join(", ");
-    Some(Problem {
-        severity: Severity::Warning,
-        text: format!(
-            "{} of {} in all: {first}{more}",
-            counted(count as i64, "under-replicated partition"),
-            format::count(cluster.partitions)
+    facts
+}
+
+fn link(subject: Subject) -> Option<(String, &'static str)> {
+    Some(match subject {
+        Subject::Cluster => return None,
+        Subject::Broker(id) => (format!("/ui/brokers/{id}"), "Show broker"),
+        Subject::Copies => ("/ui/brokers#copying".to_owned(), "Show progress"),
+        Subject::Queue(name) => (
+            format!("/ui/queues/{}", crate::console::encoded(&name)),
+            "Show queue",
         ),
-        remedy: "Replicas catch up when their brokers return.",
-        link: None,
     })
 }
 
-fn blocked_copies(cluster: &Cluster) -> impl Iterator<Item = Problem> {
-    cluster.brokers.iter().filter_map(|broker| {
-        let obstacle = broker.report.as_ref()?.copies?.outlook().obstacle()?;
-        Some(Problem {
-            severity: Severity::Warning,
-            text: format!(
-                "Broker {} cannot finish copying its replicas: {obstacle}",
-                broker.id
-            ),
-            remedy: "",
-            link: Some(("/ui/brokers#copying".to_owned(), "Show progress".to_owned())),
-        })
-    })
-}
-
-/// One warning for each queue and cause, however many partitions it affects.
-fn stuck(cluster: &Cluster) -> impl Iterator<Item = Problem> {
-    let report = cluster.brokers.iter().filter_map(|b| b.report.as_ref());
-    let mut records: BTreeMap<(&str, &str), i64> = BTreeMap::new();
-    for stuck in report.flat_map(|report| &report.blocked_dead_letters) {
-        *records.entry((&stuck.group, &stuck.error)).or_default() += stuck.records;
+fn capitalized(mut text: String) -> String {
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
     }
-    records
-        .into_iter()
-        .map(|((group, cause), records)| Problem {
-            severity: Severity::Warning,
-            text: format!(
-                "Queue {group} cannot write dead letters for at least {}: {cause}",
-                counted(records, "record")
-            ),
-            remedy: "",
-            link: Some((
-                format!("/ui/queues/{}", crate::console::encoded(group)),
-                "Show queue".to_owned(),
-            )),
-        })
+    text
 }
 
 /// `Broker 2`, `Brokers 1, 3`.
 pub fn broker_names(brokers: &[i32]) -> String {
-    let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
-    let noun = if ids.len() == 1 { "Broker" } else { "Brokers" };
-    format!("{noun} {}", ids.join(", "))
+    capitalized(diagnosis::broker_names(brokers))
 }
 
 #[cfg(test)]

@@ -9,9 +9,9 @@ use tidelog_client::{Admin, GroupListing, Operation, ResourceType};
 use tidelog_messaging::catalog::{Protocol, Queue, QueueKind};
 use tidelog_messaging::{Client, Messaging, QueueCounts};
 use tidelog_ops::SHARE;
-use tidelog_ops::dead_letters::target;
 use tidelog_ops::queue::{QueueDescription, declaration};
 use tidelog_values::cold::ColdSort as _;
+use tidelog_values::problems::ObstacleCode;
 use tokio::time::{Instant, timeout_at};
 
 /// The number of queues that a page describes concurrently.
@@ -146,7 +146,9 @@ impl DeclaredQueues {
         }
         let obstacles = timeout_at(deadline, self.core.as_ref()?.obstacles(queue));
         let obstacles = obstacles.await.ok()?.ok()?;
-        let reason = obstacles.into_iter().find(|it| target::is_stuck(it))?;
+        let (_, reason) = obstacles
+            .into_iter()
+            .find(|it| it.0 == ObstacleCode::DeadLettersWait)?;
         Some((queue.resource.clone(), reason))
     }
 

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{QueueRecords, QueueStatus, ShareGroupProgress, TopicPartition};
-use tidelog_ops::dead_letters::target;
 use tidelog_ops::queue::{QueueDescription, waiting};
+use tidelog_values::problems::Severity;
 use tokio::time::Instant;
 
 /// The page spends at most this long counting dead letters.
@@ -167,10 +167,13 @@ fn errors(state: &QueueDescription) -> BTreeSet<String> {
         .partition_errors
         .iter()
         .map(|error| format!("The counts are incomplete: {error}."));
-    let obstacles = state.declared.iter().flat_map(|queue| &queue.obstacles);
-    let held = obstacles.map(|obstacle| match target::is_missing(obstacle) {
-        true => format!("Check the settings, because {obstacle}."),
-        false => format!("Messages are held up, because {obstacle}."),
+    let obstacles = state
+        .declared
+        .iter()
+        .flat_map(|it| it.obstacle_codes.iter().zip(&it.obstacles));
+    let held = obstacles.map(|(code, obstacle)| match code.severity() {
+        Severity::Warning => format!("Check the settings, because {obstacle}."),
+        Severity::Failure => format!("Messages are held up, because {obstacle}."),
     });
     dead.chain(silent).chain(held).collect()
 }

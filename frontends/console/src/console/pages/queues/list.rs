@@ -15,8 +15,8 @@ use axum::routing::get;
 use futures_util::{StreamExt as _, stream};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_ops::dead_letters::target;
 use tidelog_ops::queue::QueueDescription;
+use tidelog_values::problems::ObstacleCode;
 use tokio::time::Instant;
 
 /// The page waits at most this long for statistics.
@@ -40,19 +40,20 @@ impl Row {
     /// Whether dead letters cannot be written, which blocks all later records.
     fn has_error(&self) -> bool {
         let mut queues = self.state.iter().flat_map(QueueDescription::queues);
-        queues.any(|queue| queue.trouble.is_some()) || self.has_obstacle(target::is_stuck)
+        queues.any(|queue| queue.trouble.is_some())
+            || self.has_obstacle(ObstacleCode::DeadLettersWait)
     }
 
     fn lacks_target(&self) -> bool {
-        self.has_obstacle(target::is_missing)
+        self.has_obstacle(ObstacleCode::MissingTarget)
     }
 
-    fn has_obstacle(&self, is_meant: fn(&str) -> bool) -> bool {
+    fn has_obstacle(&self, code: ObstacleCode) -> bool {
         let declared = self
             .state
             .as_ref()
             .and_then(|state| state.declared.as_ref());
-        declared.is_some_and(|queue| queue.obstacles.iter().any(|it| is_meant(it)))
+        declared.is_some_and(|queue| queue.obstacle(code).is_some())
     }
 }
 

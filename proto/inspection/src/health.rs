@@ -1,6 +1,7 @@
 //! One line of a broker's health report. Programs decide by its code, and people read its text.
 
 use std::fmt;
+pub use tidelog_values::problems::Severity;
 
 /// Brokers send these numbers to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -28,15 +29,6 @@ pub enum HealthCode {
     Credentials = 13,
     /// Remote storage is not used as configured, but all records are served.
     RemoteStorageUnused = 14,
-}
-
-/// Severity, in ascending order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// Everything is available, but with reduced redundancy.
-    Warning,
-    /// Some data or service is unavailable.
-    Failure,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
