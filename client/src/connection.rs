@@ -478,7 +478,7 @@ impl<R: Request + 'static> Reply<R> {
         let frame = self.pending.frame(limit).await?;
         let response = connection.decode::<R::Response>(frame, self.version)?;
         let throttle_time = throttle::pause(&response, self.version);
-        connection.inner.waiting.throttle(throttle_time);
+        connection.inner.waiting.throttle(throttle_time, R::KEY);
         Ok(response)
     }
 }
@@ -503,6 +503,11 @@ impl PendingFrame {
         let cause = || {
             // Earlier bytes may be all that a broker has sent before it hung.
             let recently = began + began.elapsed() / 2;
+            if *connection.inner.waiting.throttled_until.lock() > Some(recently) {
+                let quotas = throttle::quotas_of(*connection.inner.waiting.throttled_api.lock());
+                let reason = format!("the broker throttles this client for its quota {quotas}");
+                return Failure::new(reason, None).at(connection.inner.address.clone());
+            }
             let is_arriving = *connection.inner.waiting.received_at.lock() > Some(recently);
             overdue_cause(api, is_arriving).at(connection.inner.address.clone())
         };

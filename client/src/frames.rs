@@ -39,6 +39,8 @@ pub(crate) struct Waiting {
     pub(crate) state: Mutex<WaitingState>,
     /// The end of the broker's throttle time. Nothing is written before it.
     pub(crate) throttled_until: Mutex<Option<Instant>>,
+    /// The API of the latest response with a throttle time.
+    pub(crate) throttled_api: Mutex<i16>,
     /// When a part of a response last arrived.
     pub(crate) received_at: Mutex<Option<Instant>>,
     /// Reusable frame buffers, up to [`SPARE_BYTES_MAX`] in total.
@@ -62,8 +64,9 @@ impl Waiting {
     }
 
     /// Delays further writes by a response's throttle time.
-    pub(crate) fn throttle(&self, throttle_time: Duration) {
+    pub(crate) fn throttle(&self, throttle_time: Duration, api: i16) {
         if !throttle_time.is_zero() {
+            *self.throttled_api.lock() = api;
             let mut until = self.throttled_until.lock();
             *until = (*until).max(Some(Instant::now() + throttle_time));
         }

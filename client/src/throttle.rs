@@ -5,11 +5,12 @@
 //! response (KIP-219).
 
 use kafka_protocol::messages::{
-    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, ConsumerGroupHeartbeatResponse,
-    CreateTopicsResponse, DeleteTopicsResponse, EndTxnResponse, FetchResponse,
-    FindCoordinatorResponse, HeartbeatResponse, InitProducerIdResponse, JoinGroupResponse,
-    ListOffsetsResponse, MetadataResponse, OffsetCommitResponse, OffsetFetchResponse,
-    ProduceResponse, ShareGroupHeartbeatResponse, SyncGroupResponse, TxnOffsetCommitResponse,
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, ApiKey, ConsumerGroupHeartbeatResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse, EndTxnResponse,
+    FetchResponse, FindCoordinatorResponse, HeartbeatResponse, InitProducerIdResponse,
+    JoinGroupResponse, ListOffsetsResponse, MetadataResponse, OffsetCommitResponse,
+    OffsetFetchResponse, ProduceResponse, ShareGroupHeartbeatResponse, SyncGroupResponse,
+    TxnOffsetCommitResponse,
 };
 use std::any::Any;
 use std::time::Duration;
@@ -48,10 +49,23 @@ throttled_responses! {
     TxnOffsetCommitResponse from 1,
     EndTxnResponse from 1,
     CreateTopicsResponse from 3,
+    CreatePartitionsResponse from 1,
     DeleteTopicsResponse from 2,
     ShareGroupHeartbeatResponse from 0,
     ShareFetchResponse from 0,
     ShareAcknowledgeResponse from 0,
+}
+
+/// The quotas for which a broker throttles a response of this API. It does not say which one applies.
+pub(crate) fn quotas_of(api: i16) -> &'static str {
+    match ApiKey::try_from(api) {
+        Ok(ApiKey::Produce) => "producer_byte_rate or request_percentage",
+        Ok(ApiKey::Fetch | ApiKey::ShareFetch) => "consumer_byte_rate or request_percentage",
+        Ok(ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics) => {
+            "controller_mutation_rate or request_percentage"
+        }
+        _ => "request_percentage",
+    }
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ pub mod record_lifetime;
 pub mod reserve;
 pub mod reset;
 pub mod search;
+pub mod static_members;
 pub mod validation;
 
 pub use tidelog_values::numbers;

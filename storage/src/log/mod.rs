@@ -112,6 +112,7 @@ pub use shares::{
 };
 pub use slice::{Mapped, Outgoing, ReadForm, Slice};
 pub use speculative::{PendingBatch, SpeculativeBatch, SpeculativeWrite};
+pub use start::DeletedPrefix;
 pub use suspects::Suspects;
 pub use transactions::TxnStatus;
 pub use txn_index::AbortedTransaction;

@@ -2,13 +2,40 @@
 
 use super::files::Mark;
 use super::segment::Segment;
-use super::{PartitionLog, WriterGuard, files};
+use super::{OffsetSet, PartitionLog, WriterGuard, files};
 use crate::error::StorageError;
 use crate::ids::Offset;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// A segment is not rewritten to free fewer deleted bytes.
+const PREFIX_BYTES_MIN: u64 = 4 << 20;
+
+/// The records below the log start offset that the first segment still has, if they take more than half
+/// of the log's space. In a longer log, the segment is soon deleted as a whole.
+#[derive(Debug)]
+pub struct DeletedPrefix {
+    pub offsets: OffsetSet,
+    /// The free space that a rewrite without these records needs.
+    pub kept_bytes: u64,
+}
+
 impl PartitionLog {
+    /// Returns the records that [`PartitionLog::remove_finished`] should remove, once their segment is
+    /// closed. Never reads from the disk.
+    pub fn deleted_prefix(&self) -> Option<DeletedPrefix> {
+        let start = self.log_start_offset();
+        let segments = self.segments.read().clone();
+        let first = segments.first().filter(|it| it.base_offset < start)?;
+        let residue = first.residue_bytes.load(Ordering::Relaxed);
+        let deleted = first.position_before(start).saturating_sub(residue);
+        let total: u64 = segments.iter().map(|segment| segment.bytes()).sum();
+        (deleted > (total / 2).max(PREFIX_BYTES_MIN)).then(|| DeletedPrefix {
+            offsets: OffsetSet::new(std::iter::once(0..start)),
+            kept_bytes: total.saturating_sub(deleted),
+        })
+    }
+
     /// Whether advancing the log start offset to `offset` would block on the disk because it
     /// removes segments.
     pub fn start_waits_for_disk(&self, offset: Offset) -> bool {
@@ -124,9 +151,10 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The log start offset that applying retention now would give. Only whole remote ranges and
-    /// segments are deleted; as in Kafka, that includes the active segment if it is the only one
-    /// left. A negative limit means unlimited.
+    /// The log start offset that applying retention now would give. Whole remote ranges and segments
+    /// are deleted; as in Kafka, that includes the active segment if it is the only one left. The start
+    /// moves into a segment only if the cleaner would then free a [`DeletedPrefix`](super::DeletedPrefix).
+    /// A negative limit means unlimited.
     pub fn retention_candidate(
         &self,
         now_ms: i64,
@@ -145,6 +173,10 @@ impl PartitionLog {
             let too_old = || is_too_old(unit.timestamp) && unit.confirmed().is_some_and(is_too_old);
             let over_size = excess >= unit.bytes && excess > 0;
             if unit.bytes == 0 || !(over_size || too_old()) {
+                let is_outgrown = excess > retention_bytes.unsigned_abs().max(PREFIX_BYTES_MIN);
+                if is_outgrown && self.remote_summary().count == 0 {
+                    start = unit.offset_at(excess).or(start);
+                }
                 break;
             }
             excess = excess.saturating_sub(unit.bytes);
@@ -199,6 +231,21 @@ struct RetentionUnit {
 }
 
 impl RetentionUnit {
+    /// The base offset of the segment's batch that has the byte at `position`.
+    fn offset_at(&self, position: u64) -> Option<Offset> {
+        let segment = self.segment.as_ref()?;
+        let (mut before, mut after) = (segment.base_offset, self.end);
+        while after - before > 1 {
+            let middle = before.midpoint(after);
+            match segment.position_of(middle).ok()? {
+                Some(found) if found <= position => before = middle,
+                _ => after = middle,
+            }
+        }
+        let batch = segment.position_of(before).ok()??;
+        Some(segment.header_at(batch).ok()?.base_offset)
+    }
+
     /// The timestamp as the batches have it. `None` if they cannot be read now.
     fn confirmed(&self) -> Option<i64> {
         let Some(segment) = &self.segment else {

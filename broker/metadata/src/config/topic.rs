@@ -69,7 +69,7 @@ impl From<&TopicValues> for TopicConfig {
             tiering: Tiering::from(values),
             is_relayed: values.remote_replication_enable,
             log: LogConfig {
-                segment_bytes: values.segment_bytes,
+                segment_bytes: segment_bytes(values),
                 segment_ms: values.segment_ms,
                 index_interval_bytes: values.index_interval_bytes,
                 segment_jitter_ms: values.segment_jitter_ms,
@@ -82,6 +82,18 @@ impl From<&TopicValues> for TopicConfig {
                 copies_from_last_tiered_offset: false,
             },
         }
+    }
+}
+
+/// Retention deletes whole segments, so a partition needs several of them within `retention.bytes`.
+fn segment_bytes(values: &TopicValues) -> u64 {
+    const SEGMENTS_MIN: u64 = 4;
+    const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+    match u64::try_from(values.retention_bytes) {
+        Ok(limit) if values.cleanup_policy.delete => values
+            .segment_bytes
+            .min((limit / SEGMENTS_MIN).max(SEGMENT_BYTES_MIN)),
+        _ => values.segment_bytes,
     }
 }
 

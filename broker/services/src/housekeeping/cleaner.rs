@@ -1,10 +1,11 @@
 //! The log cleaner: a few threads that compact all replicas on this broker. Each broker compacts
 //! its own replicas independently. The threads also remove the finished records that
-//! [`super::consumed`] finds. Setting changes take effect at once, except that a running compaction
+//! [`super::consumed`] finds, and the deleted records that take most of a log. Setting changes take effect at once, except that a running compaction
 //! keeps its thread and its memory.
 
 use super::unfinished_jobs;
 use parking_lot::{Condvar, Mutex};
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_replication::host::Host;
 use tidelog_replication::{GroupId, Partition};
-use tidelog_storage::log::{CompactionReport, CompactionRun, OffsetSet, Throttle};
+use tidelog_storage::log::{CompactionReport, CompactionRun, DeletedPrefix, OffsetSet, Throttle};
 use tidelog_values::clock::now_ms;
 use tokio::runtime::Handle;
 
@@ -48,8 +49,13 @@ impl CleanerStatus {
 /// The finished records that wait for the cleaner, by replica.
 pub type Removals = Arc<Mutex<BTreeMap<GroupId, OffsetSet>>>;
 
-/// A replica, and the finished records to remove from it. Without those, it is compacted.
-type Job = (Arc<Partition>, Option<OffsetSet>);
+enum Task {
+    Compact,
+    RemoveFinished(OffsetSet),
+    RemoveDeleted(DeletedPrefix),
+}
+
+type Job = (Arc<Partition>, Task);
 
 /// The current `log.cleaner.*` settings.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -270,8 +276,33 @@ impl Shared {
 
     /// Claims a replica for the calling thread.
     fn next(&self) -> Option<Job> {
-        let compaction = || Some((self.next_compaction()?, None));
-        self.next_removal().or_else(compaction)
+        let compaction = || Some((self.next_compaction()?, Task::Compact));
+        let removal = self.next_removal().or_else(|| self.next_deleted_prefix());
+        removal.or_else(compaction)
+    }
+
+    fn next_deleted_prefix(&self) -> Option<Job> {
+        let (image, settings) = (self.cluster.metadata.load_full(), self.cluster.settings());
+        for partition in self.cluster.node.partitions() {
+            let Some(prefix) = partition.log().deleted_prefix() else {
+                continue;
+            };
+            // A queue has its own rule, and the replicas of a tiered topic must upload the same bytes.
+            let config = image
+                .topic(&partition.spec().topic)
+                .map(|topic| settings.topic(topic));
+            if config.is_none_or(|it| it.retention_consumed_ms.is_some() || it.tiering.is_enabled)
+                || prefix.kept_bytes > self.cluster.node.disk_free_bytes() / 2
+            {
+                continue;
+            }
+            if let Entry::Vacant(slot) = self.ineligible_until.lock().entry(partition.spec().group)
+            {
+                slot.insert(Instant::now() + BUSY);
+                return Some((partition, Task::RemoveDeleted(prefix)));
+            }
+        }
+        None
     }
 
     fn next_removal(&self) -> Option<Job> {
@@ -282,7 +313,7 @@ impl Shared {
             .extract_if(.., |group, _| !ineligible_until.contains_key(group))
             .find_map(|(group, finished)| Some((self.cluster.node.partition(group)?, finished)))?;
         ineligible_until.insert(partition.spec().group, Instant::now() + BUSY);
-        Some((partition, Some(finished)))
+        Some((partition, Task::RemoveFinished(finished)))
     }
 
     /// Claims the replica that most needs compaction.
@@ -323,11 +354,15 @@ impl Shared {
         unfinished_jobs::first_offset(&image, topic, partition.log())
     }
 
-    fn compact(&self, (partition, finished): Job) {
+    fn compact(&self, (partition, task): Job) {
         let needed = self.first_protected_offset(&partition);
         let spares_jobs = || needed.is_none_or(|at| partition.log().active_base_offset() <= at);
-        let should_continue =
-            || self.is_running() && self.cluster.node.disk_has_free_space() && spares_jobs();
+        // The removal of deleted records may use the reserve of a full disk, which it frees.
+        let is_safe = matches!(task, Task::RemoveDeleted(_));
+        let should_continue = || {
+            self.is_running()
+                && (is_safe || self.cluster.node.disk_has_free_space() && spares_jobs())
+        };
         let run = CompactionRun {
             now_ms: now_ms(),
             closed_before: 0,
@@ -337,14 +372,19 @@ impl Shared {
         };
         let began = Instant::now();
         let name = format!("{}-{}", partition.spec().topic, partition.spec().partition);
-        let result = match &finished {
+        let remove = |offsets: &OffsetSet| match partition.log().is_removal_due(offsets) {
+            true => partition.remove_finished(offsets, &run),
             // A consumer group may need most of them. The removal would begin with a checkpoint.
-            Some(finished) if !partition.log().is_removal_due(finished) => {
-                Ok(CompactionReport::default())
+            false => Ok(CompactionReport::default()),
+        };
+        let result = match &task {
+            Task::RemoveFinished(finished) => remove(finished),
+            Task::RemoveDeleted(prefix) => {
+                partition.log().roll_if_finished(&prefix.offsets);
+                remove(&prefix.offsets)
             }
-            Some(finished) => partition.remove_finished(finished, &run),
-            None if !spares_jobs() => Ok(CompactionReport::default()),
-            None => partition.compact(&run),
+            Task::Compact if !spares_jobs() => Ok(CompactionReport::default()),
+            Task::Compact => partition.compact(&run),
         };
         match result {
             Ok(report) => {

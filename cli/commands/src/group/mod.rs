@@ -2,6 +2,7 @@
 //! their offsets ([`reset`]).
 
 mod describe;
+mod force;
 mod lag;
 mod offsets_file;
 mod reset;

@@ -52,6 +52,8 @@ pub struct ResetOffsets {
     #[arg(long = "dry-run", conflicts_with = "execute")]
     _dry_run: bool,
     #[command(flatten)]
+    force: super::force::Force,
+    #[command(flatten)]
     partial: Partial,
 }
 
@@ -116,6 +118,7 @@ impl ResetOffsets {
         }
         // The broker would refuse only the topics without a permission, and reset the others.
         let effects = tidelog_ops::plan::group::reset(admin, &description, &plan).await?;
+        self.force.free(admin, &description, self.execute).await?;
         if self.execute {
             let to = plan
                 .iter()

@@ -33,7 +33,7 @@ impl PartitionLog {
         ROLL_BYTES_MIN.min(self.config.read().segment_bytes / 2)
     }
 
-    /// The offsets that every share group has finished. Empty if no group has started.
+    /// The offsets that every share group has finished, and those below the log start offset.
     pub fn finished_offsets(&self) -> OffsetSet {
         let log_start = self.log_start_offset();
         let of_group = |progress: &ShareProgress| {
@@ -46,7 +46,7 @@ impl PartitionLog {
         let groups = writer.shares.groups();
         let all = groups.filter_map(|group| writer.shares.get(group));
         let common = all.map(of_group).reduce(|a, b| a.intersection(&b));
-        common.unwrap_or_default()
+        common.unwrap_or_else(|| OffsetSet::new(std::iter::once(0..log_start)))
     }
 
     /// Closes the active segment if `finished` covers most of it. A slow queue would otherwise keep

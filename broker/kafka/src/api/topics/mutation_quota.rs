@@ -18,7 +18,7 @@ pub fn charge(context: &RequestContext, partitions: usize, strict: bool) -> Resu
         true => Ok(()),
         false => Err(ApiError::new(
             ResponseError::ThrottlingQuotaExceeded,
-            "The throttling quota has been exceeded.",
+            "The quota controller_mutation_rate has been exceeded.",
         )),
     }
 }

@@ -160,7 +160,8 @@ settings! {
     /// uploads closed segments to [remote storage](../guides/tiered-storage.md)
     remote_storage_enable: bool = false, Kind::Bool, "remote.storage.enable";
 
-    /// partition size above which the oldest segments are deleted; -1: no limit
+    /// partition size above which the oldest records are deleted; segments then roll at a quarter of
+    /// this size, but not below 1 MiB; -1: no limit
     retention_bytes: i64 = -1, OR_NONE, "retention.bytes", "log.retention.bytes";
 
     /// with cleanup.policy=consumed, how long a record is kept after all share groups have finished
