@@ -35,6 +35,9 @@ pub enum Config {
         /// Also read the settings in TIDELOG_* variables, as a broker in a container does
         #[arg(long)]
         env: bool,
+        /// Setting that overrides every file and the environment. Can be repeated
+        #[arg(long = "set", value_name = "NAME=VALUE")]
+        set: Vec<String>,
     },
 }
 
@@ -50,7 +53,7 @@ impl Config {
     pub fn run(self) -> Result<()> {
         let show = match self {
             Config::Show(show) => show,
-            Config::Check { files, env } => return check(&files, env),
+            Config::Check { files, env, set } => return check(&files, env, &set),
         };
         let config = show.settings.load()?;
         let mut out = std::io::stdout().lock();
@@ -70,7 +73,7 @@ impl Config {
 /// # Errors
 /// Reports the first invalid file, or all refusals of a start and all inconsistencies that keep the
 /// brokers from forming a cluster.
-fn check(files: &[PathBuf], reads_environment: bool) -> Result<()> {
+fn check(files: &[PathBuf], reads_environment: bool, set: &[String]) -> Result<()> {
     let (mut brokers, mut problems) = (Vec::new(), Vec::new());
     let without_file = files.is_empty().then_some(None);
     for file in files
@@ -79,7 +82,7 @@ fn check(files: &[PathBuf], reads_environment: bool) -> Result<()> {
         .chain(without_file)
     {
         let environment = std::env::vars().filter(|_| reads_environment);
-        let config = BrokerConfig::load(file, environment, &[])?;
+        let config = BrokerConfig::load(file, environment, set)?;
         let shown = file.map_or("environment".to_owned(), |file| file.display().to_string());
         let mut out = std::io::stdout().lock();
         writeln!(out, "{shown}: broker {}", config.broker_id())?;

@@ -53,6 +53,7 @@ mod leases;
 mod message;
 mod mqtt_losses;
 mod named;
+pub mod pcre;
 pub mod persistent;
 mod queues;
 pub mod record;

@@ -13,6 +13,8 @@ pub const AMQP_ARGUMENTS: &str = "amqp.arguments";
 /// The attributes with a policy's definition and its `apply-to`, as the client sent them.
 pub const AMQP_DEFINITION: &str = "amqp.definition";
 pub const AMQP_APPLY_TO: &str = "amqp.apply-to";
+/// The attribute with a policy's pattern as the client sent it, if [`Policy::pattern`] differs.
+pub const AMQP_PATTERN: &str = "amqp.pattern";
 /// Marks a policy that skips each type of queue which does not support one of its keys, as in
 /// RabbitMQ. Older releases applied every policy, and theirs keep their effect.
 pub const AMQP_CHECKS_KEYS: &str = "amqp.checks-keys";

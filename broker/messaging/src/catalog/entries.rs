@@ -244,7 +244,8 @@ pub struct Binding {
 pub struct Policy {
     pub namespace: String,
     pub name: String,
-    /// A regular expression that matches part of the name.
+    /// A regular expression that matches part of the name. It is already
+    /// [translated](crate::pcre::translate), so that the brokers of all releases read it alike.
     pub pattern: String,
     pub priority: i32,
     pub applies_to_queues: bool,

@@ -10,9 +10,9 @@
 //! audited, backed up and copied to a standby like all others. Only the messaging core evaluates them.
 
 use super::{ANY, AclBinding, Acls, Operation, Pattern, Principal, ResourceType};
-use fancy_regex::{Regex, RegexBuilder};
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use tidelog_messaging::pcre::{self, Regex};
 use tidelog_messaging::{ADMINISTRATOR_TAG, MONITORING_TAG, Permission};
 
 const PERMISSION_PREFIX: &str = "permission:";
@@ -24,9 +24,6 @@ const OPERATIONS: [(Permission, Operation); 3] = [
     (Permission::Read, Operation::Read),
 ];
 const EXPRESSION_BYTES_MAX: usize = 4096;
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// A name that takes more steps does not match.
-const BACKTRACKS_MAX: usize = 10_000;
 
 /// The meaning of such an ACL.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,9 +108,7 @@ pub fn compile(expression: &str) -> Result<Regex, String> {
             "the expression of a permission may have at most {EXPRESSION_BYTES_MAX} bytes"
         ));
     }
-    let mut builder = RegexBuilder::new(expression);
-    builder.backtrack_limit(BACKTRACKS_MAX);
-    let built = builder.delegate_size_limit(COMPILED_BYTES_MAX).build();
+    let built = pcre::compile(expression);
     built.map_err(|error| format!("the expression {expression:?} is invalid: {error}"))
 }
 
@@ -157,9 +152,7 @@ impl Entry {
             ".*" => true,
             _ => {
                 let pattern = self.pattern.get_or_init(|| compile(expression).ok());
-                pattern
-                    .as_ref()
-                    .is_some_and(|it| it.is_match(name).unwrap_or(false))
+                pattern.as_ref().is_some_and(|it| pcre::matches(it, name))
             }
         }
     }

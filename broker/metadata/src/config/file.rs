@@ -5,6 +5,7 @@ use super::{ConfigError, display_value, find_setting, kafka};
 use std::collections::HashMap;
 use std::fmt;
 use std::path::Path;
+use tidelog_values::text::invisible;
 use tidelog_values::text::properties::{self, Property};
 use toml::de::{DeTable, DeValue};
 
@@ -133,6 +134,9 @@ fn parse(text: &str) -> Result<Vec<FileEntry>, String> {
 fn describe_syntax_error(text: &str, error: &toml::de::Error) -> String {
     let at = error.span().map_or(0, |span| span.start);
     let number = line_at(text.as_bytes(), at);
+    if let Some(cause) = invisible::cause(text, error.span()) {
+        return format!("line {number}: {cause}");
+    }
     let line = text.lines().nth(number - 1).unwrap_or_default();
     let Some((name, value)) = line.split_once('=') else {
         return format!("line {number}: {}", error.message());

@@ -4,8 +4,9 @@ use super::encode::Encoder;
 use super::json;
 use super::line_set::LineSet;
 use super::resume::count;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Error, Result, anyhow, bail};
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use tidelog_client::Record;
 use tidelog_client::schemas::Part;
 
@@ -122,8 +123,9 @@ impl Lines {
             bail!("blank lines are only allowed at the end of the input");
         }
         let bytes = line.len() as u64;
-        let record = self.line_format.record(line)?;
-        let record = self.line_format.encoder.encode(record)?;
+        let record = self.line_format.record(line.clone());
+        let record = record.and_then(|record| self.line_format.encoder.encode(record));
+        let record = record.map_err(|error| self.line_format.explain(error, &line))?;
         self.bytes += bytes;
         Ok(Line::Record(record))
     }
@@ -145,6 +147,35 @@ impl LineFormat {
     /// A blank line is not JSON, but it may stand for null.
     fn skips_blank_values(&self) -> bool {
         self.encoder.encodes(Part::Value) && self.null.as_deref() != Some(b"")
+    }
+
+    /// Replaces the parser's error if the input is JSON, but not one value on each line.
+    fn explain(&self, error: Error, line: &[u8]) -> Error {
+        let whole = match self.layout {
+            Layout::Value if self.encoder.encodes(Part::Value) => {
+                "--whole sends the input as one value, and "
+            }
+            Layout::Json { .. } => "",
+            _ => return error,
+        };
+        let mut values = serde_json::Deserializer::from_slice(line).into_iter::<IgnoredAny>();
+        let is_list = line.trim_ascii_start().starts_with(b"[");
+        let (problem, filter) = match (values.next(), values.next()) {
+            (Some(Err(cause)), _) if cause.is_eof() => (
+                "the JSON value does not end on this line",
+                if is_list { "'.[]'" } else { "." },
+            ),
+            (Some(Ok(_)), Some(Ok(_))) => ("the line has several JSON values", "."),
+            (Some(Ok(_)), None) if is_list => {
+                return anyhow!(
+                    "{error:#}; if the list has one item for each record, `jq -c '.[]'` puts each on a line"
+                );
+            }
+            _ => return error,
+        };
+        anyhow!(
+            "{problem}, but each line must be one whole value; {whole}`jq -c {filter}` puts each value on a line"
+        )
     }
 
     fn record(&self, line: Bytes) -> Result<Record> {

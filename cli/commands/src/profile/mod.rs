@@ -111,7 +111,17 @@ pub fn load(name: Option<&str>) -> Result<Option<Profile>> {
 
 impl Profiles {
     fn parse(text: &str) -> Result<Profiles> {
-        Ok(toml::from_str(text)?)
+        toml::from_str(text).map_err(|error| {
+            let before = text
+                .as_bytes()
+                .iter()
+                .take(error.span().map_or(0, |it| it.start));
+            let line = 1 + before.filter(|byte| **byte == b'\n').count();
+            match tidelog_values::text::invisible::cause(text, error.span()) {
+                Some(cause) => anyhow::anyhow!("line {line}: {cause}"),
+                None => error.into(),
+            }
+        })
     }
 
     fn find(&self, name: Option<&str>) -> Result<Option<Profile>> {

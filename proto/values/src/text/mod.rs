@@ -5,8 +5,10 @@
 //! because it is part of a password but not of a PEM line.
 //!
 //! [`encoding`] detects and decodes a stream, and [`properties`] and [`jaas`] parse Java's formats.
+//! [`invisible`] explains a syntax error that people cannot see.
 
 pub mod encoding;
+pub mod invisible;
 pub mod jaas;
 pub mod properties;
 

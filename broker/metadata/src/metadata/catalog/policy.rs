@@ -1,18 +1,14 @@
 //! Policies, and the settings that result from them.
 
 use super::queue_types;
-use fancy_regex::{Regex, RegexBuilder};
 use std::sync::Arc;
 use tidelog_messaging::catalog::{
     Exchange, Overflow, Policy, Queue, QueueKind, QueueSettings, Storage,
 };
+use tidelog_messaging::pcre::{self, Regex};
 use tidelog_messaging::persistent::PersistentMap;
 
 const PATTERN_BYTES_MAX: usize = 1024;
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// The most backtracking steps for one name. Patterns such as `^(?!amq\.)` need backtracking. A
-/// name that takes more steps does not match.
-const BACKTRACKS_MAX: usize = 10_000;
 
 /// A policy with its compiled pattern.
 #[derive(Debug)]
@@ -33,9 +29,7 @@ fn compile(pattern: &str) -> Result<Regex, String> {
             "a policy's pattern may have at most {PATTERN_BYTES_MAX} bytes"
         ));
     }
-    let mut builder = RegexBuilder::new(pattern);
-    builder.backtrack_limit(BACKTRACKS_MAX);
-    let built = builder.delegate_size_limit(COMPILED_BYTES_MAX).build();
+    let built = pcre::compile_translated(pattern);
     built.map_err(|error| format!("the policy's pattern is invalid: {error}"))
 }
 
@@ -54,7 +48,7 @@ impl CompiledPolicy {
     }
 
     pub fn matches(&self, name: &str) -> bool {
-        self.pattern.is_match(name).unwrap_or(false)
+        pcre::matches(&self.pattern, name)
     }
 }
 

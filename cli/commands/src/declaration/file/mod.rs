@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use tidelog_values::text::invisible;
 use toml_edit::{Document, Item, TableLike};
 pub use values::QUEUE_SETTINGS;
 use values::{to_json, unknown};
@@ -66,10 +67,11 @@ impl Declaration {
         match Document::parse(text.as_str()) {
             Ok(document) => parser.document(document.as_table()),
             // The full error quotes the line, in which a user may have typed a secret.
-            Err(error) => parser.reject(
-                parser.line(error.span()),
-                &format!("invalid TOML: {}", error.message()),
-            ),
+            Err(error) => {
+                let cause = invisible::cause(&text, error.span());
+                let cause = cause.as_deref().unwrap_or(error.message());
+                parser.reject(parser.line(error.span()), &format!("invalid TOML: {cause}"));
+            }
         }
         parser.problems
     }

@@ -6,16 +6,15 @@
 
 use super::request::Call;
 use super::response::{ApiError, Reply, ok};
-use regex::{Regex, RegexBuilder};
 use serde_json::{Value, json};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
+use tidelog_messaging::pcre::{self, Regex};
 
 const PAGE_SIZE: usize = 100;
 const PAGE_SIZE_MAX: usize = 500;
 const COLUMNS_MAX: usize = 100;
 const PATTERN_BYTES_MAX: usize = 1024;
-const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
 pub struct Listing {
@@ -60,7 +59,7 @@ impl Listing {
     pub fn select<T>(&mut self, mut items: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
         let total = items.len();
         if let Some(filter) = &self.filter {
-            items.retain(|item| filter.is_match(name(item)));
+            items.retain(|item| pcre::matches(filter, name(item)));
         }
         self.counts = (total, items.len());
         match self.sort {
@@ -143,12 +142,10 @@ fn filter(name: &str, is_regex: bool) -> Result<Regex, ApiError> {
         let reason = format!("'name' may have at most {PATTERN_BYTES_MAX} bytes");
         return Err(ApiError::invalid(reason));
     }
-    let mut builder = match is_regex {
-        true => RegexBuilder::new(name),
-        false => RegexBuilder::new(&regex::escape(name)),
+    let built = match is_regex {
+        true => pcre::compile(&format!("(?i){name}")),
+        false => pcre::compile_translated(&format!("(?i){}", pcre::escape(name))),
     };
-    builder.case_insensitive(true);
-    let built = builder.size_limit(COMPILED_BYTES_MAX).build();
     built.map_err(|error| ApiError::invalid(format!("invalid 'name': {error}")))
 }
 
@@ -213,8 +210,9 @@ mod tests {
 
     #[test]
     fn a_name_is_an_expression_only_on_request() {
-        assert!(!filter("^a", false).unwrap().is_match("ab"));
-        assert!(filter("^a", true).unwrap().is_match("ab"));
+        assert!(!pcre::matches(&filter("^a", false).unwrap(), "ab"));
+        let pattern = filter(r"^a(?!\.dlq)", true).unwrap();
+        assert!(pcre::matches(&pattern, "Ab") && !pcre::matches(&pattern, "a.dlq"));
         filter("(", true).unwrap_err();
         filter("(a{999}){999}", true).unwrap_err();
     }

@@ -12,9 +12,9 @@ use serde_json::{Value as Json, json};
 use tidelog_amqp_base::ineffective;
 use tidelog_messaging::catalog::{
     ALL_PROTOCOLS, AMQP_APPLY_TO as APPLY_TO, AMQP_CHECKS_KEYS, AMQP_CHECKS_ROLES,
-    AMQP_DEFINITION as DEFINITION, Kind, Policy, age_ms,
+    AMQP_DEFINITION as DEFINITION, AMQP_PATTERN, Kind, Policy, age_ms,
 };
-use tidelog_messaging::{Client, Table, Value};
+use tidelog_messaging::{Client, Table, Value, pcre};
 
 const ALTERNATE: &str = "alternate-exchange";
 const MAX_AGE: &str = "max-age";
@@ -175,12 +175,18 @@ impl PolicyBody {
         });
         let priority = i32::try_from(self.priority.unwrap_or(0));
         let alternate_exchange = alternate.transpose()?;
-        let attributes = vec![
+        let pattern = pcre::translate(&self.pattern).map_err(|cause| {
+            ApiError::invalid(format!("the policy's pattern is invalid: {cause}"))
+        })?;
+        let mut attributes = vec![
             (DEFINITION.to_owned(), Value::Table(definition)),
             (APPLY_TO.to_owned(), Value::text(apply_to)),
             (AMQP_CHECKS_KEYS.to_owned(), Value::Bool(true)),
             (AMQP_CHECKS_ROLES.to_owned(), Value::Bool(true)),
         ];
+        if pattern != self.pattern {
+            attributes.push((AMQP_PATTERN.to_owned(), Value::text(self.pattern)));
+        }
         Ok(Policy {
             namespace: vhost.to_owned(),
             name: name.to_owned(),
@@ -192,15 +198,16 @@ impl PolicyBody {
             settings: queue_settings(&arguments, &resource(Kind::Policy, name, vhost))?,
             alternate_exchange,
             attributes,
-            pattern: self.pattern,
+            pattern,
         })
     }
 }
 
 pub fn describe(policy: &Policy) -> Json {
     let attributes = of_table(&policy.attributes);
+    let pattern = attributes[AMQP_PATTERN].as_str().unwrap_or(&policy.pattern);
     json!({
-        "vhost": policy.namespace, "name": policy.name, "pattern": policy.pattern,
+        "vhost": policy.namespace, "name": policy.name, "pattern": pattern,
         "priority": policy.priority, "apply-to": attributes[APPLY_TO],
         "definition": attributes[DEFINITION],
     })
