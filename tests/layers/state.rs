@@ -13,10 +13,7 @@ const STRUCTS: [(&str, &str); 10] = [
         "MetadataImage Topic",
     ),
     ("broker/metadata/src/metadata/access/mod.rs", "Access"),
-    (
-        "broker/metadata/src/metadata/catalog/snapshot.rs",
-        "CatalogRecord",
-    ),
+    ("proto/catalog/src/records.rs", "CatalogRecord"),
     ("broker/metadata/src/metadata/standby.rs", "Standby"),
     (
         "broker/metadata/src/metadata/recoveries/mod.rs",

@@ -8,6 +8,7 @@ use futures_util::future::{BoxFuture, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+pub use tidelog_catalog::User;
 use tidelog_proto_kafka::TopicPartition;
 use tidelog_proto_kafka::acl::{Operation, ResourceType};
 use tokio::io::DuplexStream;
@@ -28,14 +29,6 @@ impl Caller {
     pub fn is_private(&self) -> bool {
         self.has_tls || self.is_proxied || self.address.ip().to_canonical().is_loopback()
     }
-}
-
-/// The user on whose behalf requests are sent to the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct User {
-    /// The principal's name without `User:`.
-    pub name: String,
-    pub address: SocketAddr,
 }
 
 /// A topic in a topic list.

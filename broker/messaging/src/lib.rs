@@ -35,6 +35,7 @@
 //! so that adapters build in parallel with the broker.
 
 mod administration;
+pub mod amqp_steps;
 pub mod catalog;
 mod connections;
 mod dead_letters;

@@ -31,6 +31,7 @@ use tidelog_broker_queues::QueueManager;
 use tidelog_broker_queues::topic_logs::TopicLogs;
 use tidelog_budget::{Account, Budget};
 use tidelog_messaging::Messaging;
+use tidelog_messaging::amqp_steps::AmqpSteps;
 use tidelog_replication::BrokerAction;
 
 /// Shared by all connections of one broker.
@@ -80,6 +81,8 @@ pub struct Broker {
     pub stats: Arc<Collector>,
     /// Weak, because the messaging core holds the broker.
     pub messaging: OnceLock<Weak<dyn Messaging>>,
+    /// Empty in a build without AMQP.
+    pub amqp_steps: OnceLock<&'static dyn AmqpSteps>,
 }
 
 impl Broker {

@@ -205,6 +205,7 @@ impl Parts {
         let verifier = Arc::<Verifier>::default();
         let broker = Arc::new(Broker {
             messaging: OnceLock::new(),
+            amqp_steps: OnceLock::new(),
             render_metrics: crate::exposition::page::render,
             cluster: cluster.clone(),
             telemetry: Arc::new(Telemetry::new(config, cluster.metadata.clone())),

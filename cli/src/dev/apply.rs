@@ -18,14 +18,6 @@ pub async fn run(dev: &Dev, broker: &Member, secure: Option<&SecureSetup>) -> Re
         .arg(&http)
         .arg("--rest-url")
         .arg(&http);
-    let management = broker
-        .adapters
-        .iter()
-        .find(|(endpoint, _)| endpoint.name == "amqp-management");
-    let scheme = if secure.is_some() { "https" } else { "http" };
-    // Without the listener, its default port may belong to another program.
-    let management = management.map_or(http, |(_, port)| format!("{scheme}://127.0.0.1:{port}"));
-    command.arg("--management-url").arg(management);
     if let Some(secure) = secure {
         secure.authenticate(&mut command);
     } else if !dev

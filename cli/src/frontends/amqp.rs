@@ -11,6 +11,10 @@ use tokio::io::AsyncReadExt as _;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn serve(running: &mut RunningBroker) {
+    running
+        .broker
+        .amqp_steps
+        .get_or_init(|| &tidelog_amqp091::management::Steps);
     let core: Arc<dyn Messaging> = Arc::new(running.messaging.clone());
     if !running
         .broker

@@ -19,6 +19,7 @@ mod balance;
 mod balance_rules;
 mod balance_space;
 mod bench_disk;
+mod catalog_steps;
 mod catch_up;
 mod changed_settings;
 mod checkpoints;
@@ -120,6 +121,7 @@ mod redis;
 mod redrive;
 mod registry;
 mod released;
+mod remedies;
 #[cfg(target_os = "linux")]
 mod request_limits;
 #[cfg(feature = "rest")]

@@ -6,6 +6,7 @@
 //! its dead letters. [`position`] parses positions in a partition, [`reader`] reads records at
 //! arbitrary offsets, and [`listing`] lists groups. [`acl`] formats ACLs and explains access.
 //! [`diagnosis`] finds the problems of a cluster, and [`static_members`] frees a group for a reset.
+//! [`catalog`] changes queues and exchanges.
 //! [`holders`] finds the consumer groups that keep a queue's records on disk. [`link`] manages
 //! cluster links. [`inspection`] lists connections and MQTT sessions. [`deleted_entries`] reads and
 //! restores what Redis's `XDEL` has removed. [`reserve`] finds what stopping a broker would interrupt.
@@ -15,6 +16,7 @@
 
 pub mod acl;
 pub mod broker_overrides;
+pub mod catalog;
 pub mod dead_letters;
 pub mod deleted_entries;
 pub mod diagnosis;

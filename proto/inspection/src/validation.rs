@@ -1,11 +1,15 @@
-//! Tidelog's extension that validates a series of changes together, and makes none of them.
+//! Tidelog's extensions that validate a series of changes together, and execute those of the catalog.
 //!
 //! The tagged field [`TAG`] of a DescribeConfigs request has length-delimited [`Step`]s, and that of
-//! the response has a [`ValidationResponse`].
+//! the response has a [`ValidationResponse`]. In IncrementalAlterConfigs, the field has one step, which
+//! the broker executes, and then an [`ExecutionResponse`].
 
 use std::collections::BTreeMap;
 
 pub const TAG: i32 = 10_021;
+/// The field of DescribeConfigs that requests a [`DefinitionsResponse`]. It is empty, or has the
+/// length-delimited steps of policies.
+pub const DEFINITIONS_TAG: i32 = 10_029;
 pub const STEP_BYTES_MAX: usize = 256 << 10;
 /// The broker stops after this many problems.
 pub const PROBLEMS_MAX: usize = 20;
@@ -31,7 +35,10 @@ pub enum StepKind {
     Unbind = 13,
     SetPolicy = 14,
     DeleteRecords = 15,
-    GroupPermission = 30,
+    AlterNamespace = 16,
+    DeleteNamespace = 17,
+    DeletePolicy = 18,
+    GroupPermission = 19,
 }
 
 /// A change, or a permission that it needs. Each kind ignores the fields that do not apply to it.
@@ -68,6 +75,23 @@ pub struct Step {
     /// AMQP's arguments, with their values as text.
     #[prost(btree_map = "string, string", tag = "12")]
     pub arguments: BTreeMap<String, String>,
+    /// The entry as a JSON object of RabbitMQ's definitions, whose fields override those above. A queue
+    /// has it only if it is declared as in AMQP.
+    #[prost(string, tag = "13")]
+    pub definition: String,
+}
+
+impl Step {
+    /// Whether the step changes an entry that is described in RabbitMQ's terms.
+    pub fn is_amqp(&self) -> bool {
+        use StepKind::*;
+        match self.kind() {
+            CreateQueue => !self.definition.is_empty(),
+            CreateNamespace | AlterNamespace | DeleteNamespace | CreateExchange
+            | DeleteExchange | Bind | Unbind | SetPolicy | DeletePolicy => true,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -98,4 +122,27 @@ pub struct ValidationResponse {
     pub error_message: String,
     #[prost(message, repeated, tag = "3")]
     pub problems: Vec<Problem>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ExecutionResponse {
+    #[prost(int32, tag = "1")]
+    pub error_code: i32,
+    #[prost(string, tag = "2")]
+    pub error_message: String,
+    /// For a queue, the name of its share group.
+    #[prost(string, tag = "3")]
+    pub resource: String,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DefinitionsResponse {
+    #[prost(int32, tag = "1")]
+    pub error_code: i32,
+    #[prost(string, tag = "2")]
+    pub error_message: String,
+    /// The entries that the user may describe, as in RabbitMQ's definitions, or an object whose list
+    /// `shortened` has the queues that the policies would let discard messages.
+    #[prost(string, tag = "3")]
+    pub json: String,
 }

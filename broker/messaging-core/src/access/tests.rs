@@ -10,8 +10,9 @@ use tidelog_broker_metadata::acl::AclBinding;
 use tidelog_broker_metadata::acl::permissions::{UserRule, allowing};
 use tidelog_broker_metadata::config::feature_topics::FeatureTopics;
 use tidelog_broker_metadata::config::{BrokerConfig, Source};
-use tidelog_broker_metadata::metadata::catalog::CatalogRecord;
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_broker_metadata::metadata::catalog::records::{ExchangeRecord, QueueRecord};
+use tidelog_broker_metadata::metadata::catalog::{Catalog, CatalogRecord};
 use tidelog_broker_metadata::metadata::command::{Command, Envelope, Replicas, TopicRecord};
 use tidelog_broker_metadata::metadata::{state_machine, version};
 use tidelog_messaging::catalog::{Parent, Protocol, Role};
@@ -154,7 +155,7 @@ fn image() -> MetadataImage {
         });
     }
     (image.catalog, image.cluster_id) =
-        (CatalogRecord::catalog(Some(&catalog), 0), "test".to_owned());
+        (Catalog::from_record(Some(&catalog), 0), "test".to_owned());
     image
         .features
         .insert(version::METADATA_VERSION.to_owned(), version::NEWEST as i16);
@@ -214,7 +215,7 @@ fn route(
 
 #[test]
 fn the_acls_of_a_creator_may_name_its_host() {
-    let mut source = record(1, "jobs").queue();
+    let mut source = record(1, "jobs").entry();
     source.settings.dead_letter_exchange = Some(String::new());
     for host in ["10.1.2.3", "10.0.0.0/8", "fd00::/8"] {
         for key in ["vault", KAFKA] {
@@ -300,7 +301,7 @@ proptest! {
         (is_fixed, has_owner) in any::<(bool, bool)>(),
         (owns_exchange, owns_key) in any::<(bool, bool)>(),
     ) {
-        let mut source = record(1, "jobs").queue();
+        let mut source = record(1, "jobs").entry();
         source.settings.dead_letter_exchange = Some(exchange.to_owned());
         source.settings.dead_letter_routing_key = is_fixed.then(|| key.to_owned());
         let (declared, owns_key) = (&mut source.definition, owns_key && is_fixed);
@@ -338,7 +339,7 @@ proptest! {
         subscribed in prop::option::of(Just("amq.default")),
         is_creator: bool,
     ) {
-        let mut queue = record(100, name).queue();
+        let mut queue = record(100, name).entry();
         queue.definition.role = role;
         queue.definition.parent = parent.map(|name| Parent::Exchange(name.to_owned()));
         queue.creator.take_if(|_| !is_creator);

@@ -10,6 +10,7 @@ use tidelog_broker_cluster::controller::catalog::{Proposed, change, change_as, s
 use tidelog_broker_metadata::metadata::catalog::SOURCE_TOPIC;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_messaging::catalog::{
     Kind, Parent, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings, Storage,
 };

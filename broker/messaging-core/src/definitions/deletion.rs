@@ -13,6 +13,7 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::OwnerRecord;
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_broker_queues::partitions_of;
 use tidelog_messaging::catalog::{
     ConnectionId, Kind, Protocol, Queue, QueueId, QueueKind, Storage, Use,
@@ -211,7 +212,7 @@ pub async fn delete_owned(core: &Core, owner: ConnectionId) {
         drop(lock.write().await);
         // The deletion is proposed even if this broker knows of no such queue, because the outcome
         // of a declaration may have been unknown.
-        let delete = CatalogChange::DeleteOwnedQueues(OwnerRecord::of(owner));
+        let delete = CatalogChange::DeleteOwnedQueues(OwnerRecord::of(&owner));
         while let Err(Error::Unavailable(_)) = change(&cluster, delete.clone(), None).await {
             sleep(RETRY_BACKOFF).await;
         }

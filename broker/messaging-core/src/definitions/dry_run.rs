@@ -12,6 +12,7 @@ use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::catalog::commands::{
     CatalogChange, DeleteExchange, Refusal,
 };
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_broker_metadata::metadata::catalog::records::{
     BindingRecord, ExchangeRecord, PolicyRecord, QueueRecord,
 };

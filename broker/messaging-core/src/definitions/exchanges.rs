@@ -9,6 +9,7 @@ use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::Catalog;
 use tidelog_broker_metadata::metadata::catalog::commands::{CatalogChange, DeleteExchange};
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_broker_metadata::metadata::catalog::records::{BindingRecord, ExchangeRecord};
 use tidelog_messaging::catalog::{
     Binding, Destination, Exchange, Kind, QueueKind, Use, is_built_in_exchange,

@@ -10,6 +10,7 @@ use tidelog_broker_metadata::metadata::catalog::commands::{
     CatalogChange, DeletePolicy, NamespaceRecord,
 };
 use tidelog_broker_metadata::metadata::catalog::records::PolicyRecord;
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_messaging::catalog::{DEFAULT_NAMESPACE, Kind, Policy};
 use tidelog_messaging::record::encode_table;
 use tidelog_messaging::{Client, Error, Result, Table};

@@ -12,6 +12,7 @@ use tidelog_broker_cluster::rpc::QueueCall;
 use tidelog_broker_metadata::acl::Operation;
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_broker_metadata::metadata::catalog::records::{BindingRecord, QueueRecord};
 use tidelog_broker_queues::{group_settings, partitions_of};
 use tidelog_messaging::catalog::{

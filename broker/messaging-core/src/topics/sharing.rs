@@ -9,6 +9,7 @@ use tidelog_broker_cluster::controller::catalog::{Proposed, change, change_as, d
 use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::catalog::commands::CatalogChange;
 use tidelog_broker_metadata::metadata::catalog::records::QueueRecord;
+use tidelog_broker_metadata::metadata::catalog::records::Stored as _;
 use tidelog_messaging::catalog::{
     DEFAULT_NAMESPACE, Kind, Queue, QueueDefinition, QueueId, QueueSettings, Role, Storage,
     Subscription,

@@ -3,7 +3,8 @@
 //! made.
 
 use super::{
-    Exchange, ExchangeKind, Policy, Queue, QueueDefinition, QueueKind, Role, is_built_in_exchange,
+    Exchange, ExchangeKind, Policy, Queue, QueueDefinition, QueueKind, Role, SERVICE_BUS_FORWARDER,
+    is_built_in_exchange,
 };
 use crate::value::{Table, Value};
 
@@ -44,9 +45,6 @@ pub const SERVICE_BUS_SESSIONS: &str = "service-bus.requires-session";
 /// belongs to no session.
 pub const DEAD_LETTER_REASON: &str = "DeadLetterReason";
 pub const NO_SESSION_REASON: &str = "Session ID is null.";
-/// The name of the forwarder of Service Bus. Its parameter is the target queue, and is empty for a
-/// topic.
-pub const SERVICE_BUS_FORWARDER: &str = "service-bus";
 
 /// The declared settings of a quorum queue whose arguments do not set them.
 pub const QUORUM_DELIVERY_LIMIT: u16 = 20;

@@ -4,12 +4,11 @@ mod attributes;
 mod entries;
 mod names;
 mod roles;
-mod settings;
 mod ttl_history;
 
 pub use attributes::*;
 pub use entries::*;
 pub use names::*;
 pub use roles::*;
-pub use settings::*;
+pub use tidelog_catalog::settings::*;
 pub use ttl_history::TtlHistory;

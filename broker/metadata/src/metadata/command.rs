@@ -6,8 +6,8 @@ use super::access::keys::AlterAccessKeys;
 use super::access::quotas::AlterQuotas;
 use super::access::tokens::AlterTokens;
 use super::access::users::AlterUsers;
-use super::catalog::CatalogRecord;
 use super::catalog::commands::{CatalogChange, CatalogReply};
+use super::catalog::{Catalog, CatalogRecord};
 use super::downtimes::{self, RecordDowntimes};
 use super::features::supported_levels;
 use super::home::{AutomaticMove, Home};
@@ -859,7 +859,7 @@ impl Snapshot {
             spread: image.spread,
             has_claimed_store: image.has_claimed_store,
             access: AccessRecord::of(&image.access),
-            catalog: CatalogRecord::of(&image.catalog),
+            catalog: image.catalog.record(),
             links: image.links.values().map(|link| (**link).clone()).collect(),
             mirrors: image.mirrors.values().map(|m| (**m).clone()).collect(),
             replacements: image.replacements.records(),
@@ -884,7 +884,7 @@ impl Snapshot {
         let pool = topics.get(TEMPORARY_QUEUES);
         let pool_partitions = pool.map_or(0, |topic| topic.partitions.len());
         let mut image = MetadataImage {
-            catalog: CatalogRecord::catalog(self.catalog.as_ref(), pool_partitions),
+            catalog: Catalog::from_record(self.catalog.as_ref(), pool_partitions),
             links: self
                 .links
                 .iter()

@@ -285,7 +285,7 @@ impl Kind {
         matches!(self, Kind::Queue | Kind::Subscription)
     }
 
-    /// Whether only the AMQP management API describes the kind.
+    /// Whether only RabbitMQ's definitions describe the kind.
     pub fn is_routing(self) -> bool {
         matches!(
             self,

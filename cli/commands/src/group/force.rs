@@ -15,6 +15,10 @@ pub struct Force {
 }
 
 impl Force {
+    pub fn removes_all(&self, group: &GroupDescription) -> bool {
+        self.force && static_members::instances(group).is_some()
+    }
+
     /// Removes the static members that block a reset, or only names them unless `execute` is set.
     pub async fn free(&self, admin: &Admin, group: &GroupDescription, execute: bool) -> Result<()> {
         let Some(instances) = static_members::instances(group) else {

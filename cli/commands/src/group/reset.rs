@@ -132,7 +132,7 @@ impl ResetOffsets {
             for effect in effects.effects.iter().filter(|_| !is_new) {
                 eprintln!("tidelog: {}", crate::color::plain(&effect.text));
             }
-            if !description.members.is_empty() {
+            if !description.members.is_empty() && !self.force.removes_all(&description) {
                 eprintln!(
                     "tidelog: the group has members, so the broker refuses the reset until they stop"
                 );

@@ -16,9 +16,6 @@
 {{- if (.Values.apply).files }}
 {{- $url := printf "%s://%s-0.%s" (ternary "http" "https" (empty (.Values.tls).secretName)) (include "tidelog.name" .) (include "tidelog.domain" .) }}
 {{- $apply := list "apply" "/etc/tidelog/apply" "--execute" (printf "--rest-url=%s:9292" $url) (printf "--registry=%s:9292" $url) }}
-{{- with get (include "tidelog.frontEndPorts" . | fromYaml) "amqp-management" }}
-{{- $apply = append $apply (printf "--management-url=%s:%d" $url (int .)) }}
-{{- end }}
 {{- $commands = append $commands (concat $apply (.Values.apply.flags | default list)) }}
 {{- $volumes = append $volumes (dict "name" "apply" "configMap" (dict "name" (printf "%s-apply" (include "tidelog.name" .)))) }}
 {{- end }}

@@ -11,7 +11,9 @@ mod catalog_queues;
 mod cluster_balance;
 mod cluster_check;
 mod dead_letters;
+mod definitions;
 mod deleted_entries;
+mod execution;
 mod force_recover;
 mod inspection;
 mod links;
@@ -83,6 +85,7 @@ macro_rules! extensions {
 extensions! {
     Describe, kafka::catalog_queues::TAG, catalog_queues, None, Some(catalog_queues::REQUEST_BYTES_MAX);
     Describe, kafka::catalog_backup::TAG, catalog_backup, None, None;
+    Describe, tidelog_proto_inspection::validation::DEFINITIONS_TAG, definitions, None, Some(definitions::REQUEST_BYTES_MAX);
     Describe, kafka::cluster_balance::TAG, cluster_balance, Some(Operation::Describe), None;
     Describe, kafka::cluster_check::TAG, cluster_check, None, None;
     Describe, tidelog_proto_inspection::TAG, inspection, None, None;
@@ -98,6 +101,7 @@ extensions! {
     Alter, kafka::catalog_queues::TAG, catalog_queues, None, Some(catalog_queues::REQUEST_BYTES_MAX);
     // Bindings and dead letters can move any topic's records, so this needs the right to change ACLs.
     Alter, kafka::catalog_backup::TAG, catalog_backup, Some(Operation::Alter), None;
+    Alter, tidelog_proto_inspection::validation::TAG, execution, None, Some(tidelog_proto_inspection::validation::STEP_BYTES_MAX);
     Alter, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Alter, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);
     Alter, link::restored_progress::TAG, restored_progress, Some(Operation::Alter), Some(link::restored_progress::REQUEST_BYTES_MAX);

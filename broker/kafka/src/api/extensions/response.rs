@@ -67,6 +67,8 @@ protobuf_encoded!(
     tidelog_proto_inspection::plans::PlanResponse,
     tidelog_proto_inspection::validation::ValidationResponse,
     tidelog_proto_link::LinkResponse,
+    tidelog_proto_inspection::validation::DefinitionsResponse,
+    tidelog_proto_inspection::validation::ExecutionResponse,
     tidelog_proto_link::deleted_entries::Partitions,
     tidelog_proto_link::restored_progress::Response,
     tidelog_proto_recovery::RecoveryResponse,

@@ -1,22 +1,21 @@
 //! The tagged field that validates a series of changes ([`tidelog_proto_inspection::validation`]).
 //! Each step needs the permissions of its change.
 
-use super::catalog_queues::{client_in, invalid, rejection, settings};
+use super::catalog_queues::{client_in, core_of, invalid, rejection, settings};
 use crate::api::context::RequestContext;
 use crate::api::records::delete_records::check_record_deletion;
 use crate::api::topics::delete_topics::{check_deletable, check_deletion_enabled};
 use crate::wire::text::text;
 use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
 use prost::Message as _;
 use std::time::Duration;
 use tidelog_broker_metadata::acl::{CLUSTER, Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::blocking::blocking;
-use tidelog_messaging::catalog::{
-    Binding, Destination, Exchange, ExchangeKind, Policy, QueueDefinition, QueueKind,
-    QueueSettings, Subscription,
-};
-use tidelog_messaging::{DryRun, Error, Filter, Table, TopicOptions, Value};
+use tidelog_messaging::amqp_steps::AmqpSteps;
+use tidelog_messaging::catalog::{QueueDefinition, QueueKind, QueueSettings, Subscription};
+use tidelog_messaging::{DryRun, Error, Filter, TopicOptions};
 use tidelog_proto_inspection::validation::{
     PROBLEMS_MAX, Problem, STEP_BYTES_MAX, Step, StepKind, ValidationResponse,
 };
@@ -31,13 +30,12 @@ pub async fn respond(
     field: Bytes,
     _is_read: bool,
 ) -> Result<ValidationResponse, ApiError> {
-    let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
-    let core = context.broker.messaging().ok_or_else(starting)?;
+    let core = core_of(context)?;
     let mut run = core.dry_run().await.map_err(rejection)?;
     blocking(|| validate_all(context, &mut *run, field))
 }
 
-fn next_step(field: &mut Bytes) -> Option<Step> {
+pub(super) fn next_step(field: &mut Bytes) -> Option<Step> {
     let length = prost::decode_length_delimiter(&mut *field).ok()?;
     let encoded = (length <= field.len().min(STEP_BYTES_MAX)).then(|| field.split_to(length))?;
     Step::decode(encoded).ok()
@@ -112,8 +110,11 @@ fn authorize(context: &RequestContext, kind: StepKind, step: &Step) -> Result<()
         }
         StepKind::DeleteRecords => on_topic(Operation::Delete),
         StepKind::CreateNamespace => on_cluster(Operation::Create),
-        StepKind::SetPolicy if step.entry_type == "operator" => on_cluster(Operation::Alter),
-        StepKind::SetPolicy => on_cluster(Operation::AlterConfigs),
+        StepKind::AlterNamespace | StepKind::DeleteNamespace => on_cluster(Operation::Alter),
+        StepKind::SetPolicy | StepKind::DeletePolicy if step.entry_type == "operator" => {
+            on_cluster(Operation::Alter)
+        }
+        StepKind::SetPolicy | StepKind::DeletePolicy => on_cluster(Operation::AlterConfigs),
         StepKind::CreateQueue
         | StepKind::AlterQueue
         | StepKind::DeleteQueue
@@ -152,8 +153,7 @@ fn validate(
             run.create_topic(name, options)
         }
         StepKind::AddPartitions => run.add_partitions(name, step.partitions()),
-        StepKind::CreateNamespace => run.create_namespace(client),
-        StepKind::CreateQueue => {
+        StepKind::CreateQueue if !step.is_amqp() => {
             run.create_queue(client, &queue(step)?, step.topic_settings.clone())
         }
         StepKind::AlterQueue => {
@@ -161,38 +161,31 @@ fn validate(
             run.alter_queue(client, name, &changed(current, step)?)
         }
         StepKind::DeleteQueue => run.delete_queue(client, name, Default::default()),
-        StepKind::CreateExchange => run.create_exchange(client, &exchange(step)),
-        StepKind::DeleteExchange => run.delete_exchange(client, name),
-        StepKind::Bind | StepKind::Unbind => {
-            run.set_binding(client, &binding(step), kind == StepKind::Bind)
-        }
-        StepKind::SetPolicy => {
-            let policy = Policy {
-                namespace: step.namespace.clone(),
-                name: name.to_owned(),
-                pattern: step.pattern().to_owned(),
-                is_operator: step.entry_type == "operator",
-                ..Policy::default()
-            };
-            run.set_policy(client, &policy)
-        }
+        _ => amqp_steps(context)?.validate(&*core_of(context)?, run, client, step),
     };
     result.map_err(rejection)
 }
 
-fn changed(current: QueueSettings, step: &Step) -> Result<QueueSettings, ApiError> {
+pub(super) fn amqp_steps(context: &RequestContext) -> Result<&'static dyn AmqpSteps, ApiError> {
+    let absent = || {
+        ApiError::new(
+            ResponseError::UnsupportedVersion,
+            "the broker is starting, or was built without AMQP",
+        )
+    };
+    context.broker.amqp_steps.get().copied().ok_or_else(absent)
+}
+
+pub(super) fn setting_changes(step: &Step) -> Vec<QueueSetting> {
     let changes = step.queue_settings.iter().map(|it| QueueSetting {
         name: text(it.name.clone()),
         value: it.value.clone().map(text),
     });
-    settings::changed(current, &Vec::from_iter(changes))
+    changes.collect()
 }
 
-fn arguments(step: &Step) -> Table {
-    step.arguments
-        .iter()
-        .map(|(name, value)| (name.clone(), Value::text(value.clone())))
-        .collect()
+fn changed(current: QueueSettings, step: &Step) -> Result<QueueSettings, ApiError> {
+    settings::changed(current, &setting_changes(step))
 }
 
 fn queue(step: &Step) -> Result<QueueDefinition, ApiError> {
@@ -218,42 +211,8 @@ fn queue(step: &Step) -> Result<QueueDefinition, ApiError> {
             .map(|topic| Subscription { topic, filter }),
         partitions: step.partitions().max(1) as u32,
         settings: changed(QueueSettings::default(), step)?,
-        attributes: arguments(step),
         ..QueueDefinition::default()
     })
-}
-
-fn exchange(step: &Step) -> Exchange {
-    let is_logged = step.entry_type == "x-delayed-message";
-    let routing = step.arguments.get("x-delayed-type").filter(|_| is_logged);
-    Exchange {
-        namespace: step.namespace.clone(),
-        name: step.name.clone(),
-        kind: match routing.unwrap_or(&step.entry_type).as_str() {
-            "fanout" => ExchangeKind::Fanout,
-            "topic" => ExchangeKind::Topic,
-            "headers" => ExchangeKind::Headers,
-            "x-consistent-hash" => ExchangeKind::Hash,
-            _ => ExchangeKind::Direct,
-        },
-        is_logged,
-        alternate: step.arguments.get("alternate-exchange").cloned(),
-        attributes: arguments(step),
-        ..Exchange::default()
-    }
-}
-
-fn binding(step: &Step) -> Binding {
-    Binding {
-        namespace: step.namespace.clone(),
-        source: step.source().to_owned(),
-        destination: match &*step.entry_type {
-            "exchange" => Destination::Exchange(step.name.clone()),
-            _ => Destination::Queue(step.name.clone()),
-        },
-        key: step.pattern().to_owned(),
-        arguments: arguments(step),
-    }
 }
 
 #[cfg(test)]

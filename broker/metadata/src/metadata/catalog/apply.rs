@@ -6,6 +6,7 @@ use super::commands::{
     StartBrokerSession,
 };
 use super::policy::check_settings;
+use super::records::Stored as _;
 use super::records::{ExchangeRecord, SettingsRecord, UserRecord};
 use super::usage::creator;
 use super::{Catalog, roles, stream_retention};
@@ -140,19 +141,19 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
             Ok(is_new)
         }
         CatalogChange::DeleteNamespace(name) => delete_namespace(image, &name),
-        CatalogChange::CreateQueue(record) => create_queue(image, record.queue(), topic),
+        CatalogChange::CreateQueue(record) => create_queue(image, record.entry(), topic),
         CatalogChange::AlterQueue(alter) => alter_queue(image, *alter),
         CatalogChange::DeleteQueue(id) => {
             remove_offset_reset(image, QueueId(id));
             Ok(delete_queues(image, &[QueueId(id)]))
         }
         CatalogChange::DeleteOwnedQueues(owner) => {
-            let owned: Vec<_> = image.catalog.queues_owned_by(owner.owner()).collect();
+            let owned: Vec<_> = image.catalog.queues_owned_by(owner.entry()).collect();
             Ok(end_owned_queues(image, &owned))
         }
         CatalogChange::CreateExchange(mut record) => {
             record.hashes_names =
-                image.follows(Rule::StableHashes) && record.exchange().kind == ExchangeKind::Hash;
+                image.follows(Rule::StableHashes) && record.entry().kind == ExchangeKind::Hash;
             create_exchange(image, &record, topic)
         }
         CatalogChange::DeleteExchange(command) => delete_exchange(image, &command),
@@ -164,7 +165,7 @@ fn apply(image: &mut MetadataImage, change: CatalogChange, topic: Option<&TopicR
             Ok(is_changed)
         }
         CatalogChange::SetPolicy(record) => change_policies(image, &record.namespace, |catalog| {
-            catalog.set_policy(record.policy(), record.now_ms)
+            catalog.set_policy(record.entry(), record.now_ms)
         }),
         CatalogChange::DeletePolicy(deletion) => {
             change_policies(image, &deletion.namespace, |catalog| {

@@ -7,6 +7,7 @@ use super::apply::{
 };
 use super::commands::{Applied, Refusal};
 use super::policy::check_settings;
+use super::records::Stored as _;
 use super::records::{PolicyRecord, QueueRecord};
 use super::{Catalog, CatalogRecord};
 use crate::metadata::command::{Rejection, TopicRecord};
@@ -194,7 +195,7 @@ pub(super) fn restore(
             .contains_key(&*policy.name)
         {
             change_policies(image, &policy.namespace, |catalog| {
-                catalog.set_policy(policy.policy(), 0)
+                catalog.set_policy(policy.entry(), 0)
             })?;
         }
     }
@@ -255,7 +256,7 @@ fn restore_topic(image: &mut MetadataImage, topic: &TopicRecord) -> Applied {
 /// Returns the queue on its restored topic, if that topic exists and no other queue has the derived
 /// name.
 fn linked(image: &MetadataImage, record: &QueueRecord) -> Result<Option<Queue>, (Refusal, String)> {
-    let mut queue = record.queue();
+    let mut queue = record.entry();
     let (namespace, resource) = (&*record.namespace, &*record.resource);
     let is_inside =
         |name: &str| !is_internal(name) && name.starts_with(&namespace_prefix(namespace));

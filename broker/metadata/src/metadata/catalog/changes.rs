@@ -4,6 +4,7 @@ use super::Catalog;
 use super::commands::{Applied, DeletePolicy, NamespaceRecord, Refusal};
 use super::namespace::Namespace;
 use super::policy::CompiledPolicy;
+use super::records::Stored as _;
 use super::records::{BindingRecord, ExchangeRecord};
 use super::usage::{Cost, creator};
 use std::sync::Arc;
@@ -67,7 +68,7 @@ impl Catalog {
 
     pub(super) fn add_exchange(&mut self, record: &ExchangeRecord) {
         if let Some(namespace) = self.namespaces.get_mut(&*record.namespace) {
-            let exchange = record.exchange();
+            let exchange = record.entry();
             let cost = Cost::of_exchange(&exchange, creator(&record.creator));
             self.usage.add(&cost);
             namespace.add_exchange(exchange, cost);

@@ -2,11 +2,13 @@
 //! outcome is unknown.
 
 use super::mark::keep_mark;
+use super::records::CatalogRecord;
+use super::records::Stored as _;
 use super::records::{
     BindingRecord, ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord,
     UserRecord,
 };
-use super::snapshot::CatalogRecord;
+pub use super::records::{DocumentRecord, NamespaceRecord};
 use bytes::Bytes;
 use prost::{Message, Oneof};
 use tidelog_messaging::catalog::{Queue, QueueSettings};
@@ -57,16 +59,6 @@ pub enum CatalogChange {
     DeclareNamespace(NamespaceRecord),
 }
 
-/// A namespace with its attributes. Without attributes, the encoding equals that of the name alone.
-#[derive(Clone, PartialEq, Message)]
-pub struct NamespaceRecord {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// The attributes as an encoded table, or empty if there are none.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub attributes: Bytes,
-}
-
 /// The user who makes a change, and the limits of the broker that proposes it. They are part of the
 /// command so that concurrent changes cannot exceed them.
 #[derive(Clone, PartialEq, Message)]
@@ -106,7 +98,7 @@ impl CatalogChange {
     pub fn has_rabbitmq_options(&self) -> bool {
         let of_policy = |policy: &PolicyRecord| policy.is_operator || policy.applies_to_streams;
         let of_exchange =
-            |it: &ExchangeRecord| HashedValue::of(&it.exchange()) != HashedValue::RoutingKey;
+            |it: &ExchangeRecord| HashedValue::of(&it.entry()) != HashedValue::RoutingKey;
         match self {
             CatalogChange::DeclareNamespace(_) => true,
             CatalogChange::SetPolicy(policy) => of_policy(policy),
@@ -123,7 +115,7 @@ impl CatalogChange {
 
     /// Returns whether the change has a policy that leaves the queues of other protocols alone.
     pub fn has_policy_for_roles(&self) -> bool {
-        let checks_roles = |record: &PolicyRecord| record.policy().checks_roles();
+        let checks_roles = |record: &PolicyRecord| record.entry().checks_roles();
         match self {
             CatalogChange::SetPolicy(policy) => checks_roles(policy),
             CatalogChange::Restore(part) => part.policies.iter().any(checks_roles),
@@ -153,16 +145,6 @@ impl CatalogChange {
             expected_attributes: encode_table(&current.definition.attributes),
         }))
     }
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct DocumentRecord {
-    #[prost(string, tag = "1")]
-    pub name: String,
-    #[prost(uint64, tag = "2")]
-    pub version: u64,
-    #[prost(bytes = "bytes", tag = "3")]
-    pub value: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]

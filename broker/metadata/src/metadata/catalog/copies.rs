@@ -9,6 +9,7 @@ use super::apply::{EXCHANGES_MAX, NAMESPACES_MAX, QUEUES_MAX, check_count, delet
 use super::backup::is_exported;
 use super::commands::{DeletePolicy, DocumentRecord, NamespaceRecord, Refusal};
 use super::policy::check_settings;
+use super::records::Stored as _;
 use super::records::{BindingRecord, ExchangeRecord, PolicyRecord, QueueRecord};
 use crate::metadata::image::MetadataImage;
 use prost::Message;
@@ -169,13 +170,13 @@ pub fn apply(image: &mut MetadataImage, change: &Definition) -> Applied {
                     now_ms: 0,
                     is_operator: record.is_operator,
                 }),
-                false => catalog.set_policy(record.policy(), 0),
+                false => catalog.set_policy(record.entry(), 0),
             };
             applied.map(drop).map_err(explain)
         }
         DefinitionKind::Exchange => copy_exchange(catalog, &decode(change)?, is_removed),
         DefinitionKind::Queue => {
-            copy_queue(image, decode::<QueueRecord>(change)?.queue(), is_removed)
+            copy_queue(image, decode::<QueueRecord>(change)?.entry(), is_removed)
         }
         DefinitionKind::Binding => {
             let binding: BindingRecord = decode(change)?;

@@ -26,7 +26,6 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
-    use super::super::CatalogRecord;
     use super::*;
 
     fn document(version: u64, value: &'static str) -> DocumentRecord {
@@ -45,7 +44,7 @@ mod tests {
         assert_eq!(catalog.set_document(document(1, "first")), Ok(false));
         assert!(catalog.set_document(document(1, "rival")).is_err());
         assert_eq!(catalog.set_document(document(2, "second")), Ok(true));
-        let restored = CatalogRecord::catalog(CatalogRecord::of(&catalog).as_ref(), 0);
+        let restored = Catalog::from_record(catalog.record().as_ref(), 0);
         assert_eq!(restored.document("layout"), Some(&document(2, "second")));
     }
 }

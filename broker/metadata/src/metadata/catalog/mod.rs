@@ -19,7 +19,6 @@ mod namespace;
 mod policy;
 mod queue_types;
 pub mod records;
-mod role_records;
 mod roles;
 mod shortening;
 mod snapshot;
@@ -34,7 +33,8 @@ pub use dead_letters::{SOURCE_TOPIC, SourceTopics};
 pub use growth::check_growth;
 pub use mark::FORMER_POLICIES;
 pub use policy::check_pattern;
-pub use snapshot::CatalogRecord;
+pub use records::CatalogRecord;
+use records::Stored as _;
 pub use usage::Usage;
 
 use commands::NamespaceRecord;
@@ -287,7 +287,7 @@ impl Catalog {
     /// Returns the bindings of a namespace, by source.
     pub fn bindings_in(&self, namespace: &str) -> impl Iterator<Item = Binding> {
         let records = self.binding_records(namespace);
-        records.map(|record| record.binding())
+        records.map(|record| record.entry())
     }
 
     fn binding_records(&self, name: &str) -> impl Iterator<Item = BindingRecord> {

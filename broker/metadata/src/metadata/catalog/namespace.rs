@@ -1,6 +1,7 @@
 //! The entries of one namespace, with the indexes for routing and for deletion.
 
 use super::policy::Policies;
+use super::records::Stored as _;
 use super::records::{BindingRecord, ExchangeRecord};
 use super::usage::{Cost, creator};
 use bytes::Bytes;

@@ -1,26 +1,23 @@
-//! The entries of the catalog as commands and snapshots store them. Tables are in the encoding of
-//! [`encode_table`].
+//! Converts the entries of the catalog to their [stored records](tidelog_catalog::records) and back.
 
-pub use super::role_records::{RoleRecord, UserRecord};
 use super::usage::creator;
-use bytes::Bytes;
-use prost::Message;
-use std::collections::BTreeMap;
-use tidelog_messaging::User;
+pub use tidelog_catalog::records::*;
 use tidelog_messaging::catalog::{
-    Binding, BrokerSessionId, ConnectionId, DeadLetterTopic, Destination, Exchange, ExchangeKind,
-    Forwarding, Overflow, Policy, Queue, QueueDefinition, QueueId, QueueKind, QueueSettings,
-    Storage, Subscription,
+    Binding, BrokerSessionId, ConnectionId, Destination, Exchange, ExchangeKind, Parent, Policy,
+    Queue, QueueDefinition, QueueId, QueueKind, Role, Storage, Subscription,
 };
 use tidelog_messaging::filter::Filter;
 use tidelog_messaging::record::{decode_table, encode_table};
 
-/// The overflow modes. A mode is stored as its position in this array.
-const OVERFLOWS: [Overflow; 3] = [
-    Overflow::DropOldest,
-    Overflow::Refuse,
-    Overflow::RefuseAndDeadLetter,
-];
+/// The stored form of an entry.
+pub trait Stored {
+    type Entry;
+
+    fn of(entry: &Self::Entry) -> Self;
+    fn entry(&self) -> Self::Entry;
+}
+
+/// A kind is stored as its position in this array.
 const EXCHANGE_KINDS: [ExchangeKind; 5] = [
     ExchangeKind::Direct,
     ExchangeKind::Fanout,
@@ -34,203 +31,17 @@ fn position<T: PartialEq>(all: &[T], value: T) -> u32 {
     position.expect("every value is listed") as u32
 }
 
-#[derive(Clone, PartialEq, Message)]
-pub struct SettingsRecord {
-    #[prost(uint64, optional, tag = "1")]
-    pub message_ttl_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "2")]
-    pub idle_expiry_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "3")]
-    pub max_length: Option<u64>,
-    #[prost(uint64, optional, tag = "4")]
-    pub max_length_bytes: Option<u64>,
-    #[prost(uint64, optional, tag = "5")]
-    pub retry_delay_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "6")]
-    pub retry_delay_max_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "7")]
-    pub consumer_timeout_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "8")]
-    pub delay_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "9")]
-    pub dedup_window_ms: Option<u64>,
-    #[prost(string, optional, tag = "10")]
-    pub dead_letter_exchange: Option<String>,
-    #[prost(string, optional, tag = "11")]
-    pub dead_letter_routing_key: Option<String>,
-    #[prost(uint32, optional, tag = "12")]
-    pub overflow: Option<u32>,
-    #[prost(uint32, optional, tag = "13")]
-    pub max_priority: Option<u32>,
-    #[prost(uint32, optional, tag = "14")]
-    pub delivery_limit: Option<u32>,
-    #[prost(bool, tag = "15")]
-    pub single_active_consumer: bool,
-    #[prost(bool, tag = "16")]
-    pub is_ordered: bool,
-    #[prost(uint64, optional, tag = "17")]
-    pub retention_ms: Option<u64>,
-    #[prost(bool, tag = "18")]
-    pub discards_expired: bool,
-    #[prost(message, optional, tag = "19")]
-    pub forwarding: Option<ForwardingRecord>,
-    #[prost(bool, tag = "20")]
-    pub is_sequential: bool,
-    #[prost(bool, tag = "21")]
-    pub discards_dead_letters: bool,
-    #[prost(message, optional, boxed, tag = "30")]
-    pub dead_letter_topic: Option<Box<DeadLetterTopicRecord>>,
-}
+impl Stored for OwnerRecord {
+    type Entry = ConnectionId;
 
-#[derive(Clone, PartialEq, Message)]
-pub struct DeadLetterTopicRecord {
-    #[prost(string, tag = "1")]
-    namespace: String,
-    #[prost(btree_map = "string, string", tag = "2")]
-    properties: BTreeMap<String, String>,
-    #[prost(string, tag = "3")]
-    append_time_property: String,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct ForwardingRecord {
-    #[prost(string, tag = "1")]
-    handler: String,
-    #[prost(string, tag = "2")]
-    parameters: String,
-    #[prost(uint32, optional, tag = "3")]
-    rate: Option<u32>,
-    #[prost(uint32, tag = "4")]
-    parallelism: u32,
-    #[prost(string, optional, tag = "5")]
-    pub pause: Option<String>,
-    #[prost(int64, optional, tag = "6")]
-    until_ms: Option<i64>,
-    #[prost(string, tag = "7")]
-    owner: String,
-    #[prost(string, tag = "8")]
-    owner_address: String,
-}
-
-impl ForwardingRecord {
-    fn of(forwarding: &Forwarding) -> ForwardingRecord {
-        let owner = forwarding.owner.as_ref();
-        ForwardingRecord {
-            handler: forwarding.handler.clone(),
-            parameters: forwarding.parameters.clone(),
-            rate: forwarding.rate,
-            parallelism: forwarding.parallelism,
-            pause: forwarding.pause.clone(),
-            until_ms: forwarding.until_ms,
-            owner: owner.map_or_else(String::new, |user| user.name.clone()),
-            owner_address: owner.map_or_else(String::new, |user| user.address.to_string()),
-        }
-    }
-
-    fn forwarding(&self) -> Box<Forwarding> {
-        let (name, address) = (self.owner.clone(), self.owner_address.parse().ok());
-        Box::new(Forwarding {
-            handler: self.handler.clone(),
-            parameters: self.parameters.clone(),
-            rate: self.rate,
-            parallelism: self.parallelism,
-            pause: self.pause.clone(),
-            until_ms: self.until_ms,
-            owner: address.map(|address| User { name, address }),
-        })
-    }
-}
-
-impl SettingsRecord {
-    pub fn of(settings: &QueueSettings) -> SettingsRecord {
-        SettingsRecord {
-            message_ttl_ms: settings.message_ttl_ms,
-            idle_expiry_ms: settings.idle_expiry_ms,
-            max_length: settings.max_length,
-            max_length_bytes: settings.max_length_bytes,
-            retry_delay_ms: settings.retry_delay_ms,
-            retry_delay_max_ms: settings.retry_delay_max_ms,
-            consumer_timeout_ms: settings.consumer_timeout_ms,
-            delay_ms: settings.delay_ms,
-            dedup_window_ms: settings.dedup_window_ms,
-            single_active_consumer: settings.single_active_consumer,
-            is_ordered: settings.is_ordered,
-            is_sequential: settings.is_sequential,
-            dead_letter_topic: settings.dead_letter_topic.clone().map(|topic| {
-                Box::new(DeadLetterTopicRecord {
-                    namespace: topic.namespace,
-                    properties: topic.properties,
-                    append_time_property: topic.append_time_property,
-                })
-            }),
-            retention_ms: settings.retention_ms,
-            discards_expired: settings.discards_expired,
-            discards_dead_letters: settings.discards_dead_letters,
-            forwarding: settings.forwarding.as_deref().map(ForwardingRecord::of),
-            dead_letter_exchange: settings.dead_letter_exchange.clone(),
-            dead_letter_routing_key: settings.dead_letter_routing_key.clone(),
-            overflow: settings.overflow.map(|value| position(&OVERFLOWS, value)),
-            max_priority: settings.max_priority.map(u32::from),
-            delivery_limit: settings.delivery_limit.map(u32::from),
-        }
-    }
-
-    pub fn settings(record: Option<&SettingsRecord>) -> QueueSettings {
-        record.map_or_else(QueueSettings::default, |record| QueueSettings {
-            message_ttl_ms: record.message_ttl_ms,
-            idle_expiry_ms: record.idle_expiry_ms,
-            max_length: record.max_length,
-            max_length_bytes: record.max_length_bytes,
-            retry_delay_ms: record.retry_delay_ms,
-            retry_delay_max_ms: record.retry_delay_max_ms,
-            consumer_timeout_ms: record.consumer_timeout_ms,
-            delay_ms: record.delay_ms,
-            dedup_window_ms: record.dedup_window_ms,
-            single_active_consumer: record.single_active_consumer,
-            is_ordered: record.is_ordered,
-            is_sequential: record.is_sequential,
-            dead_letter_topic: record.dead_letter_topic.clone().map(|topic| {
-                Box::new(DeadLetterTopic {
-                    namespace: topic.namespace,
-                    properties: topic.properties,
-                    append_time_property: topic.append_time_property,
-                })
-            }),
-            retention_ms: record.retention_ms,
-            discards_expired: record.discards_expired,
-            discards_dead_letters: record.discards_dead_letters,
-            forwarding: record.forwarding.as_ref().map(ForwardingRecord::forwarding),
-            dead_letter_exchange: record.dead_letter_exchange.clone(),
-            dead_letter_routing_key: record.dead_letter_routing_key.clone(),
-            overflow: record
-                .overflow
-                .and_then(|at| OVERFLOWS.get(at as usize).copied()),
-            max_priority: record.max_priority.map(|priority| priority as u8),
-            delivery_limit: record.delivery_limit.map(|limit| limit as u16),
-            has_two_priorities: false,
-            retains_dead_letters: false,
-            has_default_target: false,
-        })
-    }
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct OwnerRecord {
-    #[prost(uint64, tag = "1")]
-    pub broker_session: u64,
-    #[prost(uint64, tag = "2")]
-    pub number: u64,
-}
-
-impl OwnerRecord {
-    pub fn of(owner: ConnectionId) -> OwnerRecord {
+    fn of(owner: &ConnectionId) -> OwnerRecord {
         OwnerRecord {
             broker_session: owner.broker_session.0,
             number: owner.number,
         }
     }
 
-    pub fn owner(&self) -> ConnectionId {
+    fn entry(&self) -> ConnectionId {
         ConnectionId {
             broker_session: BrokerSessionId(self.broker_session),
             number: self.number,
@@ -238,89 +49,17 @@ impl OwnerRecord {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-pub struct StreamRecord {
-    #[prost(uint64, optional, tag = "1")]
-    pub max_age_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "2")]
-    pub max_bytes: Option<u64>,
-}
+impl Stored for QueueRecord {
+    type Entry = Queue;
 
-#[derive(Clone, PartialEq, Message)]
-pub struct SubscriptionRecord {
-    #[prost(string, tag = "1")]
-    pub topic: String,
-    /// An SQL selector.
-    #[prost(string, optional, tag = "2")]
-    pub filter: Option<String>,
-    #[prost(uint32, tag = "3")]
-    pub first_partitions: u32,
-    #[prost(bool, tag = "4")]
-    pub is_orphan: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct QueueRecord {
-    /// The queue's id, which is 0 in a proposal and is set when the change is applied.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    #[prost(string, tag = "2")]
-    pub namespace: String,
-    #[prost(string, tag = "3")]
-    pub name: String,
-    #[prost(message, optional, tag = "4")]
-    pub stream: Option<StreamRecord>,
-    #[prost(string, optional, tag = "5")]
-    pub forwarded_exchange: Option<String>,
-    #[prost(message, optional, tag = "6")]
-    pub owner: Option<OwnerRecord>,
-    #[prost(bool, tag = "7")]
-    pub auto_delete: bool,
-    #[prost(bool, tag = "8")]
-    pub is_temporary: bool,
-    #[prost(uint32, tag = "9")]
-    pub partitions: u32,
-    /// The settings as they were declared.
-    #[prost(message, optional, tag = "10")]
-    pub settings: Option<SettingsRecord>,
-    #[prost(bytes = "bytes", tag = "11")]
-    pub attributes: Bytes,
-    #[prost(string, tag = "12")]
-    pub resource: String,
-    #[prost(bytes = "vec", tag = "13")]
-    pub topic_id: Vec<u8>,
-    #[prost(bool, tag = "14")]
-    pub is_adopted: bool,
-    #[prost(int32, optional, tag = "15")]
-    pub pooled_partition: Option<i32>,
-    #[prost(message, optional, tag = "16")]
-    pub subscription: Option<SubscriptionRecord>,
-    /// The user who declared the queue. It is empty for the entries from before
-    /// `metadata.version` 8.
-    #[prost(string, tag = "17")]
-    pub creator: String,
-    /// The id that a restored queue had at first. This field and the next require
-    /// `metadata.version` 8.
-    #[prost(uint64, optional, tag = "18")]
-    pub original_id: Option<u64>,
-    #[prost(bool, tag = "19")]
-    pub is_retired: bool,
-    /// The role and the parent. This field and the next require `metadata.version` 9.
-    #[prost(message, optional, tag = "20")]
-    pub role: Option<RoleRecord>,
-    #[prost(message, optional, tag = "21")]
-    pub dead_letter_owner: Option<UserRecord>,
-}
-
-impl QueueRecord {
-    pub fn of(queue: &Queue) -> QueueRecord {
+    fn of(queue: &Queue) -> QueueRecord {
         let definition = &queue.definition;
         let mut record = QueueRecord {
             id: queue.id.0,
             original_id: queue.original_id.map(|id| id.0),
             namespace: definition.namespace.clone(),
             name: definition.name.clone(),
-            owner: definition.owner.map(OwnerRecord::of),
+            owner: definition.owner.as_ref().map(OwnerRecord::of),
             auto_delete: definition.auto_delete,
             is_temporary: definition.is_temporary,
             partitions: definition.partitions,
@@ -329,7 +68,7 @@ impl QueueRecord {
             resource: queue.resource.clone(),
             topic_id: queue.topic_id.to_vec(),
             creator: queue.creator.as_deref().unwrap_or_default().to_owned(),
-            role: RoleRecord::of(definition),
+            role: role_record(definition),
             dead_letter_owner: definition.dead_letter_owner.as_ref().map(UserRecord::of),
             ..QueueRecord::default()
         };
@@ -370,7 +109,7 @@ impl QueueRecord {
     }
 
     /// Returns the queue, before any policy is applied.
-    pub fn queue(&self) -> Queue {
+    fn entry(&self) -> Queue {
         let kind = match (&self.stream, &self.forwarded_exchange) {
             (Some(stream), _) => QueueKind::Stream {
                 max_age_ms: stream.max_age_ms,
@@ -390,11 +129,11 @@ impl QueueRecord {
                 namespace: self.namespace.clone(),
                 name: self.name.clone(),
                 kind,
-                role: self.role.as_ref().map(RoleRecord::role).unwrap_or_default(),
-                parent: self.role.as_ref().and_then(RoleRecord::parent),
+                role: self.role.as_ref().map(role).unwrap_or_default(),
+                parent: self.role.as_ref().and_then(parent),
                 is_role_inferred: self.role.is_none(),
                 dead_letter_owner: self.dead_letter_owner.as_ref().and_then(UserRecord::user),
-                owner: self.owner.as_ref().map(OwnerRecord::owner),
+                owner: self.owner.as_ref().map(OwnerRecord::entry),
                 auto_delete: self.auto_delete,
                 is_temporary: self.is_temporary,
                 subscription: self.subscription.as_ref().map(|record| Subscription {
@@ -423,34 +162,10 @@ impl QueueRecord {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-pub struct ExchangeRecord {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    #[prost(uint32, tag = "3")]
-    pub kind: u32,
-    #[prost(bool, tag = "4")]
-    pub is_logged: bool,
-    #[prost(bool, tag = "5")]
-    pub is_internal: bool,
-    #[prost(bool, tag = "6")]
-    pub auto_delete: bool,
-    #[prost(string, optional, tag = "7")]
-    pub alternate: Option<String>,
-    #[prost(bytes = "bytes", tag = "8")]
-    pub attributes: Bytes,
-    #[prost(string, tag = "9")]
-    pub creator: String,
-    /// Whether a hash exchange hashes its queues by their names. It is set when the change is
-    /// applied, from `metadata.version` 8 on.
-    #[prost(bool, tag = "10")]
-    pub hashes_names: bool,
-}
+impl Stored for ExchangeRecord {
+    type Entry = Exchange;
 
-impl ExchangeRecord {
-    pub fn of(exchange: &Exchange) -> ExchangeRecord {
+    fn of(exchange: &Exchange) -> ExchangeRecord {
         ExchangeRecord {
             namespace: exchange.namespace.clone(),
             name: exchange.name.clone(),
@@ -465,7 +180,7 @@ impl ExchangeRecord {
         }
     }
 
-    pub fn exchange(&self) -> Exchange {
+    fn entry(&self) -> Exchange {
         let kind = EXCHANGE_KINDS.get(self.kind as usize);
         Exchange {
             namespace: self.namespace.clone(),
@@ -481,33 +196,10 @@ impl ExchangeRecord {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-pub struct BindingRecord {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    #[prost(string, tag = "2")]
-    pub source: String,
-    #[prost(string, tag = "3")]
-    pub destination: String,
-    #[prost(bool, tag = "4")]
-    pub is_to_exchange: bool,
-    #[prost(string, tag = "5")]
-    pub key: String,
-    /// The encoded arguments. They are sorted by name, because their order is not part of the
-    /// binding's identity.
-    #[prost(bytes = "bytes", tag = "6")]
-    pub arguments: Bytes,
-    /// The user who made the binding. This field and the next are no part of the identity.
-    #[prost(string, tag = "7")]
-    pub creator: String,
-    /// The address of the subscriber's client, if an adapter has made the binding for a subscriber.
-    /// The binding then depends on that subscriber's permission.
-    #[prost(string, optional, tag = "8")]
-    pub subscriber_address: Option<String>,
-}
+impl Stored for BindingRecord {
+    type Entry = Binding;
 
-impl BindingRecord {
-    pub fn of(binding: &Binding) -> BindingRecord {
+    fn of(binding: &Binding) -> BindingRecord {
         let (Destination::Queue(destination) | Destination::Exchange(destination)) =
             &binding.destination;
         let mut arguments = binding.arguments.clone();
@@ -523,60 +215,24 @@ impl BindingRecord {
         }
     }
 
-    /// Returns the `subscriber_address` of an identical stored binding once this one has been made
-    /// too. A binding that several users rely on, or that a client has asked for, becomes an
-    /// ordinary one.
-    pub fn merged_address(&self, stored: Option<&str>, creator: Option<&str>) -> Option<&str> {
-        let is_own = stored.is_some() && creator == Some(&self.creator);
-        self.subscriber_address.as_deref().filter(|_| is_own)
-    }
-
-    pub fn binding(self) -> Binding {
+    fn entry(&self) -> Binding {
         Binding {
-            namespace: self.namespace,
-            source: self.source,
+            namespace: self.namespace.clone(),
+            source: self.source.clone(),
             destination: match self.is_to_exchange {
-                true => Destination::Exchange(self.destination),
-                false => Destination::Queue(self.destination),
+                true => Destination::Exchange(self.destination.clone()),
+                false => Destination::Queue(self.destination.clone()),
             },
-            key: self.key,
-            arguments: decode_table(self.arguments),
+            key: self.key.clone(),
+            arguments: decode_table(self.arguments.clone()),
         }
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-pub struct PolicyRecord {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    #[prost(string, tag = "3")]
-    pub pattern: String,
-    #[prost(int32, tag = "4")]
-    pub priority: i32,
-    #[prost(bool, tag = "5")]
-    pub applies_to_queues: bool,
-    #[prost(bool, tag = "6")]
-    pub applies_to_exchanges: bool,
-    #[prost(message, optional, tag = "7")]
-    pub settings: Option<SettingsRecord>,
-    #[prost(string, optional, tag = "8")]
-    pub alternate_exchange: Option<String>,
-    #[prost(bytes = "bytes", tag = "9")]
-    pub attributes: Bytes,
-    /// The time of the change in a command, and otherwise 0.
-    #[prost(int64, tag = "10")]
-    pub now_ms: i64,
-    /// Whether this is an operator policy. This field and the next require `metadata.version` 8.
-    #[prost(bool, tag = "11")]
-    pub is_operator: bool,
-    #[prost(bool, tag = "12")]
-    pub applies_to_streams: bool,
-}
+impl Stored for PolicyRecord {
+    type Entry = Policy;
 
-impl PolicyRecord {
-    pub fn of(policy: &Policy) -> PolicyRecord {
+    fn of(policy: &Policy) -> PolicyRecord {
         PolicyRecord {
             namespace: policy.namespace.clone(),
             name: policy.name.clone(),
@@ -593,7 +249,7 @@ impl PolicyRecord {
         }
     }
 
-    pub fn policy(&self) -> Policy {
+    fn entry(&self) -> Policy {
         Policy {
             namespace: self.namespace.clone(),
             name: self.name.clone(),
@@ -608,4 +264,29 @@ impl PolicyRecord {
             attributes: decode_table(self.attributes.clone()),
         }
     }
+}
+
+fn role_record(queue: &QueueDefinition) -> Option<RoleRecord> {
+    let (parent_exchange, parent_queue) = match queue.parent.clone() {
+        Some(Parent::Exchange(name)) => (Some(name), None),
+        Some(Parent::Queue(name)) => (None, Some(name)),
+        None => (None, None),
+    };
+    (!queue.is_role_inferred).then_some(RoleRecord {
+        role: queue.role as u32,
+        parent_exchange,
+        parent_queue,
+    })
+}
+
+fn role(record: &RoleRecord) -> Role {
+    Role::ALL
+        .get(record.role as usize)
+        .copied()
+        .unwrap_or_default()
+}
+
+fn parent(record: &RoleRecord) -> Option<Parent> {
+    let exchange = record.parent_exchange.clone().map(Parent::Exchange);
+    exchange.or_else(|| record.parent_queue.clone().map(Parent::Queue))
 }

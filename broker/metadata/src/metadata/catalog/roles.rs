@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use super::records::QueueRecord;
+use super::records::Stored as _;
 use crate::metadata::history::Rule;
 use crate::metadata::history::roles::{DEAD_LETTER_SUFFIX, has_dead_letter_queue, infer, role_of};
 use crate::metadata::image::MetadataImage;
@@ -29,7 +30,7 @@ pub(super) fn conform(image: &MetadataImage, queue: &mut QueueDefinition) {
 
 /// Removes what the restore of an older backup may have added, so that a queue equals its backup.
 pub(super) fn remove_inferable(record: &mut QueueRecord) {
-    let mut queue = record.queue().definition;
+    let mut queue = record.entry().definition;
     if queue.role == Role::General || queue.role == role_of(&queue) {
         record.role = None;
     }

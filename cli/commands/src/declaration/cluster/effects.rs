@@ -1,7 +1,7 @@
 //! Collects the plans of the changes that can discard messages.
 
 use super::Cluster;
-use super::dry_run::steps_of;
+use super::steps::steps_of;
 use crate::declaration::kind::Kind;
 use crate::declaration::plan::{Action, Change};
 use anyhow::Result;

@@ -3,12 +3,12 @@
 
 mod access;
 mod dependents;
-mod dry_run;
 mod effects;
 mod http;
 mod queues;
 mod routing;
 mod schemas;
+mod steps;
 mod topics;
 mod webhooks;
 
@@ -158,7 +158,6 @@ impl Cluster<'_> {
                 }
                 (Kind::Schema, _) => self.validate_schema(change, declared).await,
                 (Kind::Webhook, _) => self.validate_webhook(change.entry).await,
-                (Kind::Exchange | Kind::Policy, _) => self.validate_definition(change.entry).await,
                 _ => Ok(()),
             };
             problems.extend(checked.err().map(|error| located(change.entry, error)));
@@ -178,10 +177,12 @@ impl Cluster<'_> {
                 self.change_settings(change, change.entry.name(), false)
                     .await
             }
-            Kind::Queue | Kind::Subscription => self.change_queue(change).await,
-            Kind::Vhost | Kind::Exchange | Kind::Policy | Kind::Binding => {
-                self.change_routing(change).await
-            }
+            Kind::Queue
+            | Kind::Subscription
+            | Kind::Vhost
+            | Kind::Exchange
+            | Kind::Policy
+            | Kind::Binding => self.change_catalog(change).await,
             Kind::Schema => self.change_schema(change, declared).await,
             Kind::Webhook => self.change_webhook(change).await,
             Kind::Quota => self.change_quota(change, false).await,

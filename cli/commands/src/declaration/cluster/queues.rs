@@ -5,13 +5,15 @@ use super::topics::new_topic;
 use super::{Cluster, Snapshot};
 use crate::cluster::backup::catalog::entries::{Entries as Catalog, Queue};
 use crate::declaration::entry::{Entries, Entry, Key};
-use crate::declaration::file::{Declaration, QUEUE_SETTINGS};
+use crate::declaration::file::Declaration;
 use crate::declaration::kind::Kind;
 use crate::declaration::plan::{Action, Change};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
 use std::collections::HashSet;
-use tidelog_client::{ConfigResource, DeclaredQueue, ErrorCode, QueueDeletion, QueueSettings};
+use tidelog_catalog::records::SettingsRecord;
+use tidelog_catalog::setting_table::{changeable, find_changeable};
+use tidelog_client::{ConfigResource, DeclaredQueue, ErrorCode};
 use tidelog_ops::queue_declaration::conflict;
 
 /// The attribute of a queue that AMQP has declared as not durable, in the encoding of AMQP 1.0.
@@ -35,8 +37,12 @@ fn of_catalog(queue: &Queue) -> Entry {
     });
     let mut entry = Entry::new(kind, &fields);
     entry.group = Some(queue.resource.clone());
-    for (name, value) in queue.settings.iter().flat_map(|settings| settings.named()) {
-        entry.set(&format!("settings.{name}"), value);
+    let settings = SettingsRecord::settings(queue.settings.as_ref());
+    for setting in changeable() {
+        entry.set(
+            &format!("settings.{}", setting.name),
+            (setting.value)(&settings),
+        );
     }
     let contains = |part: &[u8]| queue.attributes.windows(part.len()).any(|it| it == part);
     let has_arguments = contains(ARGUMENTS) && !contains(NO_ARGUMENTS);
@@ -49,7 +55,7 @@ fn of_catalog(queue: &Queue) -> Entry {
         || contains(TRANSIENT)
         || queue.resource != entry.full_name();
     if kind == Kind::Queue && needs_amqp {
-        // The management API supplies the values.
+        // The definitions supply the values.
         entry.set("arguments", json!({}));
     }
     entry
@@ -82,7 +88,7 @@ impl Snapshot {
         }
     }
 
-    /// Adds a declared queue that only the management API has listed: Kafka's list has no streams.
+    /// Adds a declared queue that only the definitions have: Kafka's list has no streams.
     pub(super) fn add_stream(&mut self, entry: Entry, wanted: &Declaration) {
         let (key, topic) = (entry.key(), Key::global(Kind::Topic, &entry.full_name()));
         if wanted.entries.contains_key(&key)
@@ -166,7 +172,7 @@ impl Cluster<'_> {
             entry.is_managed |=
                 default_targets.contains(&queue.resource) && is_untouched(&entry, wanted);
             if foreign.contains(&queue.resource)
-                || queue.role.as_ref().is_some_and(|role| role.number != 0)
+                || queue.role.as_ref().is_some_and(|role| role.role != 0)
             {
                 snapshot.mark_foreign(&mut entry, wanted);
             }
@@ -226,7 +232,7 @@ impl Cluster<'_> {
                     // The description includes the settings of a policy, which no change can remove.
                     let is_own = queue.policy.is_none()
                         || declared.is_none_or(|declared| declared.has(&path));
-                    if is_own && QUEUE_SETTINGS.contains(&name.as_str()) {
+                    if is_own && find_changeable(&name).is_some() {
                         entry.set(&path, value);
                     }
                 }
@@ -281,8 +287,9 @@ impl Cluster<'_> {
                 bail!(reason);
             }
             if entry.has("arguments") {
-                self.validate_definition(entry).await?;
-            } else if !entry.has("vhost") && !entry.settings("topic_settings").is_empty() {
+                return Ok(());
+            }
+            if !entry.has("vhost") && !entry.settings("topic_settings").is_empty() {
                 self.admin.create_topic(&new_topic(entry), true).await?;
             } else if entry.kind == Kind::Queue
                 && let Err(error) = self.admin.create_topic(&new_topic(entry), true).await
@@ -295,55 +302,5 @@ impl Cluster<'_> {
             self.change_settings(change, &name, true).await?;
         }
         Ok(())
-    }
-
-    pub(super) async fn change_queue(&self, change: &Change<'_>) -> Result<()> {
-        let (admin, entry, mut name) = (self.admin, change.entry, change.kafka_name());
-        let partitions = entry.number("partitions").unwrap_or(1) as i32;
-        let mut settings = QueueSettings::default();
-        for (name, value) in change.settings("settings") {
-            settings = match value {
-                Some(value) => settings.with(name, value),
-                None => settings.without(name),
-            };
-        }
-        match (change.action, entry.text("topic")) {
-            (Action::Delete, _) => {
-                admin.delete_queue(&name, QueueDeletion::default()).await?;
-                return Ok(());
-            }
-            (Action::Create, Some(topic)) => {
-                admin
-                    .create_subscription(&name, topic, entry.text("filter"), &settings)
-                    .await?;
-            }
-            (Action::Create, None) if !entry.has("arguments") => {
-                name = admin
-                    .create_queue(&name, partitions, &settings)
-                    .await?
-                    .0
-                    .name;
-            }
-            (action, _) => {
-                if action == Action::Create {
-                    self.change_routing(change).await?;
-                    let mut listed = admin.list_queues().await?.into_iter();
-                    let created = listed.find(|queue| {
-                        queue.namespace == entry.vhost() && queue.declared_name == entry.name()
-                    });
-                    name = created.map_or(name, |queue| queue.name);
-                }
-                if change.touches("partitions") && partitions > 1 {
-                    admin.add_partitions(&name, partitions).await?;
-                }
-                if settings != QueueSettings::default() {
-                    admin.alter_queue(&name, &settings).await?;
-                }
-            }
-        }
-        match entry.kind {
-            Kind::Queue => self.change_settings(change, &name, false).await,
-            _ => Ok(()),
-        }
     }
 }

@@ -1,16 +1,16 @@
-//! Virtual hosts, exchanges, bindings, policies and the arguments of queues, through the AMQP
-//! management API.
+//! Reads virtual hosts, exchanges, bindings, policies and the arguments of queues, which a broker
+//! describes as in RabbitMQ's definitions.
 
-use super::http::segment;
+use super::steps::steps_of;
 use super::{Cluster, Snapshot};
-use crate::declaration::entry::{Entries, Entry, Key, as_text};
+use crate::declaration::entry::{Entries, Entry, Key};
 use crate::declaration::file::Declaration;
 use crate::declaration::kind::Kind;
-use crate::declaration::plan::{Action, Change};
+use crate::declaration::plan::Change;
 use crate::policy_loss;
-use anyhow::{Result, bail, ensure};
-use serde_json::{Value, json};
-use tidelog_client::schemas::Method;
+use anyhow::Result;
+use serde_json::Value;
+use tidelog_ops::catalog::definitions;
 
 fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
@@ -88,25 +88,6 @@ fn add_definitions(file: &Value, wanted: &Declaration, entries: &mut Entries) {
     }
 }
 
-fn body(entry: &Entry) -> Value {
-    let fields = entry.kind.fields().iter().map(|field| {
-        (
-            field.name.replace("apply_to", "apply-to"),
-            entry.value(field.name),
-        )
-    });
-    Value::Object(fields.filter(|(_, value)| !value.is_null()).collect())
-}
-
-fn section(entry: &Entry) -> &'static str {
-    match entry.kind {
-        Kind::Exchange => "exchanges",
-        Kind::Policy if entry.has("operator") => "operator-policies",
-        Kind::Policy => "policies",
-        _ => "queues",
-    }
-}
-
 impl Cluster<'_> {
     pub(super) async fn read_routing(
         &self,
@@ -124,13 +105,7 @@ impl Cluster<'_> {
         wanted: &Declaration,
         snapshot: &mut Snapshot,
     ) -> Result<()> {
-        let named = self.call(Method::Get, "/api/cluster-name", None).await?;
-        let id = self.admin.describe_cluster().await?.id;
-        ensure!(
-            named["name"] == id.as_str(),
-            "the management listener belongs to another cluster; check --management-url"
-        );
-        let file = self.call(Method::Get, "/api/definitions", None).await?;
+        let file: Value = serde_json::from_str(&definitions(self.admin, &[]).await?)?;
         for item in items(&file["queues"]) {
             if item["type"] == "stream" {
                 snapshot.add_stream(Entry::new(Kind::Queue, item), wanted);
@@ -140,95 +115,21 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Validates an entry with the dry run of an import.
-    pub(super) async fn validate_definition(&self, entry: &Entry) -> Result<()> {
-        let mut file = json!({"vhosts": [{"name": entry.vhost()}]});
-        let section = section(entry).trim_start_matches("operator-");
-        file[section] = json!([body(entry)]);
-        let report = self
-            .call(Method::Post, "/api/definitions?dry_run=true", Some(file))
-            .await?;
-        if let Some(skipped) = items(&report["skipped"])
-            .iter()
-            .find(|skipped| skipped["section"] == section)
-        {
-            // The report also lists the ignored parts of an entry that is accepted.
-            let is_accepted = ["changed", "unchanged"]
-                .iter()
-                .any(|count| report[*count][section] == 1);
-            if !is_accepted {
-                bail!(as_text(&skipped["reason"]));
-            }
-        }
-        Ok(())
-    }
-
     /// For each change, explains how it lets existing queues discard messages if it is that of a policy.
     /// Only one policy applies to a queue, so each step of the plan can put another into effect.
     pub async fn policy_losses(&self, changes: &[Change<'_>]) -> Result<Vec<Option<String>>> {
-        let mut file = json!({"policies": [], "operator_policies": []});
-        let (mut known, mut losses) = (Vec::new(), Vec::new());
-        for Change { entry, action, .. } in changes {
+        let (mut policies, mut known, mut losses) = (Vec::new(), Vec::new(), Vec::new());
+        for change in changes {
             let mut found = Vec::new();
-            if entry.kind == Kind::Policy {
-                let mut policy = body(entry);
-                if *action == Action::Delete {
-                    // An import deletes nothing, but a policy that matches no name has the same effect.
-                    policy["pattern"] = "^$".into();
-                }
-                if let Some(policies) = file[section(entry).replace('-', "_")].as_array_mut() {
-                    policies.push(policy);
-                }
-                let path = "/api/definitions?dry_run=true";
-                let report = self.call(Method::Post, path, Some(file.clone())).await?;
-                found = policy_loss::in_report(&report);
+            if change.entry.kind == Kind::Policy {
+                policies.extend(steps_of(change));
+                let report = definitions(self.admin, &policies).await?;
+                found = policy_loss::in_report(&serde_json::from_str(&report)?);
                 found.retain(|loss| !known.contains(loss));
                 known.extend(found.iter().cloned());
             }
             losses.push((!found.is_empty()).then(|| found.join("; ")));
         }
         Ok(losses)
-    }
-
-    pub(super) async fn change_routing(&self, change: &Change<'_>) -> Result<()> {
-        let entry = change.entry;
-        let (vhost, name) = (segment(entry.vhost()), segment(entry.name()));
-        let path = match entry.kind {
-            Kind::Vhost => format!("/api/vhosts/{name}"),
-            Kind::Binding => {
-                let to = if entry.has("destination_type") {
-                    "e"
-                } else {
-                    "q"
-                };
-                format!(
-                    "/api/bindings/{vhost}/e/{}/{to}/{name}",
-                    segment(entry.word("source"))
-                )
-            }
-            _ => format!("/api/{}/{vhost}/{name}", section(entry)),
-        };
-        match (entry.kind, change.action) {
-            (Kind::Binding, Action::Delete) => {
-                let listed = self.call(Method::Get, &path, None).await?;
-                for item in items(&listed) {
-                    if Entry::new(Kind::Binding, item).key() == entry.key() {
-                        let key = segment(&as_text(&item["properties_key"]));
-                        self.call(Method::Delete, &format!("{path}/{key}"), None)
-                            .await?;
-                    }
-                }
-                Ok(())
-            }
-            (Kind::Binding, _) => self
-                .call(Method::Post, &path, Some(body(entry)))
-                .await
-                .map(drop),
-            (_, Action::Delete) => self.call(Method::Delete, &path, None).await.map(drop),
-            _ => self
-                .call(Method::Put, &path, Some(body(entry)))
-                .await
-                .map(drop),
-        }
     }
 }

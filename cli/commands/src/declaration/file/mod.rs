@@ -17,7 +17,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use tidelog_values::text::invisible;
 use toml_edit::{Document, Item, TableLike};
-pub use values::QUEUE_SETTINGS;
 use values::{to_json, unknown};
 
 const FILE_BYTES_MAX: u64 = 64 << 20;

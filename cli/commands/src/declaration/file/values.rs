@@ -4,28 +4,12 @@ use crate::declaration::entry::{Origin, as_text};
 use crate::declaration::kind::{Kind, Type};
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
+use tidelog_catalog::setting_table::{Input, changeable, find_changeable};
 use tidelog_client::schemas::{Format, Reference};
 use tidelog_values::quota;
 use tidelog_values::units::plain_number;
 use toml_edit::{Item, TableLike};
 
-/// The brokers have no request that only validates the settings of a queue.
-pub const QUEUE_SETTINGS: [&str; 14] = [
-    "dead.letter.discard",
-    "dead.letter.exchange",
-    "dead.letter.routing.key",
-    "delay.ms",
-    "delivery.limit",
-    "idle.expiry.ms",
-    "max.length",
-    "max.length.bytes",
-    "max.priority",
-    "message.ttl.ms",
-    "ordered",
-    "retention.ms",
-    "retry.delay.ms",
-    "retry.delay.max.ms",
-];
 const VERSION_FIELDS: [&str; 7] = [
     "number",
     "format",
@@ -160,17 +144,16 @@ fn setting(kind: Kind, path: &str, value: &Value) -> Result<Value> {
     if !kind.is_queue() || table != "settings" {
         return Ok(text.into());
     }
-    let max: u64 = match (name, text.as_str()) {
-        ("dead.letter.exchange" | "dead.letter.routing.key", _)
-        | ("dead.letter.discard" | "ordered", "true") => {
-            return Ok(json!(text));
-        }
-        ("dead.letter.discard" | "ordered", "false") => return Ok(Value::Null),
-        ("dead.letter.discard" | "ordered", _) => bail!("expected true or false"),
-        ("max.priority", _) => 255,
-        ("delivery.limit", _) => 65_535,
-        _ if QUEUE_SETTINGS.contains(&name) => u64::MAX,
-        _ => bail!(unknown("queue setting", name, QUEUE_SETTINGS)),
+    let max = match (find_changeable(name).map(|it| it.input), text.as_str()) {
+        (Some(Input::Text), _) | (Some(Input::Flag), "true") => return Ok(json!(text)),
+        (Some(Input::Flag), "false") => return Ok(Value::Null),
+        (Some(Input::Flag), _) => bail!("expected true or false"),
+        (Some(Input::Number(max)), _) => max,
+        _ => bail!(unknown(
+            "queue setting",
+            name,
+            changeable().map(|it| it.name)
+        )),
     };
     let number = text.parse::<u64>().ok().filter(|number| *number <= max);
     Ok(number

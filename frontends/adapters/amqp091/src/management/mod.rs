@@ -2,7 +2,7 @@
 //! permissions of its user.
 //!
 //! `request` authenticates and parses a request, and this module selects its handler. `response`,
-//! `listing` and `json` shape the responses. Each other module serves one kind of resource.
+//! `listing` and `json` shape the responses. `steps` serves `tidelog apply`. Each other module serves one kind of resource.
 
 mod bindings;
 mod cluster;
@@ -18,8 +18,11 @@ mod queues;
 mod rates;
 mod request;
 mod response;
+mod steps;
 mod users;
 mod vhosts;
+
+pub use steps::Steps;
 
 use axum::Router;
 use axum::extract::{Request, State};

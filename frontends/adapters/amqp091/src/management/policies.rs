@@ -14,7 +14,7 @@ use tidelog_messaging::catalog::{
     ALL_PROTOCOLS, AMQP_APPLY_TO as APPLY_TO, AMQP_CHECKS_KEYS, AMQP_CHECKS_ROLES,
     AMQP_DEFINITION as DEFINITION, AMQP_PATTERN, Kind, Policy, age_ms,
 };
-use tidelog_messaging::{Client, Table, Value, pcre};
+use tidelog_messaging::{Client, Messaging, Table, User, Value, pcre};
 
 const ALTERNATE: &str = "alternate-exchange";
 const MAX_AGE: &str = "max-age";
@@ -201,6 +201,18 @@ impl PolicyBody {
             pattern,
         })
     }
+}
+
+/// Describes the queues that these policies would let discard messages.
+pub fn shortened_by(core: &dyn Messaging, user: &User, policies: Vec<Policy>) -> Vec<Json> {
+    let described = core
+        .shortened_by(user, policies)
+        .into_iter()
+        .map(|shortened| {
+            let (queue, limits) = (&shortened.queue.definition, shortened.limits.join(", "));
+            json!({"vhost": queue.namespace, "name": queue.name, "limits": limits})
+        });
+    described.collect()
 }
 
 pub fn describe(policy: &Policy) -> Json {

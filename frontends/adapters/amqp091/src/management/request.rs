@@ -72,6 +72,23 @@ impl Call {
         })
     }
 
+    /// Returns a call without a request, for a client that another listener has authenticated.
+    pub fn of(core: Arc<dyn Messaging>, client: &Client) -> Call {
+        let rates = Rates::default();
+        Call {
+            api: Arc::new(Api { core, rates }),
+            user: client.user.clone(),
+            listener: client.listener.clone(),
+            method: Method::GET,
+            path: Vec::new(),
+            headers: HeaderMap::new(),
+            query: HashMap::new(),
+            account: client.account.clone(),
+            body: Mutex::default(),
+            upload: Mutex::default(),
+        }
+    }
+
     pub fn core(&self) -> &dyn Messaging {
         &*self.api.core
     }

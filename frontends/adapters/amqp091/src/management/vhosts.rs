@@ -64,7 +64,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
 
 /// Gives an administrator all permissions in the virtual host that it has created. RabbitMQ does
 /// so, and provisioning tools rely on it.
-async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> {
+pub async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> {
     let (directory, name) = (Directory::load(call), &call.user.name);
     let has_tags = directory
         .records
@@ -88,7 +88,7 @@ async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiError> 
 
 /// Closes the connections of a deleted virtual host. The connections of an unreachable broker stay
 /// open, and their methods fail with 404.
-async fn close_connections(call: &Call, vhost: &str) {
+pub async fn close_connections(call: &Call, vhost: &str) {
     let (core, reason) = (call.core(), format!("vhost '{vhost}' was deleted"));
     for connection in core.connections(&call.user).await {
         if connection.info.namespace == vhost {

@@ -50,6 +50,11 @@ pub(super) fn client_in(context: &RequestContext, namespace: String) -> Client {
     }
 }
 
+pub(super) fn core_of(context: &RequestContext) -> Result<Arc<dyn Messaging>, ApiError> {
+    let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
+    context.broker.messaging().ok_or_else(starting)
+}
+
 pub(super) fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(ResponseError::InvalidRequest, message)
 }
@@ -71,14 +76,25 @@ pub async fn respond(
     is_read: bool,
 ) -> Result<QueueResponse, ApiError> {
     let request = QueueRequest::decode(&mut field, 0).map_err(|e| invalid(e.to_string()))?;
-    let metadata = &context.broker.cluster.metadata;
-    let starting = || rejection(Error::Unavailable("the broker is not running".to_owned()));
-    let core = context.broker.messaging().ok_or_else(starting)?;
-    let core: &dyn Messaging = &*core;
     // This waits for current metadata.
-    let current = core.has_namespace(DEFAULT_NAMESPACE).await;
+    let current = core_of(context)?.has_namespace(DEFAULT_NAMESPACE).await;
     current.map_err(rejection)?;
-    let (namespace, name) = locate(&metadata.load_full().catalog, &request.name);
+    let queue = locate(
+        &context.broker.cluster.metadata.load_full().catalog,
+        &request.name,
+    );
+    perform(context, queue, request, is_read).await
+}
+
+/// Performs a request for the queue with this namespace and name.
+pub(super) async fn perform(
+    context: &RequestContext,
+    (namespace, name): (String, String),
+    request: QueueRequest,
+    is_read: bool,
+) -> Result<QueueResponse, ApiError> {
+    let (metadata, core) = (&context.broker.cluster.metadata, core_of(context)?);
+    let core: &dyn Messaging = &*core;
     let client = &client_in(context, namespace);
     let mut response = QueueResponse::default();
     match (request.action, is_read) {
@@ -386,7 +402,7 @@ async fn describe(
         obstacles.extend(found.into_iter().flatten().flatten());
     }
     Ok(Some(DescribedQueue {
-        settings: settings::listed(queue.settings.clone()),
+        settings: settings::listed(&queue.settings),
         obstacle_codes: obstacles.iter().map(|(code, _)| *code as i32).collect(),
         obstacles: obstacles.into_iter().map(|(_, it)| text(it)).collect(),
         has_counts: counted.is_some(),

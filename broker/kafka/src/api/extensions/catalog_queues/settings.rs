@@ -3,7 +3,6 @@
 use crate::api::context::RequestContext;
 use crate::wire::text::text;
 use kafka_protocol::error::ResponseError;
-use std::str::FromStr;
 use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::config::validate::group_setting;
@@ -11,78 +10,28 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::version::{self, FIRST_WITH_SAFE_DEFAULTS};
 use tidelog_broker_services::shares::group_settings::{self, Superseded};
 use tidelog_broker_services::shares::ineffective;
-use tidelog_messaging::catalog::{Overflow, Queue, QueueSettings};
+use tidelog_catalog::setting_table::{ALL, changeable, find_changeable};
+use tidelog_messaging::catalog::{Queue, QueueSettings};
 use tidelog_proto_kafka::catalog_queues::QueueSetting;
-
-trait Field {
-    /// `None` while the feature is off.
-    fn get(&self) -> Option<String>;
-    /// Returns whether the text is valid.
-    fn set(&mut self, text: Option<&str>) -> bool;
-}
-
-impl<T: FromStr + ToString> Field for Option<T> {
-    fn get(&self) -> Option<String> {
-        self.as_ref().map(T::to_string)
-    }
-
-    fn set(&mut self, text: Option<&str>) -> bool {
-        *self = text.and_then(|text| text.parse().ok());
-        self.is_some() == text.is_some()
-    }
-}
-
-impl Field for bool {
-    fn get(&self) -> Option<String> {
-        self.then(|| true.to_string())
-    }
-
-    fn set(&mut self, text: Option<&str>) -> bool {
-        *self = text == Some("true");
-        matches!(text, None | Some("true" | "false"))
-    }
-}
-
-/// The settings that also apply to what Kafka clients produce and consume.
-fn fields(of: &mut QueueSettings) -> [(&'static str, &mut dyn Field); 14] {
-    [
-        ("dead.letter.discard", &mut of.discards_dead_letters),
-        ("dead.letter.exchange", &mut of.dead_letter_exchange),
-        ("dead.letter.routing.key", &mut of.dead_letter_routing_key),
-        ("delay.ms", &mut of.delay_ms),
-        ("delivery.limit", &mut of.delivery_limit),
-        ("idle.expiry.ms", &mut of.idle_expiry_ms),
-        ("max.length", &mut of.max_length),
-        ("max.length.bytes", &mut of.max_length_bytes),
-        ("max.priority", &mut of.max_priority),
-        ("message.ttl.ms", &mut of.message_ttl_ms),
-        ("ordered", &mut of.is_ordered),
-        ("retention.ms", &mut of.retention_ms),
-        ("retry.delay.max.ms", &mut of.retry_delay_max_ms),
-        ("retry.delay.ms", &mut of.retry_delay_ms),
-    ]
-}
 
 pub fn changed(
     mut settings: QueueSettings,
     changes: &[QueueSetting],
 ) -> Result<QueueSettings, ApiError> {
     let invalid = |message: String| ApiError::new(ResponseError::InvalidConfig, message);
-    let mut all = fields(&mut settings);
-    let known: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
     for change in changes {
         let (name, value) = (change.name.as_str(), change.value.as_deref());
-        let Some((_, field)) = all.iter_mut().find(|(other, _)| *other == name) else {
+        let Some(setting) = find_changeable(name) else {
             if group_setting(name).is_some() {
                 let remedy =
                     Superseded::find(name).map_or("use `tidelog group alter`", |it| it.remedy);
                 return Err(invalid(format!("{name} is a setting of groups; {remedy}")));
             }
-            let known = known.join(", ");
+            let known = Vec::from_iter(changeable().map(|it| it.name)).join(", ");
             let message = format!("unknown queue setting {name:?}; the settings are {known}");
             return Err(invalid(message));
         };
-        if !field.set(value) {
+        if !(setting.set)(&mut settings, value) {
             let value = value.unwrap_or_default();
             return Err(invalid(format!("invalid value {value:?} for {name}")));
         }
@@ -144,22 +93,8 @@ pub fn ignored(
 }
 
 /// The settings that are on, including those that only an adapter sets.
-pub fn listed(mut settings: QueueSettings) -> Vec<QueueSetting> {
-    let overflow = settings.overflow.map(|overflow| match overflow {
-        Overflow::DropOldest => "drop-oldest",
-        Overflow::Refuse => "refuse",
-        Overflow::RefuseAndDeadLetter => "refuse-and-dead-letter",
-    });
-    let mut all = vec![
-        ("consumer.timeout.ms", settings.consumer_timeout_ms.get()),
-        ("dedup.window.ms", settings.dedup_window_ms.get()),
-        ("overflow", overflow.map(str::to_owned)),
-        (
-            "single.active.consumer",
-            settings.single_active_consumer.get(),
-        ),
-    ];
-    all.extend(fields(&mut settings).map(|(name, field)| (name, field.get())));
+pub fn listed(settings: &QueueSettings) -> Vec<QueueSetting> {
+    let mut all = Vec::from_iter(ALL.iter().map(|it| (it.name, (it.value)(settings))));
     all.retain(|(_, value)| value.is_some());
     all.sort();
     let setting = |(name, value): (&str, Option<String>)| QueueSetting {
@@ -188,7 +123,7 @@ mod tests {
         ];
         let settings = changed(QueueSettings::default(), &set).unwrap();
         assert_eq!((settings.delay_ms, settings.is_ordered), (Some(5), true));
-        assert_eq!(listed(settings.clone()), set);
+        assert_eq!(listed(&settings), set);
         let off = [change("delay.ms", None), change("ordered", Some("false"))];
         assert_eq!(changed(settings, &off).unwrap(), QueueSettings::default());
     }
@@ -196,7 +131,7 @@ mod tests {
     #[test]
     fn the_reference_has_every_setting() {
         let page = include_str!("../../../../../../docs/reference/queues.md");
-        for (name, _) in fields(&mut QueueSettings::default()) {
+        for name in changeable().map(|it| it.name) {
             assert!(page.contains(&format!("| `{name}` |")), "{name}");
         }
     }

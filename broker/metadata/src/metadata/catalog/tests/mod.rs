@@ -11,6 +11,7 @@ use super::commands::{
 use super::records::{ExchangeRecord, OwnerRecord, PolicyRecord, QueueRecord, SettingsRecord};
 use super::*;
 use crate::metadata::MetadataImage;
+use crate::metadata::catalog::records::Stored as _;
 use crate::metadata::command::{
     AlterCatalog, Command, CreatePartitions, DeleteTopic, Envelope, Rejection, Replicas, Snapshot,
     TopicRecord,
@@ -231,7 +232,7 @@ fn step(image: &mut MetadataImage, (kind, namespace, a, b, n): (u8, &str, &str, 
             ..AlterQueue::default()
         })),
         18 => match owner.filter(|_| a == b) {
-            Some(owner) if n > 1 => CatalogChange::DeleteOwnedQueues(OwnerRecord::of(owner)),
+            Some(owner) if n > 1 => CatalogChange::DeleteOwnedQueues(OwnerRecord::of(&owner)),
             Some(owner) => CatalogChange::EndBrokerSession(owner.broker_session.0),
             None => {
                 start_broker_session(image, i32::from(n % 2));

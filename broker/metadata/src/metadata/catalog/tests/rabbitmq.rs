@@ -55,9 +55,6 @@ fn the_new_entries_need_version_8_and_reach_snapshots_and_standbys() {
     for definition in definitions::export(&image) {
         assert_eq!(copies::apply(&mut standby, &definition), Ok(()));
     }
-    assert_eq!(
-        CatalogRecord::of(&standby.catalog),
-        CatalogRecord::of(&image.catalog)
-    );
+    assert_eq!(standby.catalog.record(), image.catalog.record());
     assert_eq!(standby.catalog.namespace_attributes("/"), "encoded");
 }

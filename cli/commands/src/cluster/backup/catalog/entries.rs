@@ -1,22 +1,22 @@
 //! The entries of an exported catalog, which has the format of the brokers' metadata.
 //!
-//! Only the fields that relate entries to each other or that a file can declare are decoded. An entry
-//! is restored from its original bytes, so it keeps the fields that this build does not know.
+//! An entry is restored from its original bytes, so it keeps the fields that this build does not know.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 use std::collections::HashMap;
 use std::ops::Deref;
+pub use tidelog_catalog::records::{
+    BindingRecord as Binding, ExchangeRecord as Exchange, ForwardingRecord as Forwarding, Key,
+    NamespaceRecord, PolicyRecord as Policy, QueueRecord as Queue, SettingsRecord as Settings,
+};
 use tidelog_values::cold::ColdSort as _;
 
 pub const DEFAULT_NAMESPACE: &str = "/";
 /// Half of the size that brokers accept, which leaves room for the largest entry.
 const PART_BYTES: usize = 128 << 10;
 
-/// A namespace, and the name of an entry in it.
-pub type Key<'a> = (&'a str, &'a str);
-
-/// The entries that a broker adds in one step.
+/// The entries that a broker adds in one step: a `CatalogRecord` whose entries stay encoded.
 #[derive(Clone, PartialEq, Message)]
 pub struct Part {
     #[prost(string, repeated, tag = "1")]
@@ -34,218 +34,6 @@ pub struct Part {
     /// Lets the broker keep the policies that a queue had below `metadata.version` 8.
     #[prost(bool, tag = "10")]
     pub may_lack_queue_types: bool,
-}
-
-/// The settings of a virtual host, such as its default type of queue.
-#[derive(Clone, PartialEq, Message)]
-pub struct NamespaceAttributes {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Policy {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    #[prost(message, optional, tag = "7")]
-    pub settings: Option<Settings>,
-    #[prost(string, optional, tag = "8")]
-    pub alternate_exchange: Option<String>,
-    #[prost(bool, tag = "11")]
-    pub is_operator: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Exchange {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    #[prost(string, tag = "2")]
-    pub name: String,
-    #[prost(uint32, tag = "3")]
-    pub kind: u32,
-    #[prost(bool, tag = "4")]
-    pub is_logged: bool,
-    #[prost(string, optional, tag = "7")]
-    pub alternate: Option<String>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Queue {
-    #[prost(string, tag = "2")]
-    pub namespace: String,
-    #[prost(string, tag = "3")]
-    pub name: String,
-    #[prost(bytes = "bytes", optional, tag = "4")]
-    pub stream: Option<Bytes>,
-    /// Set for the log of a logged exchange.
-    #[prost(string, optional, tag = "5")]
-    pub forwarded_exchange: Option<String>,
-    #[prost(message, optional, tag = "10")]
-    pub settings: Option<Settings>,
-    /// The name of the share group and, unless the queue is a subscription, of the topic.
-    #[prost(string, tag = "12")]
-    pub resource: String,
-    #[prost(message, optional, tag = "16")]
-    pub subscription: Option<Subscription>,
-    #[prost(bool, tag = "7")]
-    pub auto_delete: bool,
-    #[prost(bytes = "bytes", tag = "11")]
-    pub attributes: Bytes,
-    #[prost(bool, tag = "14")]
-    pub is_adopted: bool,
-    #[prost(bool, tag = "19")]
-    pub is_retired: bool,
-    #[prost(message, optional, tag = "20")]
-    pub role: Option<Role>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Role {
-    /// The number is 0 for a queue of AMQP, STOMP or the `tidelog` command.
-    #[prost(uint32, tag = "1")]
-    pub number: u32,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Subscription {
-    #[prost(string, tag = "1")]
-    pub topic: String,
-    #[prost(string, optional, tag = "2")]
-    pub filter: Option<String>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Settings {
-    #[prost(string, optional, tag = "10")]
-    pub dead_letter_exchange: Option<String>,
-    #[prost(string, optional, tag = "11")]
-    pub dead_letter_routing_key: Option<String>,
-    #[prost(uint32, optional, tag = "13")]
-    pub max_priority: Option<u32>,
-    #[prost(message, optional, tag = "19")]
-    pub forwarding: Option<Forwarding>,
-    #[prost(message, optional, tag = "30")]
-    pub dead_letter_topic: Option<DeadLetterTopic>,
-    #[prost(uint64, optional, tag = "1")]
-    pub message_ttl_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "2")]
-    pub idle_expiry_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "3")]
-    pub max_length: Option<u64>,
-    #[prost(uint64, optional, tag = "4")]
-    pub max_length_bytes: Option<u64>,
-    #[prost(uint64, optional, tag = "5")]
-    pub retry_delay_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "6")]
-    pub retry_delay_max_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "8")]
-    pub delay_ms: Option<u64>,
-    #[prost(uint64, optional, tag = "14")]
-    pub delivery_limit: Option<u64>,
-    #[prost(uint64, optional, tag = "17")]
-    pub retention_ms: Option<u64>,
-    #[prost(bool, tag = "16")]
-    pub is_ordered: bool,
-    #[prost(bool, tag = "21")]
-    pub discards_dead_letters: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct DeadLetterTopic {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Forwarding {
-    #[prost(string, tag = "1")]
-    pub handler: String,
-    #[prost(string, tag = "2")]
-    pub parameters: String,
-    #[prost(string, optional, tag = "5")]
-    pub pause: Option<String>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-pub struct Binding {
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    #[prost(string, tag = "2")]
-    pub source: String,
-    #[prost(string, tag = "3")]
-    pub destination: String,
-    #[prost(bool, tag = "4")]
-    pub is_to_exchange: bool,
-}
-
-impl Exchange {
-    pub fn key(&self) -> Key<'_> {
-        (&self.namespace, &self.name)
-    }
-}
-
-impl Queue {
-    pub fn key(&self) -> Key<'_> {
-        (&self.namespace, &self.name)
-    }
-
-    pub fn topic(&self) -> &str {
-        let subscription = self.subscription.as_ref();
-        subscription.map_or(&self.resource, |subscription| &subscription.topic)
-    }
-
-    pub fn forwarding(&self) -> Option<&Forwarding> {
-        self.settings.as_ref()?.forwarding.as_ref()
-    }
-}
-
-impl Settings {
-    /// Returns the settings of `tidelog queue` by their names, with `None` for those that are off.
-    pub fn named(&self) -> [(&'static str, Option<String>); 14] {
-        let text = |number: Option<u64>| number.map(|number| number.to_string());
-        [
-            ("dead.letter.exchange", self.dead_letter_exchange.clone()),
-            (
-                "dead.letter.routing.key",
-                self.dead_letter_routing_key.clone(),
-            ),
-            (
-                "dead.letter.discard",
-                self.discards_dead_letters.then(|| "true".to_owned()),
-            ),
-            ("max.priority", text(self.max_priority.map(u64::from))),
-            ("ordered", self.is_ordered.then(|| "true".to_owned())),
-            ("message.ttl.ms", text(self.message_ttl_ms)),
-            ("idle.expiry.ms", text(self.idle_expiry_ms)),
-            ("max.length", text(self.max_length)),
-            ("max.length.bytes", text(self.max_length_bytes)),
-            ("retry.delay.ms", text(self.retry_delay_ms)),
-            ("retry.delay.max.ms", text(self.retry_delay_max_ms)),
-            ("delay.ms", text(self.delay_ms)),
-            ("delivery.limit", text(self.delivery_limit)),
-            ("retention.ms", text(self.retention_ms)),
-        ]
-    }
-}
-
-impl Forwarding {
-    /// Whether this is Service Bus's forwarding to the queue that the parameters name, or without
-    /// them to the exchange of the queue's own name.
-    pub fn is_relay(&self) -> bool {
-        self.handler == "service-bus"
-    }
-}
-
-impl Binding {
-    pub fn source(&self) -> Key<'_> {
-        (&self.namespace, &self.source)
-    }
-
-    pub fn destination(&self) -> Key<'_> {
-        (&self.namespace, &self.destination)
-    }
 }
 
 /// The decoded fields of an entry, and all its bytes.
@@ -293,7 +81,7 @@ impl Entry<Queue> {
 pub struct Entries {
     /// Without the default namespace.
     pub namespaces: Vec<String>,
-    pub namespace_attributes: Vec<Entry<NamespaceAttributes>>,
+    pub namespace_attributes: Vec<Entry<NamespaceRecord>>,
     pub policies: Vec<Entry<Policy>>,
     /// Without the built-in exchanges.
     pub exchanges: Vec<Entry<Exchange>>,

@@ -6,6 +6,7 @@
 
 use super::entries::{Binding, Entries, Entry, Exchange, Key, Settings};
 use std::collections::{BTreeSet, HashMap, HashSet};
+use tidelog_catalog::settings::SERVICE_BUS_FORWARDER;
 
 /// The warning about absent queues names at most this many.
 const NAMED_QUEUES_MAX: usize = 10;
@@ -110,7 +111,7 @@ impl<'a> Search<'a> {
             self.reach_dead_letter_target(&queue.namespace, queue.settings.as_ref());
             match queue
                 .forwarding()
-                .filter(|forwarding| forwarding.is_relay())
+                .filter(|forwarding| forwarding.handler == SERVICE_BUS_FORWARDER)
             {
                 Some(relay) if relay.parameters.is_empty() => {
                     self.reach(queue.key(), Direction::Downstream);

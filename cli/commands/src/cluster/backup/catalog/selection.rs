@@ -17,7 +17,7 @@ pub fn for_backup(mut catalog: Entries, topics: &HashSet<&str>) -> Entries {
     catalog.namespaces.retain(|name| used.contains(&**name));
     catalog
         .namespace_attributes
-        .retain(|entry| used.contains(&*entry.namespace));
+        .retain(|entry| used.contains(&*entry.name));
     catalog
         .policies
         .retain(|entry| used.contains(&*entry.namespace));
@@ -110,10 +110,7 @@ fn add_namespaces(selection: &mut Selection, backup: &Entries, cluster: &Entries
     let in_use: HashSet<&str> = of_queues.chain(of_exchanges).collect();
     let is_new = |name: &str| needed.contains(name) && !in_use.contains(name);
     let attributes = backup.namespace_attributes.iter();
-    entries.namespace_attributes = attributes
-        .filter(|it| is_new(&it.namespace))
-        .cloned()
-        .collect();
+    entries.namespace_attributes = attributes.filter(|it| is_new(&it.name)).cloned().collect();
     let present: HashSet<(Key<'_>, bool)> = (cluster.policies.iter())
         .map(|policy| ((&*policy.namespace, &*policy.name), policy.is_operator))
         .collect();

@@ -1,8 +1,7 @@
-use super::entries::{
-    Binding, Entries, Exchange, Forwarding, Part, Policy, Queue, Settings, Subscription,
-};
+use super::entries::{Binding, Entries, Exchange, Forwarding, Part, Policy, Queue, Settings};
 use super::selection::{self, Existing, PAUSE, Request, Selection};
 use prost::Message as _;
+use tidelog_catalog::records::SubscriptionRecord as Subscription;
 
 /// Builds a catalog from lines such as `queue shop/jobs`, `exchange work` and `bind work jobs`.
 fn catalog(lines: &[&str]) -> Entries {
@@ -43,6 +42,7 @@ fn catalog(lines: &[&str]) -> Entries {
                     kind: option("fanout").is_some().into(),
                     is_logged: option("logged").is_some(),
                     alternate: option("alternate="),
+                    ..Exchange::default()
                 };
                 part.exchanges.push(exchange.encode_to_vec().into());
             }
@@ -56,7 +56,7 @@ fn catalog(lines: &[&str]) -> Entries {
                     resource: words[1].replace('/', "."),
                     subscription: option("topic=").map(|topic| Subscription {
                         topic,
-                        filter: None,
+                        ..Subscription::default()
                     }),
                     ..Queue::default()
                 };
@@ -68,6 +68,7 @@ fn catalog(lines: &[&str]) -> Entries {
                     source: name,
                     destination: words[2].to_owned(),
                     is_to_exchange: verb == "chain",
+                    ..Binding::default()
                 };
                 part.bindings.push(binding.encode_to_vec().into());
             }

@@ -109,12 +109,11 @@ pub async fn import(
     }
     let mut report = plan.report;
     if is_dry_run {
-        for shortened in call.core().shortened_by(&call.user, plan.changed_policies) {
-            let (queue, limits) = (&shortened.queue.definition, shortened.limits.join(", "));
-            report
-                .shortened
-                .push(json!({"vhost": queue.namespace, "name": queue.name, "limits": limits}));
-        }
+        report.shortened = crate::management::policies::shortened_by(
+            call.core(),
+            &call.user,
+            plan.changed_policies,
+        );
     }
     let entries = plan.exchanges.into_keys().chain(plan.queues.into_keys());
     let catalog = (plan.vhosts.into_keys().collect(), entries.collect());

@@ -68,7 +68,7 @@ pub async fn route(call: &Call, method: &str, path: &[&str]) -> Reply {
 
 /// Builds the definitions file. It omits the entries that the broker creates itself, and the queues
 /// that belong to a connection.
-fn export(call: &Call, clients: &[Client]) -> Value {
+pub fn export(call: &Call, clients: &[Client]) -> Value {
     let core = call.core();
     let mut file = json!({
         "rabbit_version": RABBITMQ_VERSION, "rabbitmq_version": RABBITMQ_VERSION,

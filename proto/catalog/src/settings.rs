@@ -4,6 +4,10 @@ use crate::User;
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// The name of the forwarder of Service Bus. Its parameter is the target queue, and is empty for a
+/// topic.
+pub const SERVICE_BUS_FORWARDER: &str = "service-bus";
+
 /// The settings that decide how a queue treats its messages. `None` turns a feature off, unless a
 /// policy sets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -66,7 +70,7 @@ pub struct QueueSettings {
     /// for one, and those that wait count towards a length limit that refuses messages.
     pub retains_dead_letters: bool,
     /// Whether the messages that consumers have failed to process go to the
-    /// [default dead-letter queue](super::Queue::default_dead_letter_queue). The catalog derives this.
+    /// default dead-letter queue. The catalog derives this.
     pub has_default_target: bool,
 }
 
@@ -89,7 +93,7 @@ pub struct DeadLetterTopic {
     pub append_time_property: String,
 }
 
-/// Makes the broker a consumer of the queue: see [`Forwarder`](crate::Forwarder).
+/// Makes the broker a consumer of the queue, which passes its messages to a forwarder.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Forwarding {
     /// The name under which a front end has registered its forwarder.

@@ -1,5 +1,6 @@
-//! Has a broker run the whole plan on a copy of its metadata, which finds the missing permissions and
-//! the limits that only several changes together exceed.
+//! Describes changes as steps. A broker runs the whole plan on a copy of its metadata, which finds the
+//! missing permissions and the limits that only several changes together exceed. It then executes the
+//! steps of the catalog one by one.
 
 use super::topics::new_topic;
 use super::{Cluster, located};
@@ -7,8 +8,10 @@ use crate::declaration::entry::{Entry, as_text};
 use crate::declaration::kind::Kind;
 use crate::declaration::plan::{Action, Change};
 use anyhow::Result;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use tidelog_client::{Error, ErrorCode, Operation, attempt};
+use tidelog_ops::catalog::execute;
 use tidelog_ops::validation::{SettingChange, Step, StepKind, problems};
 
 const DEAD_LETTER_EXCHANGE: &str = "dead.letter.exchange";
@@ -18,20 +21,12 @@ impl Cluster<'_> {
     /// Returns the problems.
     pub async fn dry_run(&self, changes: &[Change<'_>]) -> Result<Vec<String>> {
         let (mut owners, mut steps, mut same_user) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let mut has_gaps = false;
         for change in changes {
             let entry = change.entry;
-            let api = (entry.kind, entry.has("arguments"));
-            if !*same_user
-                .entry(api)
+            if *same_user
+                .entry(entry.kind)
                 .or_insert_with(|| self.has_same_user(entry))
             {
-                has_gaps |= change.action == Action::Create
-                    && matches!(entry.kind, Kind::Vhost | Kind::Queue);
-                continue;
-            }
-            // Such an entry may depend on one that another user creates.
-            if !(has_gaps && (entry.has("vhost") || entry.has("topic"))) {
                 steps.extend(steps_of(change));
                 owners.resize(steps.len(), change);
             }
@@ -50,6 +45,27 @@ impl Cluster<'_> {
             Some(located(change.entry, error.into()))
         });
         Ok(found.collect())
+    }
+
+    /// Executes a change of the catalog. A queue's topic is changed through Kafka's APIs.
+    pub(super) async fn change_catalog(&self, change: &Change<'_>) -> Result<()> {
+        let (what, mut topic) = (attempt_of(change), change.kafka_name());
+        for step in steps_of(change) {
+            match step.kind() {
+                StepKind::TopicPermission => {}
+                StepKind::AddPartitions => {
+                    self.admin.add_partitions(&topic, step.partitions()).await?
+                }
+                StepKind::CreateQueue => topic = execute(self.admin, &step, &what).await?,
+                _ => drop(execute(self.admin, &step, &what).await?),
+            }
+        }
+        match (change.entry.kind, change.action) {
+            (Kind::Queue, Action::Create | Action::Alter) => {
+                self.change_settings(change, &topic, false).await
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -99,6 +115,27 @@ fn step(kind: StepKind, entry: &Entry) -> Step {
     }
 }
 
+/// A step with the entry's fields as RabbitMQ's definitions have them.
+fn amqp_step(kind: StepKind, entry: &Entry) -> Step {
+    let fields = entry.kind.fields().iter().map(|field| {
+        (
+            field.name.replace("apply_to", "apply-to"),
+            entry.value(field.name),
+        )
+    });
+    let fields = fields.filter(|(_, value)| !value.is_null());
+    let mut step = Step {
+        definition: Value::Object(fields.collect()).to_string(),
+        ..step(kind, entry)
+    };
+    match entry.kind {
+        Kind::Vhost => step.namespace.clone_from(&step.name),
+        Kind::Policy if entry.has("operator") => "operator".clone_into(&mut step.entry_type),
+        _ => {}
+    }
+    step
+}
+
 fn permission(kind: StepKind, operation: Operation, name: &str) -> Step {
     Step {
         kind: kind.into(),
@@ -117,7 +154,6 @@ fn setting(name: &str, value: Option<String>) -> SettingChange {
 
 pub(super) fn steps_of(change: &Change<'_>) -> Vec<Step> {
     let entry = change.entry;
-    let on_cluster = |operation| permission(StepKind::ClusterPermission, operation, "");
     let only = match (entry.kind, change.action) {
         (Kind::Topic, Action::Create) => step(StepKind::CreateTopic, entry),
         (Kind::Topic, Action::Delete) => step(StepKind::DeleteTopic, entry),
@@ -126,22 +162,18 @@ pub(super) fn steps_of(change: &Change<'_>) -> Vec<Step> {
         (Kind::Topic | Kind::Group | Kind::Quota, _) => return Vec::new(),
         (Kind::Queue | Kind::Subscription, Action::Delete) => step(StepKind::DeleteQueue, entry),
         (Kind::Queue | Kind::Subscription, _) => return of_queue(change),
-        (Kind::Vhost, Action::Create) => Step {
-            namespace: entry.name().to_owned(),
-            ..step(StepKind::CreateNamespace, entry)
-        },
-        (Kind::Vhost | Kind::Acl | Kind::User, _) => on_cluster(Operation::Alter),
-        (Kind::Exchange, Action::Delete) => step(StepKind::DeleteExchange, entry),
-        (Kind::Exchange, _) => step(StepKind::CreateExchange, entry),
-        (Kind::Binding, Action::Delete) => step(StepKind::Unbind, entry),
-        (Kind::Binding, _) => step(StepKind::Bind, entry),
-        (Kind::Policy, Action::Delete) if entry.has("operator") => on_cluster(Operation::Alter),
-        (Kind::Policy, Action::Delete) => on_cluster(Operation::AlterConfigs),
-        (Kind::Policy, _) if entry.has("operator") => Step {
-            entry_type: "operator".to_owned(),
-            ..step(StepKind::SetPolicy, entry)
-        },
-        (Kind::Policy, _) => step(StepKind::SetPolicy, entry),
+        (Kind::Acl | Kind::User, _) => {
+            permission(StepKind::ClusterPermission, Operation::Alter, "")
+        }
+        (Kind::Vhost, Action::Create) => amqp_step(StepKind::CreateNamespace, entry),
+        (Kind::Vhost, Action::Alter) => amqp_step(StepKind::AlterNamespace, entry),
+        (Kind::Vhost, Action::Delete) => amqp_step(StepKind::DeleteNamespace, entry),
+        (Kind::Exchange, Action::Delete) => amqp_step(StepKind::DeleteExchange, entry),
+        (Kind::Exchange, _) => amqp_step(StepKind::CreateExchange, entry),
+        (Kind::Binding, Action::Delete) => amqp_step(StepKind::Unbind, entry),
+        (Kind::Binding, _) => amqp_step(StepKind::Bind, entry),
+        (Kind::Policy, Action::Delete) => amqp_step(StepKind::DeletePolicy, entry),
+        (Kind::Policy, _) => amqp_step(StepKind::SetPolicy, entry),
         (Kind::Schema, _) => return of_schema(change),
         (Kind::Webhook, _) => return of_webhook(change),
     };
@@ -150,29 +182,23 @@ pub(super) fn steps_of(change: &Change<'_>) -> Vec<Step> {
 
 fn of_queue(change: &Change<'_>) -> Vec<Step> {
     let (entry, mut steps) = (change.entry, Vec::new());
-    let on_topic =
-        |operation| permission(StepKind::TopicPermission, operation, &change.kafka_name());
     let changed = change.settings("settings").into_iter();
     let mut settings = Vec::from_iter(changed.map(|(name, value)| SettingChange { name, value }));
     if change.action == Action::Create {
-        let mut create = step(StepKind::CreateQueue, entry);
-        if entry.has("arguments") {
-            // The management API creates such a queue, and Kafka's requests then complete it.
-            create.entry_type = create
-                .arguments
-                .get("x-queue-type")
-                .cloned()
-                .unwrap_or_default();
-            let target = [DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY]
-                .map(|name| setting(name, entry.argument_for(name)));
-            create.queue_settings = target.into();
-            steps.extend((create.partitions() > 1).then(|| on_topic(Operation::Alter)));
-        } else {
-            create.queue_settings = std::mem::take(&mut settings);
-        }
-        steps.push(create);
+        steps.push(match entry.has("arguments") {
+            true => amqp_step(StepKind::CreateQueue, entry),
+            false => Step {
+                queue_settings: std::mem::take(&mut settings),
+                ..step(StepKind::CreateQueue, entry)
+            },
+        });
         if !entry.settings("topic_settings").is_empty() {
-            steps.push(on_topic(Operation::AlterConfigs));
+            let topic = change.kafka_name();
+            steps.push(permission(
+                StepKind::TopicPermission,
+                Operation::AlterConfigs,
+                &topic,
+            ));
         }
     } else if change.touches("partitions") {
         steps.push(Step {
