@@ -1,6 +1,8 @@
 //! A preview names what its change then destroys, and a confirmation is bound to that preview.
 
 use crate::RECOVERY_TIMEOUT;
+use crate::access_commands::SecuredBroker;
+use crate::access_plans::{log_in, run};
 use crate::console_stats::wait_for_page;
 use anyhow::{Result, ensure};
 use tidelog_client::GroupConfig;
@@ -249,5 +251,48 @@ async fn no_offsets_are_deleted_if_a_member_reads_one_of_the_topics() -> Result<
         site.run("group describe g --json")?
             .contains(r#""topic":"a""#)
     );
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lower_default_retention_names_the_topics_that_inherit_it() -> Result<()> {
+    let mut site = Site::start().await?;
+    site.run("topic create log -p 1; produce log a; topic create own -p 1 -c retention.ms=1d; produce own b")?;
+    let path = "/ui/brokers/1/settings/log.retention.ms";
+    (site.browser.post(path, "value=30d&all=yes").await?).has(&["is now"])?;
+    let preview = site.browser.post(path, "value=1h&all=yes").await?;
+    preview.has(&[
+        "Nothing was changed",
+        "Up to 1 record can be deleted from 1 topic",
+        "own: log.",
+    ])?;
+    (site
+        .browser
+        .confirm(&preview, "name=log.retention.ms")
+        .await?)
+        .has(&["is now 3600000"])
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restricted_user_gets_no_hidden_name_and_no_false_zero() -> Result<()> {
+    let broker = SecuredBroker::start_with(&[]).await?;
+    run(
+        &broker,
+        "user add ann; acl add --user ann --topic jobs --group jobs --all; queue create failed;
+         queue create jobs --dead-letter-queue failed; queue create payroll --topic jobs;
+         queue send jobs a; queue take jobs --reject",
+    )?;
+    let mut browser = log_in(&broker, "ann").await?;
+    wait_for_page(
+        &mut browser,
+        "/ui/queues/jobs",
+        &["Dead letters</a></dt><dd>unknown<"],
+    )
+    .await?;
+    let preview = browser.get("/ui/topics/jobs/delete").await?;
+    preview.has(&["The queue jobs", "that you may not see"])?;
+    ensure!(!preview.text.contains("payroll"), "{}", preview.text);
     Ok(())
 }
