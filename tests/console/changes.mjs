@@ -37,7 +37,7 @@ const FORMS = [
   { route: "groups/{group}/reset", before: [`consume ${topic} --from-beginning --group ${group} -n 2`],
     at: `groups/${group}/reset`, fill: { time: "2h" }, press: "Preview", preview: true,
     after: [`consume ${topic} --group ${group} -n 2`, /first/] },
-  { route: "groups/{group}/forget", at: `groups/${group}/forget`, fill: { topic: true }, press: /Preview|Delete offsets/, preview: true },
+  { route: "groups/{group}/forget", at: `groups/${group}/forget`, fill: { topic: true }, press: "Preview", preview: true },
   { route: "groups/{group}/delete", before: [`consume ${topic} --from-beginning --group ${group} -n 1`],
     at: `groups/${group}/delete`, preview: true },
 
@@ -65,21 +65,23 @@ const FORMS = [
   { route: "schemas/check", at: "schemas/check?name=checked", fill: { schema: `"long"` }, press: "Check", shows: /compatible/i },
 
   { route: "brokers/{broker}/settings/{setting}", at: "brokers/1/settings/replication.throttled.rate", fill: { value: "1", all: true },
-    press: /Preview|Save/ },
+    press: "Save" },
   { route: "brokers/moves/cancel", at: "brokers/moves", awaits: "Cancel", press: /^Cancel/, before: [
     `topic create ${moved} --partitions 1 --replication-factor 1`, `produce ${moved} ${"x".repeat(100_000)}`,
     `produce ${moved} ${"x".repeat(100_000)}`, `topic move ${moved} --replication-factor 3`] },
+  { route: "brokers/{broker}/settings/{setting}", at: "brokers/1/settings/log.retention.ms", fill: { value: "1", all: true },
+    press: "Save", preview: true },
   { route: "brokers/{broker}/maintenance", at: "brokers/2", press: /^Start maintenance/ },
   { route: "brokers/{broker}/maintenance", at: "brokers/2", awaits: "End maintenance", press: "End maintenance" },
 
   { route: "access/users", at: "access/users", fill: { name: user, password: "another password" }, press: "Add" },
   { route: "access/users/{name}/password", at: `access/users/${user}`, fill: { password: PASSWORD }, press: "Change password" },
   { route: "access/users/{name}/limits", at: `access/users/${user}`, fill: { producer_byte_rate: "1MiB" }, press: "Set quotas" },
-  { route: "access/rules/new", at: "access/rules/new", fill: { user, right: 1, names: shared }, press: "Preview" },
-  { route: "access/rules/remove", at: `access/users/${user}`, press: "Delete" },
+  { route: "access/rules/new", at: "access/rules/new", fill: { user, right: 1, names: shared }, press: "Preview", preview: true },
+  { route: "access/rules/remove", at: `access/users/${user}`, press: "Delete", preview: true },
   { route: "login", at: "login", fill: { name: user, password: PASSWORD }, press: "Log in", shows: "Log out" },
   { route: "logout", at: "topics", press: "Log out", shows: "Log in" },
-  { route: "access/users/{name}/remove", at: `access/users/${user}`, press: new RegExp(`^Delete (${user}|user)`) },
+  { route: "access/users/{name}/remove", at: `access/users/${user}`, press: "Preview the deletion", preview: true },
 ];
 
 /** The path that precedes each `post(` in the console's sources. */

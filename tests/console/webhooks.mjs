@@ -25,6 +25,7 @@ export const webhooks = (page, { address }) =>
     await press("Send test event", "HTTP status 200");
     await press("Pause", "is paused");
     await press("Resume", "is active");
+    await page.getByRole("link", { name: "Delete webhook" }).click();
     await field("name").fill("clicked");
     await press("Delete webhook", "Deleted");
   });
