@@ -201,11 +201,6 @@ impl Target {
         Ok(host.map(|host| format!("{scheme}://{host}:9292").into()))
     }
 
-    /// Whether the connections to the brokers are encrypted.
-    pub(crate) fn uses_tls(&self) -> Result<bool> {
-        Ok(self.connection()?.profile.uses_tls())
-    }
-
     /// The user who authenticates with a password, if any.
     pub(crate) fn sasl_user(&self) -> Result<Option<String>> {
         Ok(self.connection()?.profile.user().map(str::to_owned))

@@ -28,7 +28,7 @@ arguments = { weight = 1 }
 name = 'limit'
 vhost = 'shop'
 pattern = '^\Qjobs-\E\d'
-definition = { delivery-limit = 7 }
+definition = { expires = 600000 }
 ";
 
 #[slow("run by .ci/full slow")]
@@ -58,7 +58,7 @@ async fn routing_needs_no_management_listener() -> Result<()> {
     }
     // The policy's pattern is PCRE's, and is shown as it was written.
     let described = cluster.command(&["queue", "describe", "shop.jobs-1"])?;
-    ensure!(described.contains("delivery.limit"), "{described}");
+    ensure!(described.contains("idle.expiry.ms"), "{described}");
     let exported = export()?;
     ensure!(exported.contains("Qjobs-"), "{exported}");
     apply(&exported, &["--check"])?;

@@ -37,7 +37,7 @@ async fn a_forced_reset_removes_stopped_static_members() -> Result<()> {
     let cluster = start().await?;
     cluster.command(&words("topic create orders --partitions 1"))?;
     cluster.command(&words("produce orders poison"))?;
-    let client = ClientConfig::new(cluster.bootstrap());
+    let client = ClientConfig::new(&cluster.bootstrap());
     let admin = Admin::new(client.clone()).await?;
     let modern = GroupConfig::new("modern").assigned_by_broker();
     for (name, group) in [("classic", GroupConfig::new("classic")), ("modern", modern)] {
