@@ -83,6 +83,7 @@ listener.name.sasl_ssl.plain.sasl.jaas.config=$module.plain.PlainLoginModule req
 listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=$module.scram.ScramLoginModule required;
 listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=$module.scram.ScramLoginModule required;
 listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=$module.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";
+${KAFKA_SETTINGS:-}
 P
   "${java[@]}" kafka.tools.StorageTool format -t "$("${java[@]}" kafka.tools.StorageTool random-uuid)" \
     --add-scram 'SCRAM-SHA-256=[name=ann,password=secret]' --add-scram 'SCRAM-SHA-512=[name=ann,password=secret]' \
@@ -114,5 +115,15 @@ client_vs_kafka() {
     return
   fi
   TIDELOG_TEST_CERTIFICATES=$WORK/kafka program client-vs-kafka "$CLIENT_SUITE" "127.0.0.1:$KAFKA_PORT" core,groups,nextgen,transactions,security
+  stop_kafka
+}
+
+plans_vs_kafka() {
+  local KAFKA_SETTINGS=$'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS'
+  if start_kafka; then
+    program plans-vs-kafka "$HERE/plans-vs-kafka" "$TIDELOG_BIN" "127.0.0.1:$KAFKA_PORT"
+  else
+    fail "start Apache Kafka with an authorizer"
+  fi
   stop_kafka
 }

@@ -28,7 +28,9 @@ class Change:
     drift: Callable[[], None] | None = None
 
 
-def on_log(world: World, path: str, judge: Judge, command: str = "", **query: object) -> Change:
+def on_log(
+    world: World, path: str, judge: Judge, command: str = "", **query: object
+) -> Change:
     def recreate() -> None:
         world.run(f"topic delete {world.log}")
         world.create_log()
@@ -37,27 +39,49 @@ def on_log(world: World, path: str, judge: Judge, command: str = "", **query: ob
     def arrive() -> None:
         world.produce(world.log, 3, keyed=True)
 
-    return Change(world.log, f"/ui/topics/{world.log}/{path}", query, judge, command, arrive, recreate)
+    return Change(
+        world.log,
+        f"/ui/topics/{world.log}/{path}",
+        query,
+        judge,
+        command,
+        arrive,
+        recreate,
+    )
 
 
-def on_jobs(world: World, path: str, judge: Judge, command: str = "", **query: object) -> Change:
+def on_jobs(
+    world: World, path: str, judge: Judge, command: str = "", **query: object
+) -> Change:
     def recreate() -> None:
         world.run(f"topic delete {world.jobs}")
         world.create_jobs()
         world.produce(world.jobs, 5)
 
-    return Change(world.jobs, f"/ui/queues/{world.jobs}/{path}", query, judge, command, None, recreate)
+    return Change(
+        world.jobs,
+        f"/ui/queues/{world.jobs}/{path}",
+        query,
+        judge,
+        command,
+        None,
+        recreate,
+    )
 
 
 def counts_deleted(topic: str) -> Judge:
     def judge(text: str, before: View, after: View) -> None:
-        check_count(text, "deleted", len(before.topics[topic] - after.topics.get(topic, set())))
+        check_count(
+            text, "deleted", len(before.topics[topic] - after.topics.get(topic, set()))
+        )
 
     return judge
 
 
 def delete_topic(world: World) -> Change:
-    return on_log(world, "delete", counts_deleted(world.log), f"topic delete {world.log}")
+    return on_log(
+        world, "delete", counts_deleted(world.log), f"topic delete {world.log}"
+    )
 
 
 def delete_records(world: World) -> Change:
@@ -66,17 +90,29 @@ def delete_records(world: World) -> Change:
 
     def judge(text: str, old: View, new: View) -> None:
         counts_deleted(topic)(text, old, new)
-        require(len(before) < 4 or before == "latest", "an offset beyond the end has deleted records")
+        require(
+            len(before) < 4 or before == "latest",
+            "an offset beyond the end has deleted records",
+        )
 
     if topic == world.state:
-        return Change(topic, f"/ui/topics/{topic}/partitions/delete-records", {"before": before}, judge)
+        return Change(
+            topic,
+            f"/ui/topics/{topic}/partitions/delete-records",
+            {"before": before},
+            judge,
+        )
     command = f"topic delete-records {topic} --before {before}"
     return on_log(world, "partitions/delete-records", judge, command, before=before)
 
 
 def change_retention(world: World) -> Change:
     setting, value = world.choice.choice(
-        (("cleanup.policy", "consumed"), ("cleanup.policy", "compact"), ("retention.ms", HOUR_MS))
+        (
+            ("cleanup.policy", "consumed"),
+            ("cleanup.policy", "compact"),
+            ("retention.ms", HOUR_MS),
+        )
     )
     if value == "consumed":
         world.run(f"queue create {world.log}")
@@ -88,8 +124,17 @@ def change_retention(world: World) -> Change:
 
     def judge(text: str, before: View, after: View) -> None:
         counts_deleted(world.log)(text, before, after)
-        if any(it.key is None for it in before.topics[world.log] - after.topics[world.log]) and value == "compact":
-            require("without a key" in text, "records without a key are deleted, and the preview does not say so")
+        if (
+            any(
+                it.key is None
+                for it in before.topics[world.log] - after.topics[world.log]
+            )
+            and value == "compact"
+        ):
+            require(
+                "without a key" in text,
+                "records without a key are deleted, and the preview does not say so",
+            )
 
     command = f"topic alter {world.log} -c {setting}={value}"
     change = on_log(world, f"settings/{setting}", judge, command, value=value)
@@ -100,17 +145,24 @@ def change_retention(world: World) -> Change:
 
 def add_partitions(world: World) -> Change:
     total = world.choice.choice((4, 50_000))
-    return on_log(world, "partitions/more", lambda text, before, after: None, total=total)
+    return on_log(
+        world, "partitions/more", lambda text, before, after: None, total=total
+    )
 
 
 def reset_group(world: World) -> Change:
     group, topic = world.billing, world.log
-    target = world.choice.choice(({"to": "earliest"}, {"to": "latest"}, {"to": "time", "time": "1h"}))
+    target = world.choice.choice(
+        ({"to": "earliest"}, {"to": "latest"}, {"to": "time", "time": "1h"})
+    )
     world.commit(group, topic, world.choice.choice((0, 3)))
 
     def judge(text: str, before: View, after: View) -> None:
         for from_start in (True, False):
-            old, new = (it.unread(group, topic, from_start) & before.topics[topic] for it in (before, after))
+            old, new = (
+                it.unread(group, topic, from_start) & before.topics[topic]
+                for it in (before, after)
+            )
             check_count(text, "skipped", len(old - new))
             check_count(text, "read again", len(new - old))
 
@@ -125,12 +177,18 @@ def reset_group(world: World) -> Change:
 
 
 def delete_group(world: World) -> Change:
-    return Change(world.billing, f"/ui/groups/{world.billing}/delete", command=f"group delete {world.billing}")
+    return Change(
+        world.billing,
+        f"/ui/groups/{world.billing}/delete",
+        command=f"group delete {world.billing}",
+    )
 
 
 def purge_queue(world: World) -> Change:
     def judge(text: str, before: View, after: View) -> None:
-        check_count(text, "discarded", before.queues[world.jobs] - after.queues[world.jobs])
+        check_count(
+            text, "discarded", before.queues[world.jobs] - after.queues[world.jobs]
+        )
 
     return on_jobs(world, "purge", judge, f"queue purge {world.jobs}")
 
@@ -155,7 +213,13 @@ def delete_target(world: World) -> Change:
     def judge(text: str, before: View, after: View) -> None:
         check_fate(text, world.jobs, world.fate_of_failure(world.jobs))
 
-    return Change(world.failed, f"/ui/queues/{world.failed}/delete", {}, judge, f"queue delete {world.failed}")
+    return Change(
+        world.failed,
+        f"/ui/queues/{world.failed}/delete",
+        {},
+        judge,
+        f"queue delete {world.failed}",
+    )
 
 
 def delete_webhook(world: World) -> Change:
@@ -209,15 +273,39 @@ def redrive(world: World) -> Change:
     def judge(text: str, before: View, after: View) -> None:
         (count,) = re.findall(r"Redrive (\d+) record", text)
         moved = before.queues[world.failed] - after.queues[world.failed]
-        require(int(count) == moved, f"the preview counts {count} dead letters, and {moved} were redriven")
+        require(
+            int(count) == moved,
+            f"the preview counts {count} dead letters, and {moved} were redriven",
+        )
 
     fail(2)
-    return Change(world.jobs, f"/ui/queues/{world.jobs}/letters/back", {"all": "yes"}, judge, drift=lambda: fail(4))
+    return Change(
+        world.jobs,
+        f"/ui/queues/{world.jobs}/letters/back",
+        {"all": "yes"},
+        judge,
+        drift=lambda: fail(4),
+    )
 
 
 CHANGES = (
-    *(delete_topic, delete_records, change_retention, add_partitions, reset_group, delete_group),
-    *(purge_queue, delete_queue, delete_target, delete_webhook, change_queue, create_queue, redrive),
+    *(
+        delete_topic,
+        delete_records,
+        change_retention,
+        add_partitions,
+        reset_group,
+        delete_group,
+    ),
+    *(
+        purge_queue,
+        delete_queue,
+        delete_target,
+        delete_webhook,
+        change_queue,
+        create_queue,
+        redrive,
+    ),
 )
 
 
@@ -228,16 +316,30 @@ def carry_out(world: World, change: Change, browser: Browser, log: list[str]) ->
     log.append(f"preview {page.path}:{page.prose}")
     texts = [page.prose]
     if change.command:
-        is_possible, printed = world.cluster.run_as(world.user, *change.command.split(), "--dry-run")
+        is_possible, printed = world.cluster.run_as(
+            world.user, *change.command.split(), "--dry-run"
+        )
         log.append(f"{change.command} --dry-run:\n{printed}")
-        texts += [printed] if is_possible and "delete-records" not in change.command else []
+        texts += (
+            [printed] if is_possible and "delete-records" not in change.command else []
+        )
     if (form := page.confirmation()) is None:
-        require(page.failure or page.status >= 400 or "No change" in page.prose, "the preview offers nothing")
+        require(
+            page.failure or page.status >= 400 or "No change" in page.prose,
+            "the preview offers nothing",
+        )
         if change.command and "no records before" not in page.failure:
             is_done, printed = world.cluster.run_as(world.user, *change.command.split())
-            require(not is_done, f"the preview refuses a change that the command makes: {printed}")
+            require(
+                not is_done,
+                f"the preview refuses a change that the command makes: {printed}",
+            )
         return
-    events = {"arrival": change.arrival, "recreation": change.recreation, "drift": change.drift}
+    events = {
+        "arrival": change.arrival,
+        "recreation": change.recreation,
+        "drift": change.drift,
+    }
     event = world.choice.choice(["none", *(name for name, it in events.items() if it)])
     if happen := events.get(event):
         happen()
@@ -259,10 +361,16 @@ def confirm(
     world.cluster.settle()
     after = world.view()
     if not result.success:
-        require(event in ("recreation", "drift"), f"the preview has offered a change that failed: {result.failure}")
+        require(
+            event in ("recreation", "drift"),
+            f"the preview has offered a change that failed: {result.failure}",
+        )
         require(after == present, "a refused change has changed something")
         return
-    require(event != "recreation", "a confirmation has applied to a resource that was created again")
+    require(
+        event != "recreation",
+        "a confirmation has applied to a resource that was created again",
+    )
     for text in texts:
         check_names(world, text, before, after)
         # A plan need not count the records that have arrived since.
@@ -284,4 +392,7 @@ def delete_offsets(world: World, browser: Browser, log: list[str]) -> None:
         after = world.view()
     log.append(f"result: {result.success}{result.failure}")
     require(not result.success, "a partial deletion is reported as done")
-    require(after == before or "Nothing" not in result.failure, "offsets are deleted, and the page says that nothing was")
+    require(
+        after == before or "Nothing" not in result.failure,
+        "offsets are deleted, and the page says that nothing was",
+    )

@@ -92,12 +92,11 @@ class Cluster(teams.Cluster):
     def run_as(self, user: str, *words: str) -> tuple[bool, str]:
         """Returns whether the command has succeeded, and all that it has printed."""
         file = self.servers.directory / "password-admin"
+        login = ["--sasl-user", user, "--sasl-password-file", str(file)]
+        login += ["--sasl-mechanism", "SCRAM-SHA-256"]
+        bootstrap = f"{HOST}:{self.listeners[1]['kafka']}"
         done = subprocess.run(
-            [
-                *(self.binary, *words, "--sasl-user", user, "--sasl-password-file", file),
-                *("--sasl-mechanism", "SCRAM-SHA-256"),
-                *("--bootstrap", f"{HOST}:{self.listeners[1]['kafka']}"),
-            ],
+            [str(self.binary), *words, *login, "--bootstrap", bootstrap],
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -130,7 +129,9 @@ class Cluster(teams.Cluster):
                 if (error := it.error()) is None:
                     place = (index, it.offset() or 0, it.timestamp()[1])
                     value = (it.value() or b"").decode()
-                    found[topic].add(Record(*place, key.decode() if key else None, value))
+                    found[topic].add(
+                        Record(*place, key.decode() if key else None, value)
+                    )
                 elif error.code() == KafkaError._PARTITION_EOF:
                     pending.discard((topic, index))
         return found
@@ -142,10 +143,11 @@ class Cluster(teams.Cluster):
         producer, partition = self.producer(), TopicPartition(name, 0)
         with closing(self.consumer("observer")) as consumer:
 
-            def start() -> int:
-                return int(consumer.get_watermark_offsets(partition, TIMEOUT)[0])
+            def is_empty() -> bool:
+                offsets = consumer.get_watermark_offsets(partition, TIMEOUT)
+                return bool(offsets[0] == offsets[1])
 
-            for end in (1, 2, 3):
+            for _ in range(3):
                 producer.produce(name, b"")
                 producer.flush(TIMEOUT)
-                wait_until("retention", lambda end=end: start() >= end, interval=0.1)
+                wait_until("retention", is_empty, interval=0.1)

@@ -47,7 +47,11 @@ class Seed:
         world, case = self.world, self.case
         change = case(world) if case in CHANGES else None  # type: ignore[call-arg]
         if self.mode == "restricted":
-            needed = [change.name, str(change.query.get("target", world.log))] if change else [world.billing]
+            needed = (
+                [change.name, str(change.query.get("target", world.log))]
+                if change
+                else [world.billing]
+            )
             world.restrict(needed)
             world.cluster.settle()
         browser = Browser(world.cluster.listeners[1]["http"], world.user)
@@ -64,7 +68,9 @@ class Seed:
 def kill_a_broker(cluster: Cluster) -> None:
     def has_other_leaders() -> bool:
         topics = cluster.kafka.list_topics(timeout=TIMEOUT).topics.values()
-        return all(it.leader in (1, 2) for topic in topics for it in topic.partitions.values())
+        return all(
+            it.leader in (1, 2) for topic in topics for it in topic.partitions.values()
+        )
 
     cluster.kill(3)
     wait_until("the elections", has_other_leaders, interval=0.2)
@@ -77,7 +83,12 @@ def run_cluster(binary: Path, numbers: list[int], jobs: int) -> int:
         cluster = Cluster(Servers(binary, 3, directory, directory, stack), ["mqtt"])
         seeds = [Seed(cluster, number) for number in numbers]
         list(pool.map(lambda it: it.attempt(it.world.build), seeds))
-        list(pool.map(lambda it: it.attempt(it.check), [it for it in seeds if it.mode != "down"]))
+        list(
+            pool.map(
+                lambda it: it.attempt(it.check),
+                [it for it in seeds if it.mode != "down"],
+            )
+        )
         if later := [it for it in seeds if it.mode == "down"]:
             kill_a_broker(cluster)
             list(pool.map(lambda it: it.attempt(it.check), later))
@@ -90,6 +101,8 @@ def run_cluster(binary: Path, numbers: list[int], jobs: int) -> int:
 def main(binary: Path, seeds: list[int], jobs: int) -> int:
     logging.disable()
     starts = range(0, len(seeds), SEEDS_PER_CLUSTER)
-    failed = sum(run_cluster(binary, seeds[at : at + SEEDS_PER_CLUSTER], jobs) for at in starts)
+    failed = sum(
+        run_cluster(binary, seeds[at : at + SEEDS_PER_CLUSTER], jobs) for at in starts
+    )
     print(f"{len(seeds) - failed} passed, {failed} failed")
     return int(failed > 0)

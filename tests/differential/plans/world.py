@@ -31,7 +31,8 @@ class View:
         return {
             it
             for it in records
-            if it.offset >= commits.get((topic, it.partition), 0 if from_start else 1 << 62)
+            if it.offset
+            >= commits.get((topic, it.partition), 0 if from_start else 1 << 62)
         }
 
 
@@ -101,12 +102,21 @@ class World:
             producer.begin_transaction()
             self.produce(self.log, 2, producer=producer)
             is_committed = self.choice.random() < 0.6
-            end = producer.commit_transaction if is_committed else producer.abort_transaction
+            end = (
+                producer.commit_transaction
+                if is_committed
+                else producer.abort_transaction
+            )
             end(TIMEOUT)
         self.produce(self.log, self.choice.randint(4, 9))
 
     def produce(
-        self, topic: str, count: int, age_ms: int = 0, keyed: bool = False, producer: Any = None
+        self,
+        topic: str,
+        count: int,
+        age_ms: int = 0,
+        keyed: bool = False,
+        producer: Any = None,
     ) -> None:
         producer = producer or self.cluster.producer()
         for at in range(count):
@@ -123,7 +133,9 @@ class World:
     def commit(self, group: str, topic: str, offset: int | None = None) -> None:
         """Commits in the first partition, and in some of the others."""
         partitions = self.cluster.partitions([topic])
-        chosen = [it for it in partitions if not it.partition or self.choice.random() < 0.4]
+        chosen = [
+            it for it in partitions if not it.partition or self.choice.random() < 0.4
+        ]
         for partition in chosen:
             partition.offset = self.choice.randint(0, 2) if offset is None else offset
         with closing(self.cluster.consumer(group)) as consumer:
@@ -134,8 +146,18 @@ class World:
         self.user = f"{self.prefix}user"
         self.cluster.add_users([self.user])
         others = [self.billing, self.audit, self.copy, self.hook_queue]
-        self.hidden = {it for it in others if it not in needed and self.choice.random() < 0.6}
-        names = {*others, *needed, self.log, self.state, self.jobs, self.failed, self.dlx}
+        self.hidden = {
+            it for it in others if it not in needed and self.choice.random() < 0.6
+        }
+        names = {
+            *others,
+            *needed,
+            self.log,
+            self.state,
+            self.jobs,
+            self.failed,
+            self.dlx,
+        }
         names |= {f"{self.log}.dlq", "tidelog-redrive"}
         options = " ".join(f"--topic {it} --group {it}" for it in names - self.hidden)
         self.run(f"acl add --user {self.user} --all {options}")
@@ -145,7 +167,8 @@ class World:
         with self.cluster.channel() as channel:
             for _ in range(count):
                 method, _, body = wait_until(
-                    f"a job of {queue}", lambda: (it := channel.basic_get(queue))[0] and it
+                    f"a job of {queue}",
+                    lambda: (it := channel.basic_get(queue))[0] and it,
                 )
                 if succeeds:
                     channel.basic_ack(method.delivery_tag)
@@ -158,19 +181,25 @@ class World:
     def count(self, queue: str) -> int | None:
         try:
             with self.cluster.channel() as channel:
-                return int(channel.queue_declare(queue, passive=True).method.message_count)
+                return int(
+                    channel.queue_declare(queue, passive=True).method.message_count
+                )
         except ChannelClosedByBroker as error:
             assert error.reply_code == 404, error
             return None
 
     def view(self) -> View:
-        topics = self.cluster.read((self.log, self.state, self.jobs, self.failed, self.new))
+        topics = self.cluster.read(
+            (self.log, self.state, self.jobs, self.failed, self.new)
+        )
         groups = {}
         for group in (self.billing, self.audit):
             partitions = self.cluster.partitions(topics)
             with closing(self.cluster.consumer(group)) as consumer:
                 commits: list[TopicPartition] = consumer.committed(partitions, TIMEOUT)
-            groups[group] = {(it.topic, it.partition): it.offset for it in commits if it.offset >= 0}
+            groups[group] = {
+                (it.topic, it.partition): it.offset for it in commits if it.offset >= 0
+            }
         names = (self.log, self.jobs, self.failed, self.copy, self.new)
         queues = {it: count for it in names if (count := self.count(it)) is not None}
         hook = self.cluster.http("http", "GET", f"/webhooks/{self.hook}")
@@ -181,14 +210,20 @@ class World:
 
         def state() -> tuple[int, int, int]:
             (it,) = self.run(f"queue describe {queue}")
-            return it["dead_letters"] or 0, it["dead_letters_due"] or 0, self.count(queue) or 0
+            return (
+                it["dead_letters"] or 0,
+                it["dead_letters_due"] or 0,
+                self.count(queue) or 0,
+            )
 
         self.produce(queue, 1)
         self.cluster.settle()
         before = state()
         self.take(queue, 1, succeeds=False)
         self.cluster.settle()
-        written, waiting, ready = (new - old for new, old in zip(state(), before, strict=True))
+        written, waiting, ready = (
+            new - old for new, old in zip(state(), before, strict=True)
+        )
         if ready == 0:
             return "returns"
         return "waits" if waiting > 0 else "forwarded" if written > 0 else "discarded"

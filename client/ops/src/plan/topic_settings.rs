@@ -295,7 +295,7 @@ fn too_large(contents: &Contents, bytes: i64) -> Option<String> {
     let larger = contents.local.iter().filter(may_be_larger).count();
     (larger > 0).then(|| {
         format!(
-            "the oldest segments of up to {} larger than {} will be deleted",
+            "the oldest records of up to {} larger than {} will be deleted",
             counted(larger, "partition"),
             size(bytes)
         )
