@@ -73,7 +73,7 @@ impl PartitionLog {
     /// replicas, and must not be uploaded.
     pub fn has_compacted_records(&self, from: Offset) -> bool {
         let state = *self.compaction.lock();
-        state.gaps_below.max(state.gone_below) > from
+        state.changed_below().max(state.gone_below) > from
     }
 
     /// The highest offset that may be passed to [`PartitionLog::drop_local`] once a checkpoint

@@ -121,6 +121,8 @@ pub struct Cleaner {
 
 /// Longer than any compaction.
 const BUSY: Duration = Duration::from_secs(365 * 24 * 3600);
+/// How long a replica waits after its rewrite has lacked the space.
+const LACKS_SPACE: Duration = Duration::from_secs(20);
 
 impl Cleaner {
     /// `changed` signals new metadata, which includes the settings.
@@ -291,13 +293,21 @@ impl Shared {
             let config = image
                 .topic(&partition.spec().topic)
                 .map(|topic| settings.topic(topic));
-            if config.is_none_or(|it| it.retention_consumed_ms.is_some() || it.tiering.is_enabled)
-                || prefix.kept_bytes > self.cluster.node.disk_free_bytes() / 2
-            {
+            if config.is_none_or(|it| it.retention_consumed_ms.is_some() || it.tiering.is_enabled) {
                 continue;
             }
             if let Entry::Vacant(slot) = self.ineligible_until.lock().entry(partition.spec().group)
             {
+                if prefix.kept_bytes > self.cluster.node.disk_free_bytes() / 2 {
+                    slot.insert(Instant::now() + LACKS_SPACE);
+                    tracing::warn!(
+                        "the deleted records of a partition of {} stay on the disk, because its other {} bytes \
+                         do not fit twice into the free space; delete more records",
+                        partition.spec().topic,
+                        prefix.kept_bytes
+                    );
+                    continue;
+                }
                 slot.insert(Instant::now() + BUSY);
                 return Some((partition, Task::RemoveDeleted(prefix)));
             }

@@ -64,6 +64,11 @@ pub trait BatchFilter {
 
     /// All dropped tombstones and markers that other replicas may need lie below this offset.
     fn gone_below(&self) -> Offset;
+
+    /// The filter changes no batch at or after this offset.
+    fn changed_below(&self) -> Offset {
+        Offset::MAX
+    }
 }
 
 impl BatchFilter for Filter<'_> {

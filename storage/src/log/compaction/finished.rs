@@ -212,4 +212,9 @@ impl BatchFilter for FinishedFilter<'_> {
     fn gone_below(&self) -> Offset {
         0
     }
+
+    fn changed_below(&self) -> Offset {
+        let last = self.finished.within(0..Offset::MAX).last();
+        last.map_or(0, |range| range.end)
+    }
 }

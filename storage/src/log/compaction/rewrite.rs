@@ -175,7 +175,8 @@ impl PartitionLog {
                 report.bytes_written += cleaned.bytes();
                 let end = cleaned.next_offset;
                 let new = cleaned.finish(end, taken);
-                new.and_then(|new| self.swap(new, &path, taken, filter.gone_below()))
+                let bounds = (filter.gone_below(), filter.changed_below());
+                new.and_then(|new| self.swap(new, &path, taken, bounds))
             }
             Ok(whole) => {
                 let _ = deferred_delete::remove_file(&path);

@@ -170,7 +170,7 @@ impl SegmentRewrite {
                 self.new.finish(end, &old)?,
                 &self.file.0,
                 &old,
-                self.gone_below,
+                (self.gone_below, end),
             )? {
                 return Err(StorageError::corrupt(
                     &self.file.0,

@@ -84,7 +84,7 @@ impl PartitionLog {
         let path = refresh.new.path().to_owned();
         let done = pad_to(&mut refresh.new, end, refresh.epoch)
             .and_then(|()| refresh.new.finish(end, std::slice::from_ref(&refresh.old)))
-            .and_then(|new| self.swap(new, &path, &[(segment, end)], 0));
+            .and_then(|new| self.swap(new, &path, &[(segment, end)], (0, end)));
         if matches!(done, Ok(true)) {
             return Ok(());
         }

@@ -29,9 +29,24 @@ pub struct CompactionState {
     /// must not simply continue from this log, because it would miss their deletion.
     #[prost(int64, tag = "5")]
     pub gone_below: Offset,
+    /// See [`CompactionState::changed_below`].
+    #[prost(int64, optional, tag = "6")]
+    last_change: Option<Offset>,
 }
 
 impl CompactionState {
+    /// No batch at or after this offset has been changed or removed. It is lower than `gaps_below` if
+    /// a segment has only lost its first batches.
+    pub fn changed_below(&self) -> Offset {
+        self.last_change.unwrap_or(self.gaps_below)
+    }
+
+    /// Notes that the segment that ends at `end` has gaps below `changed_below`.
+    pub fn add_gaps(&mut self, end: Offset, changed_below: Offset) {
+        self.last_change = Some(self.changed_below().max(changed_below.min(end)));
+        self.gaps_below = self.gaps_below.max(end);
+    }
+
     /// # Errors
     /// Returns [`StorageError::Corrupt`] if the file is invalid. Without it, compaction gaps cannot
     /// be distinguished from corruption.
@@ -120,6 +135,7 @@ mod tests {
             clean_until: 60,
             horizon_ms: Some(5),
             gone_below: 40,
+            last_change: Some(50),
             version: VERSION,
         };
         state.write(dir.path()).expect("write the state");

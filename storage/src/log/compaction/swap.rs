@@ -34,7 +34,7 @@ const REBUILDABLE: [&str; 2] = ["index", "timeindex"];
 impl PartitionLog {
     /// Replaces `old` with `new`, which is durable at the path `written`. Returns false if `old`
     /// are no longer closed segments of the log. The tombstones and markers that the swap drops lie
-    /// below `gone_below`.
+    /// below `gone_below`, and all batches that it changes below `changed_below`.
     ///
     /// # Errors
     /// Returns an I/O error. After an error past the commit point, nothing is compacted or removed
@@ -44,7 +44,7 @@ impl PartitionLog {
         new: Segment,
         written: &Path,
         old: &[ClosedSegment],
-        gone_below: Offset,
+        (gone_below, changed_below): (Offset, Offset),
     ) -> Result<bool, StorageError> {
         let Some((_, end)) = old.last() else {
             return Ok(false);
@@ -52,7 +52,7 @@ impl PartitionLog {
         // From here on, gaps below this offset are legitimate, whether or not the swap completes.
         self.update_compaction_state(|state| {
             if new.is_sparse() {
-                state.gaps_below = state.gaps_below.max(*end);
+                state.add_gaps(*end, changed_below);
             }
             state.gone_below = state.gone_below.max(gone_below);
         })?;

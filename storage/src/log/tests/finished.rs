@@ -70,6 +70,19 @@ fn queue(dir: &Path, records: usize, unfinished: &[Offset]) -> PartitionLog {
 }
 
 #[test]
+fn the_rest_of_a_segment_that_has_lost_its_first_batches_may_be_uploaded() {
+    let dir = scratch();
+    let log = queue(dir.path(), 300, &[]);
+    let kept = log.segments.read()[1].base_offset - 1;
+    let report = remove(&log, &OffsetSet::new(std::iter::once(0..kept)));
+    assert_eq!(report.records_removed, kept as u64);
+    let checkpoint = flush(&log);
+    drop(log);
+    let log = open(dir.path(), Some(&checkpoint));
+    assert!(log.has_compacted_records(kept - 1) && !log.has_compacted_records(kept));
+}
+
+#[test]
 fn unfinished_records_do_not_keep_the_others() {
     let dir = scratch();
     let log = queue(dir.path(), 300, &[0, 20]);
