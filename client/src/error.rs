@@ -317,6 +317,27 @@ impl Error {
         }
     }
 
+    /// Whether the one change that has failed with this error may have taken effect, or still may.
+    #[must_use]
+    pub fn is_outcome_unknown(&self) -> bool {
+        const UNKNOWN_SERVER_ERROR: ErrorCode = ErrorCode(-1);
+        match self {
+            Error::Timeout { .. }
+            | Error::Connection { .. }
+            | Error::Malformed { .. }
+            | Error::Uncertain { .. }
+            | Error::TransactionUncertain { .. } => true,
+            Error::Broker { code, .. } => [
+                ErrorCode::REQUEST_TIMED_OUT,
+                ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+                ErrorCode::NETWORK_EXCEPTION,
+                UNKNOWN_SERVER_ERROR,
+            ]
+            .contains(code),
+            _ => false,
+        }
+    }
+
     /// Whether the error is retriable: the same call may succeed later without intervention.
     /// [`Error::Timeout`] is not, because the call has already used up its time for retries.
     pub fn is_transient(&self) -> bool {

@@ -1,29 +1,7 @@
-//! Tells a change that was refused from one that may have happened.
+//! The outcome of a change that has several parts.
 
 use std::fmt;
-use tidelog_client::{Error, ErrorCode};
-
-const UNKNOWN_SERVER_ERROR: ErrorCode = ErrorCode(-1);
-
-/// Whether the one change that has failed with this error may have taken effect, or still may.
-#[must_use]
-pub fn is_unknown(error: &Error) -> bool {
-    match error {
-        Error::Timeout { .. }
-        | Error::Connection { .. }
-        | Error::Malformed { .. }
-        | Error::Uncertain { .. }
-        | Error::TransactionUncertain { .. } => true,
-        Error::Broker { code, .. } => [
-            ErrorCode::REQUEST_TIMED_OUT,
-            ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-            ErrorCode::NETWORK_EXCEPTION,
-            UNKNOWN_SERVER_ERROR,
-        ]
-        .contains(code),
-        _ => false,
-    }
-}
+use tidelog_client::Error;
 
 /// The outcomes of the parts of a change that is not atomic, by their names.
 #[derive(Debug, Default)]
@@ -62,7 +40,7 @@ impl fmt::Display for Parts {
             let mut all = self
                 .failed
                 .iter()
-                .filter(|it| is_unknown(&it.1) == unknown)
+                .filter(|it| it.1.is_outcome_unknown() == unknown)
                 .peekable();
             let cause = all.peek()?.1.to_string();
             Some(format!(

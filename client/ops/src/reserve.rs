@@ -4,7 +4,6 @@
 //! and others have used it up because replicas are down, out of sync, or cut from each other.
 
 use crate::boxed;
-use crate::outcome::is_unknown;
 use futures_util::{StreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -149,7 +148,7 @@ impl Impact {
     fn reported<T>(&mut self, what: &'static str, result: Result<Result<T>, Elapsed>) -> Option<T> {
         match result {
             Ok(Ok(response)) => return Some(response),
-            Ok(Err(error)) if !error.is_transient() && !is_unknown(&error) => {}
+            Ok(Err(error)) if !error.is_transient() && !error.is_outcome_unknown() => {}
             _ => self.unreported = self.unreported.or(Some(what)),
         }
         None

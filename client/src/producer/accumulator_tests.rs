@@ -41,6 +41,7 @@ fn written(accumulator: &Accumulator, filled: FilledBatch) {
         uncompressed_bytes: filled.builder.len(),
         stamp: None,
         maybe_written: false,
+        is_in_doubt: false,
         deadline: filled.opened_at,
         reserved_bytes: filled.reserved_bytes,
         notifier: filled.notifier,

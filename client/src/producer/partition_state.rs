@@ -58,6 +58,8 @@ pub(super) struct Batch {
     pub stamp: Option<ProducerStamp>,
     /// Whether an attempt ended without a response that rules out a write.
     pub maybe_written: bool,
+    /// Whether the outcome of an attempt is unknown, so that a refusal of a later one proves nothing.
+    pub is_in_doubt: bool,
     pub deadline: Instant,
     pub reserved_bytes: usize,
     pub notifier: Notifier,
@@ -259,6 +261,7 @@ mod tests {
             uncompressed_bytes: 0,
             stamp: None,
             maybe_written: false,
+            is_in_doubt: false,
             deadline: Instant::now() + Duration::from_secs(60),
             reserved_bytes: 0,
             notifier: Notifier::new().0,

@@ -165,6 +165,18 @@ async fn records_are_retried_until_the_delivery_timeout_whatever_the_policy_allo
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_denial_after_an_attempt_that_may_have_written_is_uncertain() {
+    let (producer, topics) = producer(ProducerConfig::default()).await;
+    topics.lock().produce_error = Some(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND);
+    let sent = producer.send(record(1)).await.unwrap();
+    sleep(SECOND).await;
+    topics.lock().produce_error = Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    assert!(matches!(sent.await, Err(Error::Uncertain { .. })));
+    let sent = producer.send(record(1)).await.unwrap().await;
+    assert!(matches!(sent, Err(Error::Broker { .. })), "{sent:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_broker_may_create_a_topic_only_if_the_producer_allows_it() {
     for create in [true, false] {
         let (producer, topics) = producer(lingering().with_create_topics(create)).await;

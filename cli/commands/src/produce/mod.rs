@@ -153,6 +153,13 @@ fn separator(text: &str) -> Result<Separator, String> {
 /// Parses `NAME=VALUE`, or `NAME: VALUE` as in HTTP and other tools.
 fn header(text: &str) -> Result<(String, String), String> {
     match text.split_once(':') {
+        Some((name, rest))
+            if !name.contains('=')
+                && !rest.starts_with(' ')
+                && rest.split('=').next().is_some_and(|it| it.contains(": ")) =>
+        {
+            Err("either colon could end the name; write NAME=VALUE".to_owned())
+        }
         // `=` ends the name, unless a colon and a space come first.
         Some((name, value))
             if !name.is_empty()
@@ -334,7 +341,7 @@ mod tests {
         ] {
             assert_eq!(header(text), Ok((name.to_owned(), value.to_owned())));
         }
-        for wrong in ["lang", "=en", ":en", ""] {
+        for wrong in ["lang", "=en", ":en", "", "ce:type: x"] {
             header(wrong).unwrap_err();
         }
     }

@@ -163,6 +163,7 @@ impl Sender {
             uncompressed_bytes: builder.len(),
             stamp: None,
             maybe_written: false,
+            is_in_doubt: false,
             deadline: opened_at + self.config.delivery_timeout,
             reserved_bytes,
             notifier,
@@ -589,7 +590,13 @@ impl Sender {
             slot.gap |= !slot.has_earlier(batch.id);
         } else if is_retriable {
             batch.maybe_written |= error.code() != Some(ErrorCode::NOT_ENOUGH_REPLICAS);
+            batch.is_in_doubt |= error.is_outcome_unknown();
             self.schedule_refresh();
+        } else if batch.is_in_doubt {
+            // A permission or a limit may have changed since the attempt whose response was lost.
+            batch.causes.record(error, &self.waits);
+            let error = slot.uncertain(&batch);
+            return self.abandon(batch, error);
         } else {
             return self.abandon(batch, batch_error);
         }

@@ -148,56 +148,57 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+            #![proptest_config(ProptestConfig::with_cases(64))]
 
-        #[test]
-        fn parts_fit_the_limit_and_keep_record_order_and_sequence_numbers(
-            sizes in proptest::collection::vec(0usize..300, 2..30),
-            codec in 0usize..5,
-            numbered in any::<bool>(),
-        ) {
-            let codec = Compression::ALL[codec];
-            let mut builder: Option<BatchBuilder> = None;
-            for (size, time) in sizes.iter().zip(5..) {
-                let record = Record::new("t", vec![b'x'; *size]);
-                match &mut builder {
-                    Some(builder) => builder.push(&record, time),
-                    None => builder = Some(BatchBuilder::new(&record, time, Vec::new())),
+            #[test]
+            fn parts_fit_the_limit_and_keep_record_order_and_sequence_numbers(
+                sizes in proptest::collection::vec(0usize..300, 2..30),
+                codec in 0usize..5,
+                numbered in any::<bool>(),
+            ) {
+                let codec = Compression::ALL[codec];
+                let mut builder: Option<BatchBuilder> = None;
+                for (size, time) in sizes.iter().zip(5..) {
+                    let record = Record::new("t", vec![b'x'; *size]);
+                    match &mut builder {
+                        Some(builder) => builder.push(&record, time),
+                        None => builder = Some(BatchBuilder::new(&record, time, Vec::new())),
+                    }
                 }
-            }
-            let builder = builder.unwrap();
-            let (plain_bytes, count) = (builder.len(), builder.count());
-            let stamp = if numbered { STAMP } else { ProducerStamp::NONE };
-            let sealed = builder.close(codec).unwrap().seal(stamp);
-            let batch = Batch {
-                id: BatchId { number: 3, first: 10 },
-                slot: 0,
-                payload: Payload::Packing,
-                count,
-                uncompressed_bytes: plain_bytes,
-                stamp: Some(stamp),
-                maybe_written: false,
-                deadline: Instant::now(),
-                reserved_bytes: 1001,
-                notifier: Notifier::new().0,
-                causes: FailureHistory::default(),
-            };
-            let parts = batch.into_parts(split_batch(sealed.clone(), plain_bytes / 2, codec).unwrap());
-            prop_assert!(parts.len() > 1);
-            prop_assert_eq!(parts.iter().map(|part| part.reserved_bytes).sum::<usize>(), 1001);
-            let mut together = Vec::new();
-            for part in parts {
-                prop_assert!(part.count == 1 || part.uncompressed_bytes <= plain_bytes / 2);
-                let first = together.len() as i32;
-                prop_assert_eq!(part.id, BatchId { number: 3, first: 10 + first });
-                prop_assert_eq!(part.stamp, Some(stamp.after(first)));
-                let Payload::Packed(closed) = part.payload else {
-                    panic!("not packed");
+                let builder = builder.unwrap();
+                let (plain_bytes, count) = (builder.len(), builder.count());
+                let stamp = if numbered { STAMP } else { ProducerStamp::NONE };
+                let sealed = builder.close(codec).unwrap().seal(stamp);
+                let batch = Batch {
+                    id: BatchId { number: 3, first: 10 },
+                    slot: 0,
+                    payload: Payload::Packing,
+                    count,
+                    uncompressed_bytes: plain_bytes,
+                    stamp: Some(stamp),
+                    maybe_written: false,
+    is_in_doubt: false,
+                    deadline: Instant::now(),
+                    reserved_bytes: 1001,
+                    notifier: Notifier::new().0,
+                    causes: FailureHistory::default(),
                 };
-                together.extend(values(closed.seal(stamp)));
-                prop_assert_eq!(together.len() as i32, first + part.count);
+                let parts = batch.into_parts(split_batch(sealed.clone(), plain_bytes / 2, codec).unwrap());
+                prop_assert!(parts.len() > 1);
+                prop_assert_eq!(parts.iter().map(|part| part.reserved_bytes).sum::<usize>(), 1001);
+                let mut together = Vec::new();
+                for part in parts {
+                    prop_assert!(part.count == 1 || part.uncompressed_bytes <= plain_bytes / 2);
+                    let first = together.len() as i32;
+                    prop_assert_eq!(part.id, BatchId { number: 3, first: 10 + first });
+                    prop_assert_eq!(part.stamp, Some(stamp.after(first)));
+                    let Payload::Packed(closed) = part.payload else {
+                        panic!("not packed");
+                    };
+                    together.extend(values(closed.seal(stamp)));
+                    prop_assert_eq!(together.len() as i32, first + part.count);
+                }
+                prop_assert_eq!(together, values(sealed));
             }
-            prop_assert_eq!(together, values(sealed));
         }
-    }
 }

@@ -56,7 +56,7 @@ impl PageRequest {
     /// Responds to the error of one change, and says whether the change may have happened.
     #[must_use]
     pub fn redirect_error(&self, url: &str, error: &tidelog_client::Error) -> Response {
-        let text = match tidelog_ops::outcome::is_unknown(error) {
+        let text = match error.is_outcome_unknown() {
             true => format!(
                 "The outcome is unknown, and the change may still take effect. Check before you \
                  repeat it. The cause: {error}."

@@ -13,7 +13,6 @@ use serde::Deserialize;
 use std::str::FromStr;
 use std::sync::Arc;
 use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceType};
-use tidelog_ops::outcome::is_unknown;
 use tidelog_values::units::{duration_ms, plain_number, size_bytes};
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -130,7 +129,7 @@ async fn create(request: PageRequest, Form(typed): Form<TopicForm>) -> Result<Re
     // Validate first, because a creation whose response is lost may be retried.
     for validate_only in [true, false] {
         if let Err(error) = admin.create_topic(&topic, validate_only).await {
-            if !validate_only && is_unknown(&error) {
+            if !validate_only && error.is_outcome_unknown() {
                 return Ok(request.redirect_error("/ui/topics", &error));
             }
             return page(&request, typed, Some(error_message(&error))).await;

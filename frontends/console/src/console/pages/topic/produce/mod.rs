@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::schemas::Part;
 use tidelog_client::{Error, Producer, ProducerConfig, Record};
-use tidelog_ops::outcome::is_unknown;
 use tokio::time::timeout;
 
 /// Maximum size of key, value and headers; brokers forward requests of at most one mebibyte.
@@ -210,7 +209,7 @@ async fn send(request: &PageRequest, record: Record) -> Result<(i32, Option<i64>
         Ok(position) => Ok((position.partition, position.offset)),
         // A producer reports this only for a record that no broker can have written.
         Err(error @ Error::Timeout { .. }) => Err(refused(error)),
-        Err(error) if is_unknown(&error) => Err(Failure::Unknown(error.to_string())),
+        Err(error) if error.is_outcome_unknown() => Err(Failure::Unknown(error.to_string())),
         Err(error) => Err(refused(error)),
     }
 }
