@@ -171,6 +171,9 @@ pub struct ForwarderStatus {
     /// The time at which the oldest attempt in flight began, or 0.
     #[prost(int64, tag = "10")]
     pub attempt_began_ms: i64,
+    /// The time of the last attempt that succeeded, or 0.
+    #[prost(int64, tag = "11")]
+    pub succeeded_ms: i64,
 }
 
 /// Takes timed leases, or returns those that the holder has already.

@@ -154,7 +154,8 @@ impl Forwarders for Core {
     }
 }
 
-/// Returns the status of the forwarder in each partition of the queue.
+/// Returns the status of the forwarder in each partition of the queue. A partition with nothing left to
+/// attempt stops failing when another one succeeds.
 async fn statuses(core: &Core, queue: &Queue) -> Result<Vec<ForwarderStatus>> {
     let partitions = partitions_of(&core.broker.cluster.metadata.load(), queue);
     let mut all = Vec::new();
@@ -162,9 +163,14 @@ async fn statuses(core: &Core, queue: &Queue) -> Result<Vec<ForwarderStatus>> {
         let reply = core
             .request(queue, partition, QueueCall::Count(false))
             .await?;
-        all.push(*reply.forwarder.unwrap_or_default());
+        let is_idle = (reply.counts).is_some_and(|it| it.ready + it.delayed + it.leased == 0);
+        all.push((*reply.forwarder.unwrap_or_default(), is_idle));
     }
-    Ok(all)
+    let succeeded_ms = all.iter().map(|(it, _)| it.succeeded_ms).max().unwrap_or(0);
+    for (status, is_idle) in &mut all {
+        status.is_failing &= !*is_idle || status.failed_ms >= succeeded_ms;
+    }
+    Ok(all.into_iter().map(|(status, _)| status).collect())
 }
 
 async fn supervise(core: Core) {

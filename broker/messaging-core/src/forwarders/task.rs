@@ -179,8 +179,9 @@ impl Task {
         self.unsettled
             .extend(changes.iter().map(|change| encoded(&token, change)));
         self.status.is_failing = false;
-        if let Some(reason) = failure {
-            self.note_failure(reason);
+        match failure {
+            Some(reason) => self.note_failure(reason),
+            None => self.status.succeeded_ms = now_ms(),
         }
     }
 

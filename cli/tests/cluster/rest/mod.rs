@@ -76,6 +76,7 @@ async fn webhooks_deliver_retry_and_stop() -> Result<()> {
     webhooks::failing_receivers_delay_nobody_else(cluster).await?;
     webhooks::a_failing_record_holds_back_its_key_or_partition(cluster).await?;
     webhooks::the_last_attempt_makes_a_dead_letter(cluster).await?;
+    webhooks::a_success_in_another_partition_ends_a_failure(cluster).await?;
     webhooks::batches_are_retried_whole_or_in_parts(cluster).await?;
     event_grid::receivers_consent_first(cluster).await?;
     tools::the_guide_matches_the_output(cluster).await?;
