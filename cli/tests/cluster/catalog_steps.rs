@@ -44,7 +44,7 @@ async fn routing_needs_no_management_listener() -> Result<()> {
         std::fs::write(&file, text)?;
         cluster.command(&[&["apply", &file], flags].concat())
     };
-    let export = || cluster.command(&["export", "--only", "vhost,exchange,queue,binding,policy"]);
+    let export = || cluster.command(&["export", "--only", "exchange,queue,binding,policy"]);
     let empty = export()?;
 
     std::fs::write(&file, ROUTING.replace("60000", "-1"))?;
@@ -63,7 +63,7 @@ async fn routing_needs_no_management_listener() -> Result<()> {
     ensure!(exported.contains("Qjobs-"), "{exported}");
     apply(&exported, &["--check"])?;
 
-    let scope = ["vhost", "exchange", "queue", "binding", "policy"];
+    let scope = ["exchange", "queue", "binding", "policy"];
     let scope = scope.map(|kind| format!("scope.{kind} = ['*']\n")).concat();
     apply(&scope, &["--execute", "--prune", "--allow-data-loss"])?;
     assert_eq!(export()?, empty);

@@ -36,9 +36,8 @@ pub enum StepKind {
     SetPolicy = 14,
     DeleteRecords = 15,
     AlterNamespace = 16,
-    DeleteNamespace = 17,
-    DeletePolicy = 18,
-    GroupPermission = 19,
+    DeletePolicy = 17,
+    GroupPermission = 18,
 }
 
 /// A change, or a permission that it needs. Each kind ignores the fields that do not apply to it.
@@ -87,8 +86,8 @@ impl Step {
         use StepKind::*;
         match self.kind() {
             CreateQueue => !self.definition.is_empty(),
-            CreateNamespace | AlterNamespace | DeleteNamespace | CreateExchange
-            | DeleteExchange | Bind | Unbind | SetPolicy | DeletePolicy => true,
+            CreateNamespace | AlterNamespace | CreateExchange | DeleteExchange | Bind | Unbind
+            | SetPolicy | DeletePolicy => true,
             _ => false,
         }
     }

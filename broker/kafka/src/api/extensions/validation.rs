@@ -15,7 +15,7 @@ use tidelog_broker_metadata::api_error::ApiError;
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_messaging::amqp_steps::AmqpSteps;
 use tidelog_messaging::catalog::{QueueDefinition, QueueKind, QueueSettings, Subscription};
-use tidelog_messaging::{DryRun, Error, Filter, TopicOptions};
+use tidelog_messaging::{DryRun, Filter, TopicOptions};
 use tidelog_proto_inspection::validation::{
     PROBLEMS_MAX, Problem, STEP_BYTES_MAX, Step, StepKind, ValidationResponse,
 };
@@ -110,7 +110,7 @@ fn authorize(context: &RequestContext, kind: StepKind, step: &Step) -> Result<()
         }
         StepKind::DeleteRecords => on_topic(Operation::Delete),
         StepKind::CreateNamespace => on_cluster(Operation::Create),
-        StepKind::AlterNamespace | StepKind::DeleteNamespace => on_cluster(Operation::Alter),
+        StepKind::AlterNamespace => on_cluster(Operation::Alter),
         StepKind::SetPolicy | StepKind::DeletePolicy if step.entry_type == "operator" => {
             on_cluster(Operation::Alter)
         }

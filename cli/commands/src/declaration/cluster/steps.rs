@@ -166,8 +166,8 @@ pub(super) fn steps_of(change: &Change<'_>) -> Vec<Step> {
             permission(StepKind::ClusterPermission, Operation::Alter, "")
         }
         (Kind::Vhost, Action::Create) => amqp_step(StepKind::CreateNamespace, entry),
-        (Kind::Vhost, Action::Alter) => amqp_step(StepKind::AlterNamespace, entry),
-        (Kind::Vhost, Action::Delete) => amqp_step(StepKind::DeleteNamespace, entry),
+        // Virtual hosts are never pruned.
+        (Kind::Vhost, _) => amqp_step(StepKind::AlterNamespace, entry),
         (Kind::Exchange, Action::Delete) => amqp_step(StepKind::DeleteExchange, entry),
         (Kind::Exchange, _) => amqp_step(StepKind::CreateExchange, entry),
         (Kind::Binding, Action::Delete) => amqp_step(StepKind::Unbind, entry),

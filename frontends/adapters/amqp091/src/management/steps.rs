@@ -30,7 +30,6 @@ pub struct Steps;
 /// A step in the catalog's terms. A declaration says whether an existing entry is equivalent.
 enum Change {
     SetNamespace(Table),
-    DeleteNamespace,
     CreateQueue(Box<QueueDefinition>, QueueDeclaration),
     CreateExchange(Exchange, ExchangeDeclaration),
     DeleteExchange,
@@ -89,7 +88,6 @@ fn translate(core: &dyn Messaging, client: &Client, step: &Step) -> Result<Chang
             let current = core.namespace_attributes(&step.namespace);
             Change::SetNamespace(body::<VhostBody>(step)?.attributes(&current)?)
         }
-        StepKind::DeleteNamespace => Change::DeleteNamespace,
         StepKind::CreateQueue => {
             let declaration = body::<QueueBody>(step)?.declaration(&step.name)?;
             let default_type = QueueType::default_in(core, client);
@@ -126,10 +124,6 @@ async fn execute(call: Call, client: &Client, step: &Step) -> Result<()> {
                     .await
                     .map_err(invalid)?;
             }
-        }
-        Change::DeleteNamespace => {
-            core.delete_namespace(client).await?;
-            vhosts::close_connections(&call, &step.namespace).await;
         }
         Change::CreateQueue(definition, declaration) => {
             let declared = core.declare_queue(client, *definition).await?;
@@ -168,6 +162,15 @@ async fn execute(call: Call, client: &Client, step: &Step) -> Result<()> {
     Ok(())
 }
 
+/// Returns a policy with the effect of the step. The validation reports an invalid one.
+fn resulting_policy(step: &Step) -> Option<Policy> {
+    let mut policy = policy(step).ok()?;
+    if step.kind() == StepKind::DeletePolicy {
+        NO_NAME.clone_into(&mut policy.pattern);
+    }
+    Some(policy)
+}
+
 impl AmqpSteps for Steps {
     fn validate(
         &self,
@@ -187,7 +190,9 @@ impl AmqpSteps for Steps {
             Change::Bind(binding) => run.set_binding(client, &binding, true),
             Change::Unbind(binding) => run.set_binding(client, &binding, false),
             Change::SetPolicy(policy) => run.set_policy(client, &policy),
-            Change::DeleteNamespace | Change::DeletePolicy => Ok(()),
+            Change::DeletePolicy => {
+                resulting_policy(step).map_or(Ok(()), |policy| run.set_policy(client, &policy))
+            }
         }
     }
 
@@ -208,14 +213,7 @@ impl AmqpSteps for Steps {
     }
 
     fn shortened_by(&self, core: &dyn Messaging, client: &Client, steps: &[Step]) -> String {
-        // The validation reports an invalid policy.
-        let changed = steps.iter().filter_map(|step| {
-            let mut policy = policy(step).ok()?;
-            if step.kind() == StepKind::DeletePolicy {
-                NO_NAME.clone_into(&mut policy.pattern);
-            }
-            Some(policy)
-        });
+        let changed = steps.iter().filter_map(resulting_policy);
         let shortened = policies::shortened_by(core, &client.user, changed.collect());
         json!({"shortened": shortened}).to_string()
     }

@@ -88,7 +88,7 @@ pub async fn grant_to_creator(call: &Call, client: &Client) -> Result<(), ApiErr
 
 /// Closes the connections of a deleted virtual host. The connections of an unreachable broker stay
 /// open, and their methods fail with 404.
-pub async fn close_connections(call: &Call, vhost: &str) {
+async fn close_connections(call: &Call, vhost: &str) {
     let (core, reason) = (call.core(), format!("vhost '{vhost}' was deleted"));
     for connection in core.connections(&call.user).await {
         if connection.info.namespace == vhost {
