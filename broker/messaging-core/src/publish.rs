@@ -279,13 +279,23 @@ impl Core {
             .collect())
     }
 
+    pub(super) async fn purgeable_queue(&self, client: &Client, name: &str) -> Result<Arc<Queue>> {
+        let (queue, _) = self.open_queue(client, name, Use::Purge).await?;
+        match queue.definition.kind {
+            QueueKind::Stream { .. } => Err(Error::Invalid(format!(
+                "stream '{name}' cannot be purged, because only its limits remove messages"
+            ))),
+            _ => Ok(queue),
+        }
+    }
+
     async fn purge_partitions(
         &self,
         client: &Client,
         queue: &str,
         includes_dead_letters: bool,
     ) -> Result<u64> {
-        let (queue, _) = self.open_queue(client, queue, Use::Purge).await?;
+        let queue = self.purgeable_queue(client, queue).await?;
         let call = QueueCall::Purge(PurgeCall {
             includes_dead_letters,
         });

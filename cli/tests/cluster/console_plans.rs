@@ -124,6 +124,11 @@ async fn a_deletion_of_records_is_refused_before_its_confirmation() -> Result<()
     (site.browser.post(path, &form(&stale)).await?).has(&["log was recreated"])?;
     ensure!(site.run("consume log")? == "a\nb\nc\n");
 
+    site.run("group reset-offsets g --topic log --to 2 --execute")?;
+    let stale = site.preview(&query, &["has not read up to 1"]).await?;
+    site.run("group reset-offsets g --topic log --to 0 --execute")?;
+    (site.browser.post(path, &form(&stale)).await?).has(&["Nothing was changed"])?;
+
     let plan = site.preview(&query, &["Up to 3 records"]).await?;
     site.run("produce log d")?;
     (site.browser.post(path, &form(&plan)).await?).has(&["Deleted records"])?;
@@ -152,8 +157,9 @@ async fn a_reset_counts_partitions_without_commits_and_notices_a_moved_group() -
     refused.has(&["Nothing was changed", "Up to 5 records will be skipped"])?;
     site.run("group reset-offsets g --topic log:0 --to 2 --execute; produce log f -p 0")?;
     (site.browser.confirm(&preview, "").await?).has(&["Reset the offsets"])?;
+    let deletion = site.browser.get("/ui/groups/g/delete").await?;
     ensure!(site.run("consume log --group g")? == "f\n");
-    Ok(())
+    (site.browser.confirm(&deletion, "name=g").await?).has(&["Nothing was changed"])
 }
 
 #[slow("run by .ci/full slow")]
@@ -216,7 +222,11 @@ async fn a_redrive_takes_only_the_dead_letters_of_its_preview() -> Result<()> {
     site.run("queue take jobs -n 3 --reject")?;
     site.preview(path, &["Redrive 5 records?"]).await?;
     (site.browser.confirm(&preview, "").await?).has(&["Redrove 2 records."])?;
-    site.preview(path, &["Redrive 3 records?"]).await.map(drop)
+    site.preview(path, &["Redrive 3 records?"]).await?;
+    let preview = site.browser.get(path).await?;
+    site.run("queue delete jobs; queue create jobs")?;
+    site.preview(path, &["Redrive 3 records?"]).await?;
+    (site.browser.confirm(&preview, "").await?).has(&["Nothing was changed"])
 }
 
 #[slow("run by .ci/full slow")]
@@ -267,10 +277,13 @@ async fn a_lower_default_retention_names_the_topics_that_inherit_it() -> Result<
         "Up to 1 record can be deleted from 1 topic",
         "own: log.",
     ])?;
-    (site
-        .browser
-        .confirm(&preview, "name=log.retention.ms")
-        .await?)
+    site.run("topic delete log; topic create log -p 1; produce log a")?;
+    let name = "name=log.retention.ms";
+    let preview = site.browser.confirm(&preview, name).await?;
+    preview.has(&["was recreated"])?;
+    site.browser
+        .confirm(&preview, name)
+        .await?
         .has(&["is now 3600000"])
 }
 
@@ -295,4 +308,88 @@ async fn a_restricted_user_gets_no_hidden_name_and_no_false_zero() -> Result<()>
     preview.has(&["The queue jobs", "that you may not see"])?;
     ensure!(!preview.text.contains("payroll"), "{}", preview.text);
     Ok(())
+}
+
+const ROUTING: &str = "
+[[exchange]]
+name = 'failures'
+type = 'direct'
+[[queue]]
+name = 'dead'
+[[queue]]
+name = 'work'
+arguments = { x-dead-letter-exchange = 'failures' }
+[[queue]]
+name = 'events'
+arguments = { x-queue-type = 'stream' }
+[[binding]]
+source = 'failures'
+destination = 'dead'
+routing_key = 'other'
+";
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_promises_no_uncertain_dead_letter_and_no_refused_change() -> Result<()> {
+    let (site, file) = (
+        Site::start().await?,
+        tempfile::NamedTempFile::with_suffix(".toml")?,
+    );
+    std::fs::write(&file, ROUTING)?;
+    site.run(&format!(
+        "apply {} --execute; queue create small -c max.length=2;
+         queue create jobs --dead-letter-queue small;
+         queue send work a b; queue send jobs a b; produce events a",
+        file.path().display()
+    ))?;
+    for (command, refusal) in [
+        ("queue alter work -c max.length=1", "be discarded otherwise"),
+        (
+            "queue alter jobs -c max.length=1",
+            "target has a length limit",
+        ),
+        ("queue purge events", "cannot be purged"),
+        ("queue delete events --if-empty", "not empty"),
+    ] {
+        for flag in ["--dry-run", ""] {
+            let line = format!("{command} {flag}");
+            let error = (site.cluster).failing_command(&Vec::from_iter(line.split_whitespace()))?;
+            ensure!(error.contains(refusal), "{line}: {error}");
+        }
+    }
+    site.run(
+        "queue create held -c dead.letter.exchange=failures; queue send held a;
+         queue take held -n 1 --reject; queue create copy --topic jobs",
+    )?;
+    let discard = ["queue", "alter", "held", "-c", "dead.letter.discard=true"];
+    wait::until("the waiting dead letter", RECOVERY_TIMEOUT, async || {
+        Ok((site.run("queue describe held")?.contains("pending")).then_some(()))
+    })
+    .await?;
+    ensure!((site.cluster.failing_command(&discard)?).contains("1 waiting dead letter"));
+    let planned = site.run("queue delete copy --dry-run")?;
+    ensure!(planned.contains("other readers have finished"), "{planned}");
+    // Only some dead letters lose their route.
+    std::fs::write(
+        &file,
+        format!("scope.binding = ['*']\n{}", ROUTING.replace("other", "new")),
+    )?;
+    let path = file.path().display().to_string();
+    let error = (site.cluster).failing_command(&["apply", &path, "--prune", "--execute"])?;
+    ensure!(error.contains("will lose a binding"), "{error}");
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_broker_to_get_a_lower_retention_has_a_plan_too() -> Result<()> {
+    let cluster = Cluster::start().await?;
+    let browser = Browser::new(cluster.broker(1).http);
+    let mut site = Site { cluster, browser };
+    site.run(
+        "topic create log -p 1; produce log a; broker alter 1 -c log.retention.ms=1h;
+         broker alter 2 -c log.retention.ms=1h",
+    )?;
+    let path = "/ui/brokers/3/settings/log.retention.ms";
+    (site.browser.post(path, "value=1h").await?).has(&["Nothing was changed", "own: log."])
 }

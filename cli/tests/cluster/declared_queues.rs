@@ -115,7 +115,10 @@ async fn commands_subscribe_with_a_filter_and_return_to_a_snapshot() -> Result<(
     assert_eq!(run("take eu -n 1")?, "b\n");
     // The queue's progress is not that of its Kafka consumers.
     run("take orders -n 4")?;
-    cluster.command(&["group", "delete", "orders"])?;
+    let refusal = cluster.failing_command(&["group", "delete", "orders"])?;
+    ensure!(refusal.contains("keeps its progress"), "{refusal}");
+    let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
+    admin.delete_group("orders").await?;
     assert!(run("describe orders")?.contains("waiting       0"));
     // The topic outlives its queue while it has subscriptions.
     run("delete orders")?;

@@ -1,7 +1,8 @@
-//! Finds the brokers to which a changed cluster default does not apply.
+//! Finds the brokers whose settings differ from those of the others.
 
 use crate::boxed;
 use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
 use tokio::time::timeout;
@@ -37,4 +38,34 @@ pub async fn exceptions<'a>(admin: &'a Admin, changes: &'a [ConfigChange]) -> Ve
     let mut clauses = join_all(requests).await.concat();
     clauses.extend(down.iter().map(|broker| unknown(broker.id)));
     clauses
+}
+
+/// Returns the settings whose values differ between the brokers that respond.
+#[boxed]
+pub(crate) async fn differing(admin: &Admin) -> BTreeSet<String> {
+    let Ok(Ok((cluster, _))) = timeout(REQUEST_TIMEOUT, admin.describe_brokers()).await else {
+        return BTreeSet::new();
+    };
+    let ids = Vec::from_iter(cluster.brokers.iter().map(|broker| broker.id));
+    let requests = ids.into_iter().map(|id| async move {
+        let resource = ConfigResource::Broker(id);
+        timeout(REQUEST_TIMEOUT, admin.describe_configs(&resource)).await
+    });
+    let (mut first, mut differing) = (BTreeMap::new(), BTreeSet::new());
+    for entry in join_all(requests)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flatten()
+    {
+        if *first
+            .entry(entry.name.clone())
+            .or_insert(entry.value.clone())
+            != entry.value
+        {
+            differing.insert(entry.name);
+        }
+    }
+    differing
 }

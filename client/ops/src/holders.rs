@@ -73,7 +73,9 @@ pub async fn find(admin: &Admin, topics: &BTreeSet<String>) -> Result<Vec<Holder
     Ok(holders.collect())
 }
 
-pub(crate) async fn deletes_consumed(admin: &Admin, topic: &str) -> Result<bool> {
+/// # Errors
+/// Fails if the topic's settings cannot be read.
+pub async fn deletes_consumed(admin: &Admin, topic: &str) -> Result<bool> {
     let resource = ConfigResource::Topic(topic.to_owned());
     let settings = admin.describe_configs(&resource).await?;
     let policy = settings.into_iter().find(|s| s.name == "cleanup.policy");

@@ -291,6 +291,8 @@ impl DryRun for PrivateCopy {
     fn set_binding(&mut self, client: &Client, binding: &Binding, is_bound: bool) -> Result<()> {
         exchanges::check_ends(&self.core, client, API, &self.image.catalog, binding)?;
         if !is_bound {
+            let source = (binding.namespace.clone(), binding.source.clone());
+            self.requests.unbound_exchanges.insert(source);
             return self.apply(
                 client,
                 CatalogChange::Unbind(BindingRecord::of(binding)),

@@ -306,7 +306,8 @@ impl Add {
         };
         let plan = access::plan(admin, change).await?.acls;
         if self.dry_run.is_on() {
-            return print_dry_run(&acls, "add", &plan, json);
+            print_dry_run(&acls, "add", &plan, json)?;
+            return self.lockout.check(&plan);
         }
         self.lockout.check(&plan)?;
         admin.create_acls(&acls).await?;
@@ -396,7 +397,8 @@ impl Remove {
         };
         let mut plan = access::plan(admin, change).await?.acls;
         if self.dry_run.is_on() {
-            return print_dry_run(&matching, "remove", &plan, json);
+            print_dry_run(&matching, "remove", &plan, json)?;
+            return self.lockout.check(&plan);
         }
         self.lockout.check(&plan)?;
         print_changes(&admin.delete_acls(&filters).await?, "removed", json)?;

@@ -194,6 +194,13 @@ async fn preview_deletion(admin: &Admin, groups: &[String], json: bool) -> Resul
 async fn delete(admin: &Admin, groups: &[String], json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     for group in groups {
+        if admin
+            .describe_group(group)
+            .await
+            .is_ok_and(|it| it.kind == SHARE)
+        {
+            plan::refuse_declared_queue(admin, &format!("delete group {group:?}"), group).await?;
+        }
         admin
             .delete_group(group)
             .await

@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
 use std::io::Write;
 use std::path::PathBuf;
 use tidelog_client::{Admin, StartPosition, TopicPartition};
@@ -49,8 +50,8 @@ pub struct ResetOffsets {
     #[arg(long)]
     execute: bool,
     /// Only show the plan; this is the default
-    #[arg(long = "dry-run", conflicts_with = "execute")]
-    _dry_run: bool,
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
     #[command(flatten)]
     force: super::force::Force,
     #[command(flatten)]
@@ -129,7 +130,8 @@ impl ResetOffsets {
         self.print(&plan, is_new, json)?;
         if !self.execute {
             // Programs read the table.
-            for effect in effects.effects.iter().filter(|_| !is_new) {
+            let is_wanted = self.dry_run || std::io::stderr().is_terminal();
+            for effect in effects.effects.iter().filter(|_| is_wanted && !is_new) {
                 eprintln!("tidelog: {}", crate::color::plain(&effect.text));
             }
             if !description.members.is_empty() && !self.force.removes_all(&description) {

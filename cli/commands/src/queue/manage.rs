@@ -11,6 +11,8 @@ use serde_json::json;
 use std::io::{IsTerminal as _, Write};
 use std::time::Duration;
 use tidelog_client::{Admin, DeclaredQueue, ErrorCode, QueueDeletion, QueueSettings};
+use tidelog_ops::holders::deletes_consumed;
+use tidelog_ops::plan::broker::EFFECTS_UNKNOWN;
 use tidelog_ops::plan::group;
 use tidelog_ops::plan::queue::{MESSAGES_DISCARDED, QueueChange, effects_on_queues, plan};
 use tidelog_ops::queue::{QueueDescription, declaration};
@@ -172,7 +174,14 @@ impl Alter {
         }
         if self.dry_run.is_on() || !self.allow_data_loss {
             let plan = explained(name, plan(admin, name, QueueChange::Alter(&changes)).await)?;
-            let losses = plan.harms().filter(|it| it.code == MESSAGES_DISCARDED);
+            // A broker of the previous release makes no plan.
+            let may_discard = changes.encoded().iter().any(|it| match &it.value {
+                Some(_) => it.name.starts_with("max.length"),
+                None => ["former.policies", "dead.letter.exchange"].contains(&it.name.as_str()),
+            });
+            let losses = plan.harms().filter(|it| {
+                it.code == MESSAGES_DISCARDED || (it.code == EFFECTS_UNKNOWN && may_discard)
+            });
             let losses = Vec::from_iter(losses.map(|it| it.text.as_str())).join("; ");
             if !losses.is_empty() && !self.allow_data_loss {
                 bail!(
@@ -272,12 +281,12 @@ impl Delete {
             && (admin.existing_topics(std::slice::from_ref(&topic)).await)
                 .is_ok_and(|found| !found.is_empty())
         {
-            return print_kept(
-                json,
-                name,
-                records,
-                &format!("topic {topic} keeps its records"),
-            );
+            let fate = match deletes_consumed(admin, &topic).await {
+                Ok(false) => "keeps its records",
+                Ok(true) => "stays, and deletes the records that all other readers have finished",
+                Err(_) => "stays",
+            };
+            return print_kept(json, name, records, &format!("topic {topic} {fate}"));
         }
         print_result(json, name, "deleted", Some(records))
     }

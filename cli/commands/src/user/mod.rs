@@ -16,7 +16,6 @@ use password::Password;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::{Admin, Error, ScramCredential, ScramHash, ScramUser};
-use tidelog_ops::outcome::is_unknown;
 use tidelog_ops::plan::access::{self, ACLS_REMAIN, AccessChange, QUOTAS_REMAIN};
 use tidelog_ops::quota::{self, Quotas};
 
@@ -300,7 +299,7 @@ fn print_removal(json: bool, name: &str, paused: Vec<String>) -> Result<()> {
 
 /// Says if the failed change may have happened.
 fn with_outcome(error: Error) -> anyhow::Error {
-    match is_unknown(&error) {
+    match error.is_outcome_unknown() {
         true => anyhow::Error::from(error)
             .context("the outcome is unknown, and the change may still take effect"),
         false => error.into(),
@@ -320,20 +319,21 @@ impl Remove {
         let mut plans = Vec::from_iter(planned.users);
         // The removal of the caller closes its connection.
         plans.sort_by_key(|(name, _)| planned.caller.as_ref() == Some(name));
-        if self.dry_run.is_on() {
-            return plans.iter().try_for_each(|(name, plan)| {
-                would(json, &format!("remove user {name}"))?;
-                effects(json, plan)
-            });
+        for (name, plan) in plans.iter().filter(|_| self.dry_run.is_on()) {
+            would(json, &format!("remove user {name}"))?;
+            effects(json, plan)?;
         }
         (plans.iter()).try_for_each(|(_, plan)| self.lockout.check(plan))?;
+        if self.dry_run.is_on() {
+            return Ok(());
+        }
         for (name, plan) in plans {
             let paused_before = paused_forwarders::list(admin).await;
             admin.delete_user(&name).await.map_err(with_outcome)?;
             let paused = paused_forwarders::since(admin, &paused_before).await;
             print_removal(json, &name, paused.into_keys().collect())?;
             for effect in plan.effects.iter().filter(|effect| !effect.is_harm()) {
-                let remedy = match effect.code {
+                let remedy = match &*effect.code {
                     ACLS_REMAIN => format!("; see `tidelog acl remove --user {}`", quoted(&name)),
                     QUOTAS_REMAIN => format!("; see `tidelog quota list --user {}`", quoted(&name)),
                     _ => String::new(),

@@ -45,7 +45,7 @@ pub async fn dead_letters_wait_for_a_missing_target(site: &Site) -> Result<()> {
         .get("/ui/topics/unpaid/message?partition=0&offset=0")
         .await?;
     page.has(&[history, &format!("{} · ", site.cluster.broker(1).kafka)])?;
-    site.warns("queue delete unpaid", "of bills have no target")
+    site.warns("queue delete unpaid", "bills will lose the target")
 }
 
 pub async fn a_redrive_displaces_no_healthy_job(site: &Site) -> Result<()> {

@@ -102,14 +102,20 @@ pub async fn the_console_manages_webhooks(cluster: &Cluster) -> Result<()> {
         ("test", "", "was delivered: HTTP status 200"),
         ("pause", "", "is paused"),
         ("resume", "", "is active"),
-        ("secret", "", "whsec_"),
-        ("delete", "name=other", "did not match"),
-        ("delete", "name=clicked", "Deleted webhook"),
     ] {
         browser
             .post(&format!("/ui/webhooks/clicked/{action}"), form)
             .await?
             .has(&[expected])?;
+    }
+    for (action, name, expected) in [
+        ("secret", "name=clicked", "whsec_"),
+        ("delete", "name=other", "Nothing was changed"),
+        ("delete", "name=clicked", "Deleted webhook"),
+    ] {
+        let path = format!("/ui/webhooks/clicked/{action}");
+        let preview = browser.get(&path).await?;
+        browser.confirm(&preview, name).await?.has(&[expected])?;
     }
     assert_eq!(browser.get("/ui/webhooks/clicked").await?.status, 404);
     Ok(())

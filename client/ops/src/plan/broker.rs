@@ -14,6 +14,8 @@ use tidelog_proto_inspection::plans::{
 };
 use tokio::time::timeout;
 
+pub const INCOMPLETE: &str = "plan-incomplete";
+pub const EFFECTS_UNKNOWN: &str = "effects-unknown";
 /// A check that precedes a change delays it for at most this long.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -104,7 +106,7 @@ pub async fn effects_of(admin: &Admin, what: &str, steps: &[Step]) -> Result<Vec
 /// Stands for the effects on queues if a broker of the previous release has responded.
 pub(super) fn unknown() -> PlannedEffect {
     PlannedEffect {
-        code: "effects-unknown".to_owned(),
+        code: EFFECTS_UNKNOWN.to_owned(),
         is_harm: true,
         text: "the effects on queues are unknown until all brokers are upgraded".to_owned(),
         ..PlannedEffect::default()
@@ -167,7 +169,7 @@ pub(super) async fn unseen(admin: &Admin) -> Option<Effect> {
     let sees_all = sees_all(admin).await.unwrap_or(false);
     let text =
         "the plan omits the queues and groups that you may not see, which can be affected too";
-    (!sees_all).then(|| Effect::note("plan-incomplete", text))
+    (!sees_all).then(|| Effect::note(INCOMPLETE, text))
 }
 
 async fn sees_all(admin: &Admin) -> Result<bool> {

@@ -111,6 +111,16 @@ impl Plan {
         }
     }
 
+    /// Adds to the identity, for a resource that has no ID.
+    #[must_use]
+    pub fn identified_by(self, state: impl Hash) -> Plan {
+        let incarnation = digest((self.incarnation, state));
+        Plan {
+            incarnation,
+            ..self
+        }
+    }
+
     pub fn push(&mut self, effect: Effect) {
         self.effects.push(effect);
     }

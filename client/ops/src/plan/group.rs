@@ -4,6 +4,7 @@ use super::{Effect, Plan, broker};
 use crate::holders::deletes_consumed;
 use crate::numbers::counted;
 use crate::outcome::Parts;
+use crate::queue::declaration;
 use crate::reset::{self, OffsetChange};
 use crate::validation::StepKind;
 use crate::{SHARE, boxed};
@@ -39,6 +40,22 @@ async fn authorize(
     broker::check(admin, what, &steps).await
 }
 
+/// # Errors
+/// Fails for a declared queue. The brokers accept the deletion of its group, but the queue stays with
+/// its progress.
+pub async fn refuse_declared_queue(admin: &Admin, what: &str, name: &str) -> Result<()> {
+    match declaration(admin, name).await {
+        Some(queue) if queue.name == name => Err(Error::Broker {
+            what: what.to_owned(),
+            code: ErrorCode::INVALID_REQUEST,
+            message: Some(format!(
+                "it is a declared queue, which keeps its progress; use `tidelog queue seek {name}` or `tidelog queue delete {name}`"
+            )),
+        }),
+        _ => Ok(()),
+    }
+}
+
 /// Plans the deletion of a group that has offsets in these partitions.
 ///
 /// # Errors
@@ -52,6 +69,9 @@ pub async fn deletion(
     let name = &*group.group_id;
     let what = format!("delete group {name:?}");
     authorize(admin, &what, (Operation::Delete, name), &BTreeSet::new()).await?;
+    if group.kind == SHARE {
+        refuse_declared_queue(admin, &what, name).await?;
+    }
     if !group.members.is_empty() {
         let (code, message) = (ErrorCode::NON_EMPTY_GROUP, None);
         return Err(Error::Broker {
@@ -67,7 +87,7 @@ pub async fn deletion(
     );
     plan.extend(broker::unseen(admin).await.map(|_| {
         Effect::note(
-            "plan-incomplete",
+            broker::INCOMPLETE,
             "any offsets in topics that you may not see will be deleted too",
         )
     }));
@@ -84,12 +104,10 @@ pub async fn offset_deletion(
 ) -> Result<Plan> {
     let (name, topics) = (&*group.group_id, topics_of(partitions));
     let what = format!("delete offsets of group {name:?}");
-    let read = if group.kind == SHARE {
-        &BTreeSet::new()
-    } else {
-        &topics
-    };
-    authorize(admin, &what, (Operation::Delete, name), read).await?;
+    authorize(admin, &what, (Operation::Delete, name), &topics).await?;
+    if group.kind == SHARE {
+        refuse_declared_queue(admin, &what, name).await?;
+    }
     let consumed = topics_of(group.members.iter().flat_map(|member| &member.partitions));
     let (code, message) = match consumed.intersection(&topics).next() {
         _ if group.kind == SHARE && !group.members.is_empty() => (ErrorCode::NON_EMPTY_GROUP, None),

@@ -28,6 +28,17 @@ const CONTENTS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The effect on the feature that keeps its state in the topic, if the topic loses records.
 fn dependants(topic: &str) -> Option<Effect> {
-    let text = "the schema registry loses its schemas, without which consumers cannot decode their records";
-    (topic == "_schemas").then(|| Effect::harm("schemas-deleted", text).on(topic))
+    let (code, text) = match topic {
+        "_schemas" => (
+            "schemas-deleted",
+            "the schema registry loses its schemas, without which consumers cannot decode their records",
+        ),
+        "__consumer_offsets" => ("offsets-deleted", "all groups can lose their offsets"),
+        "__transaction_state" => (
+            "transactions-deleted",
+            "open transactions can be forgotten, and then block their consumers",
+        ),
+        _ => return None,
+    };
+    Some(Effect::harm(code, text).on(topic))
 }

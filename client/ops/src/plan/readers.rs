@@ -28,12 +28,17 @@ pub fn label(reader: &TopicReader) -> String {
     format!("the {kind} {}", reader.group.group_id)
 }
 
-/// Turns each group's name and loss into an effect.
-pub fn effects(topic: &str, losses: Vec<(&str, String)>, is_complete: bool) -> Vec<Effect> {
+/// Turns each group's name and loss into an effect. The number is what a confirmation covers, and is 0
+/// for a loss that grows while records arrive.
+pub fn effects(topic: &str, losses: Vec<(&str, String, u64)>, is_complete: bool) -> Vec<Effect> {
     let more = losses.len().saturating_sub(NAMED_MAX);
     let named = losses.into_iter().take(NAMED_MAX);
-    let named =
-        named.map(|(group, text)| Effect::harm("reader-affected", text).on(topic).of(group));
+    let named = named.map(|(group, text, count)| {
+        Effect::harm("reader-affected", text)
+            .on(topic)
+            .of(group)
+            .up_to(count)
+    });
     let mut effects = Vec::from_iter(named);
     if more > 0 {
         let text = format!(

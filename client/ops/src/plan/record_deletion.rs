@@ -10,6 +10,7 @@ use crate::{Offsets, boxed};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use tidelog_client::attempt::DELETE_RECORDS;
 use tidelog_client::{Admin, Error, ErrorCode, Result, StartPosition, TopicInfo, TopicPartition};
 
 /// The offsets that each partition would lose. A range may be empty.
@@ -35,7 +36,7 @@ pub async fn resolve(
 #[boxed]
 pub async fn plan(admin: &Admin, topic: &TopicInfo, kept: Offsets) -> Result<(Deletion, Plan)> {
     let name = &*topic.name;
-    let what = format!("delete records of topic {name:?}");
+    let what = format!("{DELETE_RECORDS} topic {name:?}");
     broker::check(admin, &what, &[broker::step(StepKind::DeleteRecords, name)]).await?;
     let keys = Vec::from_iter(kept.keys().cloned());
     let starts = find_uncommitted(admin, &keys, Position::At(StartPosition::Earliest)).await?;
@@ -80,7 +81,7 @@ async fn affected_readers(admin: &Admin, topic: &TopicInfo, deletion: &Deletion)
             "{} has not read up to {unread} of these records",
             readers::label(reader)
         );
-        (unread > 0).then_some((&*reader.group.group_id, text))
+        (unread > 0).then_some((&*reader.group.group_id, text, unread as u64))
     });
     // The group coordinators know a declared queue only after a Kafka consumer has joined it.
     let declared = queues.iter().flatten().filter(|queue| {
@@ -93,6 +94,7 @@ async fn affected_readers(admin: &Admin, topic: &TopicInfo, deletion: &Deletion)
                 "the queue {} will lose those of these records that it has not finished",
                 queue.name
             ),
+            0,
         )
     });
     readers::effects(

@@ -95,7 +95,7 @@ pub(super) async fn effects(
                 "{}, which has {unread}, will lose its offsets in {name}",
                 readers::label(reader)
             );
-            (&*reader.group.group_id, text)
+            (&*reader.group.group_id, text, 0)
         });
         effects.extend(readers::effects(name, losses.collect(), *is_complete));
     }

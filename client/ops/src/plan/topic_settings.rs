@@ -14,6 +14,7 @@ use tidelog_client::{
 
 const RETENTION_BYTES: &str = "retention.bytes";
 const CONSUMED_MS: &str = "retention.consumed.ms";
+const COMPACTION_DELAYS: [&str; 2] = ["min.compaction.lag.ms", "delete.retention.ms"];
 const TIERING: &str = "remote.storage.enable";
 
 /// The effective values of a topic's settings.
@@ -128,6 +129,7 @@ pub fn is_about_retention(name: &str) -> bool {
         TIERING,
     ]
     .contains(&name)
+        || COMPACTION_DELAYS.contains(&name)
 }
 
 pub fn values(settings: &[ConfigDescription]) -> Values {
@@ -188,7 +190,7 @@ fn stricter_rules(
     found.retain(|rule| match rule {
         Rule::Age { .. } => is_stricter(RETENTION_MS),
         Rule::Size { .. } => is_stricter(RETENTION_BYTES),
-        Rule::Compaction => is_new("compact"),
+        Rule::Compaction => is_new("compact") || COMPACTION_DELAYS.into_iter().any(is_tightened),
         Rule::Consumption { .. } => is_new("consumed") || is_tightened(CONSUMED_MS),
         Rule::EndOfTiering => false,
     });
@@ -234,7 +236,8 @@ impl Rule {
         match self {
             Rule::Age { .. } => RETENTION_MS,
             Rule::Size { .. } => RETENTION_BYTES,
-            Rule::Compaction | Rule::Consumption { .. } => CLEANUP_POLICY,
+            Rule::Compaction => "compaction",
+            Rule::Consumption { .. } => CLEANUP_POLICY,
             Rule::EndOfTiering => TIERING,
         }
     }
@@ -295,7 +298,7 @@ fn too_large(contents: &Contents, bytes: i64) -> Option<String> {
     let larger = contents.local.iter().filter(may_be_larger).count();
     (larger > 0).then(|| {
         format!(
-            "the oldest records of up to {} larger than {} will be deleted",
+            "the oldest records of up to {} larger than {} will be deleted; a single segment shrinks only if it is more than twice as large",
             counted(larger, "partition"),
             size(bytes)
         )
@@ -317,6 +320,27 @@ fn uploaded(topic: &TopicInfo, contents: &Contents) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shorter_delay_of_compaction_is_stricter_only_for_a_compacted_topic() {
+        for name in COMPACTION_DELAYS {
+            let values = |policy: &str, ms: &str| {
+                Values::from([
+                    (CLEANUP_POLICY.into(), policy.into()),
+                    (name.into(), ms.into()),
+                ])
+            };
+            assert!(is_stricter(
+                &values("compact", "9"),
+                &values("compact", "0")
+            ));
+            assert!(!is_stricter(
+                &values("compact", "0"),
+                &values("compact", "9")
+            ));
+            assert!(!is_stricter(&values("delete", "9"), &values("delete", "0")));
+        }
+    }
 
     #[test]
     fn every_policy_is_described() {

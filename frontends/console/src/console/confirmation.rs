@@ -31,7 +31,7 @@ impl Confirmation {
         if !self.plan.is_empty() {
             self.check_plan(plan, name)?;
         }
-        if plan.is_harmful() && (self.plan.is_empty() || self.name.trim() != name.trim()) {
+        if plan.is_harmful() && (self.plan.is_empty() || !typable(&self.name).eq(typable(name))) {
             return Err(format!(
                 "Nothing was changed: to confirm, type the name, {name}."
             ));
@@ -62,6 +62,12 @@ impl Confirmation {
             name,
         )
     }
+}
+
+/// A text input cannot hold a line break, and a page shows several spaces as one.
+fn typable(name: &str) -> impl Iterator<Item = char> {
+    name.chars()
+        .filter(|it| !it.is_whitespace() && !it.is_control())
 }
 
 /// A plan, or the sentence that says why the change is not possible.

@@ -16,6 +16,10 @@ pub enum Fate {
     /// The only target is the queue itself.
     Returns,
     Forwarded,
+    /// The route depends on the message, and a message without one is discarded.
+    ForwardedIfBound,
+    /// A target has a length limit.
+    ForwardedToLimit,
 }
 
 impl Fate {
@@ -27,10 +31,22 @@ impl Fate {
             return Fate::without_route(image, queue);
         }
         match reason {
-            _ if !is_own_target(image, queue) => Fate::Forwarded,
+            _ if !is_own_target(image, queue) => Fate::of_forwarded(image, queue),
             DeadReason::Rejected => Fate::Returns,
             DeadReason::Exhausted if !queue.definition.is_amqp() => Fate::Returns,
             _ => Fate::Discarded,
+        }
+    }
+
+    fn of_forwarded(image: &MetadataImage, queue: &Queue) -> Fate {
+        if !image.dead_letters_wait(queue) && image.catalog.may_miss_dead_letters(queue) {
+            return Fate::ForwardedIfBound;
+        }
+        let targets = image.catalog.dead_letter_targets(queue);
+        let mut limits = targets.iter().map(|target| &target.settings);
+        match limits.any(|it| it.max_length.or(it.max_length_bytes).is_some()) {
+            true => Fate::ForwardedToLimit,
+            false => Fate::Forwarded,
         }
     }
 
@@ -50,18 +66,29 @@ impl Fate {
                 "will come straight back, because the queue is its own dead-letter target"
             }
             Fate::Forwarded => "will become dead letters",
+            Fate::ForwardedIfBound => {
+                "will become dead letters if a binding matches them, and be discarded otherwise"
+            }
+            Fate::ForwardedToLimit => {
+                "will become dead letters, but their target has a length limit that can discard them"
+            }
         }
     }
 }
 
 fn is_own_target(image: &MetadataImage, queue: &Queue) -> bool {
     let settings = &queue.settings;
-    let (Some(exchange), Some(key)) = (
-        &settings.dead_letter_exchange,
-        &settings.dead_letter_routing_key,
-    ) else {
+    let Some(exchange) = &settings.dead_letter_exchange else {
         return false;
     };
+    if image.catalog.may_miss_dead_letters(queue) {
+        return false;
+    }
+    // Without a routing key, the exchange is one that ignores it.
+    let key = settings
+        .dead_letter_routing_key
+        .as_deref()
+        .unwrap_or_default();
     let from = (
         queue.dead_letter_namespace(),
         (&**exchange, Origin::Publisher),

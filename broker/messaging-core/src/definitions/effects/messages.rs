@@ -2,7 +2,7 @@
 
 use super::{Comparison, count, label, up_to};
 use crate::seek;
-use tidelog_messaging::catalog::{Queue, Use};
+use tidelog_messaging::catalog::Queue;
 use tidelog_messaging::{Client, MessageChange, Result, SeekTarget};
 use tidelog_values::numbers::counted;
 
@@ -14,7 +14,7 @@ impl Comparison<'_> {
         change: &MessageChange,
     ) -> Result<()> {
         let queue = match change {
-            MessageChange::Purge { .. } => self.core.open_queue(client, name, Use::Purge).await?.0,
+            MessageChange::Purge { .. } => self.core.purgeable_queue(client, name).await?,
             MessageChange::Seek(target) => seek::check(self.core, client, name, target).await?.0,
         };
         self.counts.extend(

@@ -12,7 +12,7 @@ use super::deletion::{check_conditions, flush_dead_letters};
 use super::queues::LEADER_WAIT;
 use crate::Core;
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 use tidelog_broker_metadata::blocking::blocking;
@@ -37,6 +37,8 @@ pub struct Requests {
     /// Whether a change may give a route to the dead letters that wait now.
     pub may_add_routes: bool,
     pub deleted_topics: Vec<String>,
+    /// The exchanges that lose a binding, with their namespaces.
+    pub unbound_exchanges: BTreeSet<(String, String)>,
     pub deletions: Vec<(Client, Arc<Queue>, DeleteConditions)>,
     pub messages: Vec<(Client, String, MessageChange)>,
 }
@@ -75,8 +77,9 @@ pub async fn find(
     );
     comparison.counts = counts.into_iter().flatten().collect();
     for (_, queue, conditions) in &requests.deletions {
-        if let Some(counts) = comparison.counts.get(&queue.id) {
-            check_conditions(&queue.definition.name, *conditions, counts)?;
+        if conditions.if_empty || conditions.if_unused {
+            let counts = core.count(queue, false).await?;
+            check_conditions(&queue.definition.name, *conditions, &counts)?;
         }
     }
     checked?;
@@ -134,8 +137,9 @@ fn shortened(effects: Vec<PlannedEffect>, named_max: usize) -> Vec<PlannedEffect
     let longer = kinds.into_iter().filter(|(_, (seen, _))| *seen > named_max);
     named.extend(longer.map(|(code, (seen, is_harm))| PlannedEffect {
         text: format!(
-            "the plan omits {} of the kind {code}",
-            counted(seen - named_max, "further effect")
+            "the same applies to {} ({})",
+            counted(seen - named_max, "further case"),
+            code.replace('-', " ")
         ),
         scope: seen.to_string(),
         resource: String::new(),
@@ -210,6 +214,6 @@ mod tests {
         let short = shortened(["a", "b", "a", "a", "a"].map(effect).into(), 2);
         let codes = Vec::from_iter(short.iter().map(|it| (&*it.code, it.is_harm)));
         assert_eq!(codes, [("a", true), ("b", false), ("a", true), ("a", true)]);
-        assert!(short[3].text.contains("2 further effects"));
+        assert!(short[3].text.contains("2 further cases"));
     }
 }

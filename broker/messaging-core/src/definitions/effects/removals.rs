@@ -8,6 +8,7 @@ use tidelog_broker_metadata::acl::{Operation, ResourceType};
 use tidelog_broker_metadata::config::feature_topics::Feature;
 use tidelog_messaging::catalog::{Queue, QueueKind, Storage};
 use tidelog_messaging::plans::{QUEUE_DELETED, TARGET_LOST};
+use tidelog_storage::log::DeadReason;
 use tidelog_values::numbers::counted;
 
 const GROUP_TARGET: &str = "errors.deadletterqueue.topic.name";
@@ -35,6 +36,7 @@ impl Comparison<'_> {
         self.topic_removals(&topics);
         if requests.changes > 0 {
             self.lost_targets();
+            self.lost_bindings(&requests.unbound_exchanges);
         }
         topics.into_iter().map(str::to_owned).collect()
     }
@@ -61,9 +63,11 @@ impl Comparison<'_> {
             let text = format!("the {label} still has {}", counted(consumers, "worker"));
             self.note("workers-stopped", name, text);
         }
-        if self.after.topic(topic).is_none() || matches!(queue.storage, Storage::Pooled { .. }) {
+        let is_pooled = matches!(queue.storage, Storage::Pooled { .. });
+        let Some(kept) = self.after.topic(topic).filter(|_| !is_pooled) else {
             return;
-        }
+        };
+        let config = self.core.broker.cluster.settings().topic(kept);
         let catalog = &self.after.catalog;
         let text = if catalog.is_orphan(queue.topic_id) {
             let others = catalog
@@ -76,7 +80,11 @@ impl Comparison<'_> {
                 "the topic {topic} stays until its subscriptions are deleted too{colon}{others}"
             )
         } else {
-            format!("the topic {topic} stays, and keeps its records")
+            format!("the topic {topic} stays")
+        };
+        let text = match config.retention_consumed_ms {
+            Some(_) => text + ", and deletes the records that all other readers have finished",
+            None => text + ", and keeps its records",
         };
         self.note("topic-kept", name, text);
     }
@@ -120,6 +128,26 @@ impl Comparison<'_> {
                 fate.text()
             );
             self.harm((TARGET_LOST, &source.resource), (queue.id, fate), text);
+        }
+    }
+
+    /// Names the queues of which only some dead letters lose their route with a binding.
+    fn lost_bindings(&mut self, exchanges: &BTreeSet<(String, String)>) {
+        let after = &self.after.catalog;
+        for source in after.queues().filter(|_| !exchanges.is_empty()) {
+            let Some(exchange) = &source.settings.dead_letter_exchange else {
+                continue;
+            };
+            if exchanges.contains(&(source.dead_letter_namespace().to_owned(), exchange.clone()))
+                && self.may_see(source)
+                && Fate::of(self.after, source, DeadReason::Rejected) == Fate::ForwardedIfBound
+            {
+                let text = format!(
+                    "the exchange {exchange} will lose a binding, and the dead letters of {} that no other one matches will be discarded",
+                    label(source)
+                );
+                self.harm((TARGET_LOST, &source.resource), exchange, text);
+            }
         }
     }
 

@@ -88,7 +88,10 @@ impl Comparison<'_> {
             (_, Some(cause)) => format!(", because {cause}"),
             _ => String::new(),
         };
-        let code = if fate == Fate::Forwarded {
+        let code = if matches!(
+            fate,
+            Fate::Forwarded | Fate::ForwardedIfBound | Fate::ForwardedToLimit
+        ) {
             "dead-letters"
         } else {
             "target-unusable"
@@ -146,17 +149,12 @@ impl Comparison<'_> {
                 (it.ready + it.delayed + it.leased).saturating_sub(records_kept)
             });
             if excess != Some(0) {
-                let code = if fate == Fate::Discarded {
-                    MESSAGES_DISCARDED
-                } else {
-                    "messages-dead-lettered"
-                };
                 let text = format!(
                     "{} that the queue has now {}",
                     up_to(excess, "record"),
                     fate.text()
                 );
-                self.harm((code, name), &limit, text);
+                self.harm((MESSAGES_DISCARDED, name), &limit, text);
             }
         }
     }
@@ -221,14 +219,7 @@ impl Comparison<'_> {
                 "records that fail in the {label} will be discarded, instead of becoming dead letters"
             );
             self.harm((TARGET_LOST, name), "failed", text);
-            let waiting = self.count(new, |it| it.waiting_dead_letters);
-            if waiting != Some(0) {
-                let text = format!(
-                    "{} will be discarded",
-                    up_to(waiting, "waiting dead letter")
-                );
-                self.harm((MESSAGES_DISCARDED, name), "waiting", text);
-            }
+            self.discard_waiting(new);
             return;
         }
         if target_of(&old.settings) != target_of(&new.settings) {
@@ -246,6 +237,18 @@ impl Comparison<'_> {
                 "the dead letters of the {label} will be discarded whenever their target is missing"
             );
             self.harm((TARGET_LOST, name), "missing", text);
+            self.discard_waiting(new);
+        }
+    }
+
+    fn discard_waiting(&mut self, queue: &Queue) {
+        let waiting = self.count(queue, |it| it.waiting_dead_letters);
+        if waiting != Some(0) {
+            let text = format!(
+                "{} will be discarded",
+                up_to(waiting, "waiting dead letter")
+            );
+            self.harm((MESSAGES_DISCARDED, &queue.resource), "waiting", text);
         }
     }
 }

@@ -159,6 +159,18 @@ impl Catalog {
         found
     }
 
+    /// Returns whether it depends on a dead letter of `source` whether a binding matches it.
+    pub fn may_miss_dead_letters(&self, source: &Queue) -> bool {
+        let Some(exchange) = source.settings.dead_letter_exchange.as_deref() else {
+            return false;
+        };
+        let namespace = source.dead_letter_namespace();
+        let entry = (self.namespaces.get(namespace)).and_then(|it| it.exchanges.get(exchange));
+        let has_fixed_route = source.settings.dead_letter_routing_key.is_some()
+            && self.bound_queues(namespace, exchange).1;
+        !has_fixed_route && entry.is_some_and(|it| it.exchange.kind != ExchangeKind::Fanout)
+    }
+
     /// Explains why the queue's dead-letter exchange leads to no queue, if that is so.
     pub fn missing_target_cause(&self, source: &Arc<Queue>) -> Option<String> {
         self.without_dead_letter_target([source]).pop()?;

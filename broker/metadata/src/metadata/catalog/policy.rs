@@ -26,7 +26,7 @@ impl PartialEq for CompiledPolicy {
 fn compile(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!(
-            "a policy's pattern may have at most {PATTERN_BYTES_MAX} bytes"
+            "a policy's pattern may have at most {PATTERN_BYTES_MAX} bytes, in which \\w, \\d and \\s count as the lists of their characters"
         ));
     }
     let built = pcre::compile_translated(pattern);

@@ -47,7 +47,7 @@ fn config_changes(change: &Change<'_>, table: &str) -> Vec<ConfigChange> {
 fn or_unknown(planned: Result<Vec<Effect>, Error>) -> Result<Vec<Effect>> {
     match planned {
         Err(error @ Error::Broker { .. }) => Ok(vec![Effect::harm(
-            "effects-unknown",
+            broker::EFFECTS_UNKNOWN,
             format!("the effects on messages are unknown: {error}"),
         )]),
         planned => Ok(planned?),
@@ -66,20 +66,26 @@ impl Cluster<'_> {
             let effects = or_unknown(self.effects_of_settings(change).await)?;
             losses.of_changes[index].extend(effects.into_iter().filter(is_loss).map(|it| it.text));
             if affects_messages(change) {
-                owners.entry(change.kafka_name()).or_insert(index);
+                let owner = owners.entry(change.kafka_name()).or_insert(index);
+                // A binding has the name of its destination.
+                if changes[*owner].entry.kind == Kind::Binding {
+                    *owner = index;
+                }
             }
         }
         if owners.is_empty() {
             return Ok(losses);
         }
         // A new queue can be the target that a changed one needs, so the broker gets all changes.
-        let planned = changes.iter().filter(|it| it.entry.kind != Kind::Policy);
         let created = changes
             .iter()
             .filter(|it| it.action == Action::Create && it.entry.kind.is_queue());
         let created = BTreeSet::from_iter(created.map(Change::kafka_name));
-        let steps = Vec::from_iter(planned.flat_map(steps_of));
+        let steps = Vec::from_iter(changes.iter().flat_map(steps_of));
         let effects = or_unknown(broker::effects_of(self.admin, "plan the changes", &steps).await)?;
+        for effect in effects.iter().filter(|it| it.code == broker::INCOMPLETE) {
+            eprintln!("tidelog: warning: {}", effect.text);
+        }
         for effect in effects.into_iter().filter(is_loss) {
             match owners.get(&effect.resource) {
                 Some(index) => losses.of_changes[*index].push(effect.text),

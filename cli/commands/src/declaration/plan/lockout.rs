@@ -12,7 +12,7 @@ use tidelog_ops::plan::access::{AccessPlan, LOCKOUT, POSSIBLE_LOCKOUT};
 pub struct Lockouts(pub Option<AccessPlan>);
 
 fn is_lockout(effect: &Effect) -> bool {
-    matches!(effect.code, LOCKOUT | POSSIBLE_LOCKOUT)
+    matches!(&*effect.code, LOCKOUT | POSSIBLE_LOCKOUT)
 }
 
 impl Lockouts {

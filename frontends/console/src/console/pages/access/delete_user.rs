@@ -9,11 +9,11 @@ use axum::extract::{Form, Path, Query};
 use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_client::{AclBinding, AclBindingFilter};
-use tidelog_ops::outcome::is_unknown;
-use tidelog_ops::plan::Plan;
 use tidelog_ops::plan::access::AccessChange;
+use tidelog_ops::plan::{Effect, Plan};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access/users/{name}/remove", get(preview).post(remove))
@@ -56,7 +56,12 @@ async fn planned(
         removed_acls: &acls,
         ..AccessChange::default()
     };
-    Ok((plan(request, change).await?, acls))
+    let mut plan = plan(request, change).await?;
+    if !acls.is_empty() {
+        let text = format!("the user also loses {}", counted(acls.len(), "ACL"));
+        plan.push(Effect::harm("acls-deleted", text).of(BTreeSet::from_iter(&acls)));
+    }
+    Ok((plan, acls))
 }
 
 async fn preview(
@@ -102,7 +107,7 @@ async fn remove(
             request.redirect_success(LIST, text)
         }
         Err(error) => {
-            let outcome = match is_unknown(&error) {
+            let outcome = match error.is_outcome_unknown() {
                 true => "It is unknown whether its ACLs were deleted",
                 false => "Its ACLs were not deleted",
             };

@@ -37,7 +37,9 @@ impl Page {
 
 async fn plan(admin: &Admin, target: &TargetGroup) -> tidelog_client::Result<Plan> {
     let partitions = Vec::from_iter(target.offsets.keys().cloned());
-    group::deletion(admin, &target.description, &partitions).await
+    let plan = group::deletion(admin, &target.description, &partitions).await?;
+    // A group has no ID, so only its offsets tell it from an earlier one of the same name.
+    Ok(plan.identified_by(&target.offsets))
 }
 
 async fn confirm(request: PageRequest, Path(name): Path<String>) -> Result<Response> {

@@ -59,6 +59,9 @@ async fn plan(
         true => Err("Select a topic.".to_owned()),
         false => group::offset_deletion(admin, &target.description, &selected)
             .await
+            .map(|plan| {
+                plan.identified_by(Vec::from_iter(selected.iter().map(|it| target.offsets[it])))
+            })
             .map_err(refusal),
     };
     (selected, preview)

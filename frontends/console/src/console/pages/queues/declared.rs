@@ -53,6 +53,11 @@ impl DeclaredQueues {
         self.by_group.get(group)
     }
 
+    /// Tells the queue from earlier ones of the same name.
+    pub fn id_of(request: &PageRequest, group: &str) -> Option<u64> {
+        DeclaredQueues::of(request).get(group).map(|it| it.id.0)
+    }
+
     pub fn all(&self) -> impl Iterator<Item = &Arc<Queue>> {
         self.by_group.values()
     }

@@ -1,6 +1,7 @@
 //! The previews of the actions on a webhook that can lose its records or lock its receiver out.
 
 use super::{call, url};
+use crate::console::pages::queues::declared::DeclaredQueues;
 use crate::console::{Frame, PageError, PageRequest, Preview, Result, Section, refusal, render};
 use askama::Template;
 use axum::extract::Path;
@@ -38,7 +39,7 @@ pub async fn plan(
     Ok(Some(match action {
         "delete" => webhook::deletion(&admin, &found.get("queue")).await,
         _ => Ok(webhook::rotation(
-            (found.get("topic"), found.get("url")),
+            DeclaredQueues::id_of(request, &found.get("queue")),
             OVERLAP_MS,
         )),
     }))

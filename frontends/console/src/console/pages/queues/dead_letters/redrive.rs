@@ -3,6 +3,7 @@
 use super::filter::{REDRIVE_MAX, Selection};
 use super::{QueuePath, Source, error_message};
 use crate::console::format::{count, counted};
+use crate::console::pages::queues::declared::DeclaredQueues;
 use crate::console::pages::queues::{QueueHeader, Tab, client_configs};
 use crate::console::{
     Confirmation, Console, Frame, Notice, PageError, PageRequest, Result, render,
@@ -121,6 +122,7 @@ async fn plan(
         return Ok(Err("Select at least one dead letter.".to_owned()));
     }
     let admin = request.admin().await?;
+    let target = (source.queue.as_ref()).and_then(|it| DeclaredQueues::id_of(request, it));
     let planned = async {
         let topic = admin
             .describe_topic(source.topic.as_deref().unwrap_or_default())
@@ -128,7 +130,7 @@ async fn plan(
         let mut dead_letters = find(request, &admin, (source, &selection)).await?;
         let report = dead_letters.plan(&mut |_| ()).await?;
         Ok(Planned {
-            plan: report.plan(topic.id),
+            plan: report.plan(topic.id).identified_by(target),
             dead_letters,
             report,
         })
