@@ -37,7 +37,7 @@ pub(super) async fn log_in(broker: &SecuredBroker, user: &str) -> Result<Browser
 #[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_removal_of_a_user_is_planned_and_spares_the_last_super_user() -> Result<()> {
-    let super_users = ("super.users", "'User:ANONYMOUS;User:root;User:heir'");
+    let super_users = ("super.users", "'User:ANONYMOUS;User:root;User:deputy'");
     let broker = SecuredBroker::start_with(&[super_users]).await?;
     run(
         &broker,
@@ -80,9 +80,9 @@ async fn the_removal_of_a_user_is_planned_and_spares_the_last_super_user() -> Re
         "Nothing was changed",
         "No super user with a password is left",
     ])?;
-    run(&broker, "user add heir")?;
+    run(&broker, "user add deputy")?;
     succeeded(&[], user("ops", "user remove root", "")?)?;
-    succeeded(&[], user("ops", "user remove heir --allow-lockout", "")?)?;
+    succeeded(&[], user("ops", "user remove deputy --allow-lockout", "")?)?;
 
     // A confirmation covers neither a further loss nor another user of the same name.
     const REMOVE: &str = "/ui/access/users/ann/remove";
@@ -124,7 +124,7 @@ async fn a_change_of_acls_names_whom_it_locks_out_and_what_it_exposes() -> Resul
     let planned = run(&broker, &format!("acl add {DENIAL} --dry-run"))?;
     has(
         &planned,
-        &["all other users lose their access to topic wages"],
+        &["all other users lose tdeputy access to topic wages"],
     )?;
     ensure!(!run(&broker, "acl list")?.contains("wages"));
     let script = format!("acl add {DENIAL}; acl remove {DENIAL} --dry-run --json");

@@ -93,7 +93,9 @@ def quota(world: World, browser: Browser, log: list[str]) -> None:
     # Other seeds have quotas for other client ids.
     rows = [it for it in rows if not re.search(r"s\d+writer", it.replace(user, ""))]
     has_limit = any(re.search(r"\d K?i?B|\d{5}", it) for it in rows)
-    is_withheld = page.status == 403 or re.search("unknown|additional permission", page.text)
+    is_withheld = page.status == 403 or re.search(
+        "unknown|additional permission", page.text
+    )
     require(
         bool(is_withheld) or has_limit == is_throttled,
         f"throttled: {is_throttled}, but the page ({page.status}) says {page.text[-600:]!r}",

@@ -154,17 +154,17 @@ pub async fn a_failing_record_holds_back_its_key_or_partition(cluster: &Cluster)
 }
 
 pub async fn a_success_in_another_partition_ends_a_failure(cluster: &Cluster) -> Result<()> {
-    topics::create(cluster, "mended", 2, 1).await?;
+    topics::create(cluster, "recovered", 2, 1).await?;
     let rest = Rest::of(cluster, 1);
     let receiver = Receiver::start(|r| status(if r["body"] == 0 { 500 } else { 200 })).await?;
     let settings = json!({"max_attempts": 1});
     receiver
-        .subscribe(&rest, "mended", "mended", settings)
+        .subscribe(&rest, "recovered", "recovered", settings)
         .await?;
     for (partition, health) in [(0, "failing"), (1, "ok")] {
         let records = json!([{"partition": partition, "value": partition}]);
-        rest.produce("mended", records).await?;
-        rest.until("/webhooks/mended", "/health", json!(health))
+        rest.produce("recovered", records).await?;
+        rest.until("/webhooks/recovered", "/health", json!(health))
             .await?;
     }
     Ok(())
