@@ -7,6 +7,7 @@ use crate::queue::targets;
 use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io::Write;
 use tidelog_client::{Admin, DeclaredQueue, Error};
 use tidelog_ops::plan::topic_deletion::{effects_on_queues, plan};
@@ -27,7 +28,11 @@ impl Delete {
             return preview(admin, &self.names, json).await;
         }
         let declared = declarations(admin).await;
-        targets::warn_of_lost_targets(&effects_on_queues(admin, &self.names).await);
+        // A share group outlives the topics that it reads, so only the plan names it.
+        let mut lost = effects_on_queues(admin, &self.names).await;
+        let queues = BTreeSet::from_iter(declared.iter().flatten().map(|it| &it.name));
+        lost.retain(|effect| queues.contains(&effect.resource));
+        targets::warn_of_lost_targets(&lost);
         let mut failed = Vec::new();
         for (name, result) in admin.delete_topics(&self.names).await? {
             match result {
