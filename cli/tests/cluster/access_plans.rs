@@ -124,7 +124,7 @@ async fn a_change_of_acls_names_whom_it_locks_out_and_what_it_exposes() -> Resul
     let planned = run(&broker, &format!("acl add {DENIAL} --dry-run"))?;
     has(
         &planned,
-        &["all other users lose tdeputy access to topic wages"],
+        &["all other users lose their access to topic wages"],
     )?;
     ensure!(!run(&broker, "acl list")?.contains("wages"));
     let script = format!("acl add {DENIAL}; acl remove {DENIAL} --dry-run --json");
