@@ -92,7 +92,7 @@ def quota(world: World, browser: Browser, log: list[str]) -> None:
     log += rows
     # Other seeds have quotas for other client ids.
     rows = [it for it in rows if not re.search(r"s\d+writer", it.replace(user, ""))]
-    has_limit = any(re.search(r"\d K?i?B|\d{5}", it) for it in rows)
+    has_limit = any(re.search(r"\d ?[kK]i?B|\d{5}", it) for it in rows)
     is_withheld = page.status == 403 or re.search(
         "unknown|additional permission", page.text
     )
