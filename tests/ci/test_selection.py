@@ -157,7 +157,7 @@ class ClientSuites(unittest.TestCase):
         packages = CHECKOUT.glob("tests/differential/*/*.py")
         suites = {path.parent.name for path in packages} - {"framework", "models"}
         self.assertCountEqual(
-            [*array(".ci/full", "DIFFERENTIAL_SUITES"), "teams"], suites
+            [*array(".ci/full", "DIFFERENTIAL_SUITES"), "teams", "plans"], suites
         )
 
     def test_each_part_is_listed(self) -> None:
