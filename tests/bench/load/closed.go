@@ -34,6 +34,15 @@ func noise(size int) []byte {
 }
 
 func produce(ctx context.Context, s *settings) (told, error) {
+	groups, err := joinGroups(ctx, s)
+	defer groups.close()
+	if err != nil {
+		return nil, err
+	}
+	unmeasured, err := groups.awaitFirstRecords(ctx, s)
+	if err != nil {
+		return nil, err
+	}
 	var sent, failed atomic.Int64
 	var group sync.WaitGroup
 	errs := make(chan error, s.clients)
@@ -43,12 +52,16 @@ func produce(ctx context.Context, s *settings) (told, error) {
 		group.Go(func() { errs <- produceShare(ctx, s, share, &sent, &failed) })
 	}
 	group.Wait()
-	took := time.Since(began).Seconds()
 	for range s.clients {
 		if err := <-errs; err != nil {
 			return nil, err
 		}
 	}
+	// With -groups, a record counts once every group has read it.
+	if err := groups.awaitRecords(ctx, unmeasured+sent.Load()-failed.Load()); err != nil {
+		return nil, err
+	}
+	took := time.Since(began).Seconds()
 	acknowledged := float64(sent.Load() - failed.Load())
 	return told{
 		"records_per_second": acknowledged / took,

@@ -128,7 +128,7 @@ func parse() (string, *settings) {
 	flags.StringVar(&s.compression, "compression", "none", "codec of batches: none, gzip, snappy, lz4 or zstd")
 	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer`, or of `produce` with -duration, buffers at most")
 	flags.IntVar(&s.clients, "clients", 1, "producing or consuming clients, or workers of a queue")
-	flags.IntVar(&s.groups, "groups", 0, "consumer groups that read during `sync` or `offer`")
+	flags.IntVar(&s.groups, "groups", 0, "consumer groups that read during `produce`, `sync` or `offer`")
 	flags.IntVar(&s.keys, "keys", 0, "`produce` gives each record one of this many keys, at random")
 	flags.Float64Var(&s.rate, "rate", 1000, "records a second of all clients of `offer`")
 	flags.Float64Var(&s.seconds, "seconds", 10, "how long `offer` or `sync` goes on")

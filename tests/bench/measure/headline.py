@@ -12,6 +12,8 @@ CASES = (
     "sync_one",
     "latency",
     "sustained",
+    "sustained_compacted",
+    "sustained_groups",
     "sustained_java",
     "sustained_rf1",
     "consume_tail",

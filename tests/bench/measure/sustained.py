@@ -22,7 +22,11 @@ from .warmup import Sample
 MIB = 1 << 20
 RECORD_BYTES = 1024
 WARM_UP_SECONDS = 4
-BROKER_SETTINGS = {"log.retention.check.interval.ms": 1000}
+# With the default pause of 15 s, the cleaner would miss most samples.
+BROKER_SETTINGS = {
+    "log.retention.check.interval.ms": 1000,
+    "log.cleaner.backoff.ms": 1000,
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -31,6 +35,7 @@ class Topic:
     replicas: int
     segment_bytes: int
     retention_bytes: int
+    cleanup_policy: str = "delete"
 
     def most_bytes(self) -> int:
         """Of all replicas, if retention keeps up."""
@@ -41,6 +46,7 @@ class Topic:
         config = {
             "segment.bytes": self.segment_bytes,
             "retention.bytes": self.retention_bytes,
+            "cleanup.policy": self.cleanup_policy,
             "min.insync.replicas": self.replicas // 2 + 1,
         }
         return str(
@@ -51,6 +57,10 @@ class Topic:
 # With large batches, Kafka can outrun the disk until the kernel throttles it at a fifth of the available memory.
 # These topics retain about 5 GB, which exceeds that on a machine with 24 GiB.
 LARGE = Topic(cases.PARTITIONS, 3, 64 * MIB, 256 * MIB)
+# The cleaner bounds this topic, whose keys take 10 MB in each partition.
+COMPACTED = dataclasses.replace(LARGE, cleanup_policy="compact")
+COMPACTED_KEYS = 60_000
+GROUPS = 3
 ONE_REPLICA = Topic(1, 1, 256 * MIB, 5120 * MIB)
 # With small batches, Kafka is slower than the disk, and would never reach 5 GB.
 SMALL = Topic(small_batches.PARTITIONS, 3, 32 * MIB, 32 * MIB)
@@ -128,6 +138,17 @@ def large(cluster: Cluster, options: Namespace) -> Sample:
     return with_franz_go(cluster, options, "sustained", LARGE)
 
 
+def compacted(cluster: Cluster, options: Namespace) -> Sample:
+    case = "sustained_compacted"
+    return with_franz_go(cluster, options, case, COMPACTED, keys=COMPACTED_KEYS)
+
+
+def with_groups(cluster: Cluster, options: Namespace) -> Sample:
+    """A record counts once every group has read it."""
+    flags = {"groups": GROUPS, "partitions": LARGE.partitions}
+    return with_franz_go(cluster, options, "sustained_groups", LARGE, **flags)
+
+
 def one_replica(cluster: Cluster, options: Namespace) -> Sample:
     return with_franz_go(cluster, options, "sustained_rf1", ONE_REPLICA)
 
@@ -156,6 +177,8 @@ def java(cluster: Cluster, options: Namespace) -> Sample:
 
 LOADS = {
     "sustained": large,
+    "sustained_compacted": compacted,
+    "sustained_groups": with_groups,
     "sustained_small": small,
     "sustained_java": java,
     "sustained_rf1": one_replica,
@@ -196,6 +219,8 @@ def rows(case: str, title: str) -> list[Row]:
 
 ROWS = [
     *rows("sustained", "1 KiB in large batches, 6 partitions"),
+    *rows("sustained_compacted", f"the same, compacted, {COMPACTED_KEYS:,} keys"),
+    *rows("sustained_groups", f"the same, read by {GROUPS} groups at the end of the log"),
     *rows("sustained_small", "1 KiB in batches of 16 KiB, 24 partitions, franz-go"),
     *rows("sustained_java", "1 KiB in Java's default batches, 24 partitions"),
     *rows("sustained_rf1", "1 KiB, one partition, one replica"),
