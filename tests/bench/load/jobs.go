@@ -5,12 +5,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// queue is where jobs wait until a worker has done them: a topic with a share group, or queues of RabbitMQ.
+// queue is where jobs wait until a worker has done them: a topic with a share group, or queues of another protocol.
 type queue interface {
 	// put hands a job over; done is called when a majority has it.
 	put(ctx context.Context, job []byte, done func(error))
@@ -22,8 +23,15 @@ type queue interface {
 }
 
 func openQueue(ctx context.Context, s *settings) (queue, error) {
-	if s.isRabbit() {
+	switch scheme, _, _ := strings.Cut(s.brokers, "://"); scheme {
+	case "amqp":
 		return openRabbit(s)
+	case "stomp":
+		return openBatched(ctx, s, stomp{s.topic})
+	case "pubsub":
+		return openBatched(ctx, s, pubSub{s.topic})
+	case "sb":
+		return openBatched(ctx, s, serviceBus{s.topic})
 	}
 	return openShares(ctx, s)
 }
@@ -164,8 +172,12 @@ func pass(ctx context.Context, s *settings) (told, error) {
 	count := counter.count
 	each.Store(&count)
 	began, spent := time.Now(), cpuSeconds()
-	err = errors.Join(fill(ctx, s, q), counter.wait(ctx), workers.dismiss())
-	return passed(s, time.Since(began).Seconds(), cpuSeconds()-spent), err
+	err = errors.Join(fill(ctx, s, q), counter.wait(ctx))
+	delivered := time.Since(began).Seconds()
+	err = errors.Join(err, workers.dismiss())
+	found := passed(s, time.Since(began).Seconds(), cpuSeconds()-spent)
+	found["seconds_until_delivered"] = delivered
+	return found, err
 }
 
 // awaitWorkers sends jobs until all of them come back soon: then every part of the queue has workers.

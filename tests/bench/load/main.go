@@ -1,5 +1,6 @@
 // load puts one kind of load on a cluster that speaks the Kafka protocol, and prints what it saw as one line of JSON.
 // Queues may be RabbitMQ's as well: -brokers amqp://USER:PASSWORD@HOST:PORT,...
+// `pass` also takes an existing queue at stomp://, pubsub:// or sb:// (Service Bus), each followed by HOST:PORT.
 //
 //	load wait    until -nodes brokers are in the metadata
 //	load create  makes -topic, and waits until each of its partitions has a leader
@@ -26,6 +27,10 @@
 //	load temporary declares, uses and deletes temporary AMQP queues on -clients connections, for -seconds
 //	load receive until the AMQP queue -topic delivers a message
 //	load sqs     sends, receives and deletes batches of -records in the SQS queue -topic, on -clients connections
+//	load populate creates -topics topics, named -topic and a number, each with -records records and a consumer group
+//	load survey  reads the settings, records and committed offsets of those topics
+//	load clear   deletes those topics and groups
+//	load list    lists all topics, or with -config=groups all groups, for -seconds
 package main
 
 import (
@@ -45,6 +50,7 @@ type settings struct {
 	brokers     string
 	nodes       int
 	topic       string
+	topics      int
 	partitions  int
 	rf          int
 	without     int
@@ -107,6 +113,11 @@ var modes = map[string]func(context.Context, *settings) (told, error){
 	"temporary": temporary,
 	"receive":   receive,
 	"sqs":       sqsCycles,
+
+	"populate": populate,
+	"survey":   survey,
+	"clear":    clearTopics,
+	"list":     list,
 }
 
 func parse() (string, *settings) {
@@ -118,6 +129,7 @@ func parse() (string, *settings) {
 	flags.StringVar(&s.user, "user", "", "who logs in, by PLAIN")
 	flags.StringVar(&s.password, "password", "", "of that user")
 	flags.StringVar(&s.topic, "topic", "load", "topic")
+	flags.IntVar(&s.topics, "topics", 1, "of `populate`, `survey` and `clear`")
 	flags.IntVar(&s.partitions, "partitions", 6, "partitions of the topic")
 	flags.IntVar(&s.rf, "rf", 3, "replication factor of a topic that is created")
 	flags.IntVar(&s.without, "without", -1, "led counts no partition that this broker leads")
@@ -146,7 +158,7 @@ func parse() (string, *settings) {
 	flags.StringVar(&s.path, "path", "/healthz", "of `get`; a final /N is a random number up to -records")
 	flags.IntVar(&s.schema, "schema", 0, "a schema id, with which the values of `produce` begin")
 	if len(os.Args) < 2 || modes[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, batches, post, first, login, put, take, pass, jobs, store, download, schemas, register, get, declare, temporary, receive, sqs")
+		fmt.Fprintln(os.Stderr, "load: the first word is one of wait, create, delete, produce, consume, offer, sync, batches, post, first, login, put, take, pass, jobs, store, download, schemas, register, get, declare, temporary, receive, sqs, populate, survey, clear, list")
 		flags.PrintDefaults()
 		os.Exit(2)
 	}
