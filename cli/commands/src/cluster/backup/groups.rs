@@ -1,17 +1,19 @@
 //! The groups of a backup: which offsets and settings a restore writes, without overwriting any.
 
+use super::batches::CONCURRENT_GROUPS;
 use super::manifest::{GroupEntry, Manifest};
 use super::omissions::Omissions;
 use super::queues;
 use super::resume::Resumed;
 use super::translate::NewOffsets;
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, HashSet};
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicPartition};
 
 /// The offsets and settings that a restore writes for one group.
 pub struct GroupPlan<'a> {
-    pub entry: &'a GroupEntry,
+    entry: &'a GroupEntry,
     with_offsets: bool,
     with_settings: bool,
 }
@@ -98,15 +100,32 @@ async fn has_settings(group: &str, admin: &Admin) -> Result<bool> {
     Ok(settings.iter().any(|s| s.source == ConfigSource::Group))
 }
 
+/// Commits the translated offsets, and then restores the progress of queues and the settings. `queues`
+/// has the declared queues.
+pub async fn restore(
+    groups: &[GroupPlan<'_>],
+    admin: &Admin,
+    new_offsets: &NewOffsets,
+    queues: &HashSet<String>,
+    omissions: &mut Omissions,
+) -> Result<()> {
+    let commits = stream::iter(groups).map(|group| async move {
+        let committed = group.commit_offsets(admin, new_offsets).await;
+        committed.with_context(|| format!("group {:?}", group.entry.group))
+    });
+    let commits = commits.buffer_unordered(CONCURRENT_GROUPS);
+    commits.try_collect::<()>().await?;
+    for group in groups {
+        let restored = group.restore_queue_and_settings(admin, new_offsets, queues, omissions);
+        restored
+            .await
+            .with_context(|| format!("group {:?}", group.entry.group))?;
+    }
+    Ok(())
+}
+
 impl GroupPlan<'_> {
-    /// Commits the translated offsets and applies the settings. `queues` has the declared queues.
-    pub async fn restore(
-        &self,
-        admin: &Admin,
-        new_offsets: &NewOffsets,
-        queues: &HashSet<String>,
-        omissions: &mut Omissions,
-    ) -> Result<()> {
+    async fn commit_offsets(&self, admin: &Admin, new_offsets: &NewOffsets) -> Result<()> {
         let group = self.entry;
         let mut offsets = BTreeMap::new();
         for committed in &group.offsets {
@@ -119,6 +138,17 @@ impl GroupPlan<'_> {
         if self.with_offsets && !offsets.is_empty() {
             admin.alter_group_offsets(&group.group, &offsets).await?;
         }
+        Ok(())
+    }
+
+    async fn restore_queue_and_settings(
+        &self,
+        admin: &Admin,
+        new_offsets: &NewOffsets,
+        queues: &HashSet<String>,
+        omissions: &mut Omissions,
+    ) -> Result<()> {
+        let group = self.entry;
         if !group.queue.is_empty() {
             let is_declared = queues.contains(&group.group);
             queues::restore(admin, (group, is_declared), new_offsets, omissions).await?;

@@ -79,6 +79,10 @@ pub struct TopicEntry {
 }
 
 impl TopicEntry {
+    pub fn records(&self) -> u64 {
+        self.partitions.iter().map(|it| it.records).sum()
+    }
+
     /// Whether the topic sets this boolean setting to true. Apache Kafka keeps the case of a value.
     pub fn is_enabled(&self, setting: &str) -> bool {
         let value = self.configs.get(setting);

@@ -3,30 +3,21 @@
 use super::access::{AccessCounts, AccessPlan};
 use super::broker_settings::{self, BrokerSetting};
 use super::catalog::{self, CatalogPlan};
-use super::limits::Limits;
 use super::manifest::{Configs, Manifest, TopicEntry};
-use super::mqtt_layout::History;
 use super::omissions::Omissions;
 use super::overrides::{self, Override};
-use super::records::RecordsReader;
-use super::resume::{self, Resumed, Written};
+use super::resume::{self, Resumed};
 use super::tiering;
-use super::translate::{NewOffsets, Translation};
+use super::topic_writer::{TopicWriter, new_topic};
 use super::{deleted, groups, lifetime};
 use crate::output::Target;
 use crate::partial::Partial;
-use crate::progress::ProgressLine;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use std::collections::HashMap;
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::Arc;
-use tidelog_client::{
-    Admin, ConfigChange, ConfigResource, ErrorCode, NewTopic, Producer, ProducerConfig,
-    StartPosition,
-};
+use tidelog_client::{Admin, ErrorCode, NewTopic};
 use tidelog_ops::record_lifetime::RETENTION_MS;
 
 /// The name under which the cluster validates the settings of a topic. No such topic is created.
@@ -157,19 +148,33 @@ impl Restore {
         if self.dry_run {
             catalog.preview();
         } else {
-            let (mut new_offsets, plan) = (NewOffsets::default(), (&manifest, &catalog, &resumed));
-            let written = self.topics(plan, target, admin, &mut new_offsets, &mut omissions);
-            records = written.await?;
+            let writer = TopicWriter {
+                dir: &self.dir,
+                manifest: &manifest,
+                queues: catalog.saved.clone(),
+                topics_in_namespaces: catalog.topics_in_namespaces.clone(),
+                resumed: &resumed,
+                replication_factor: self.replication_factor,
+                client: target.client()?,
+                admin,
+            };
+            let existing = match self.is_partial() {
+                true => Vec::new(),
+                false => writer.restore_mqtt_layout(&mut omissions).await?,
+            };
+            let new_offsets = writer.restore(&existing).await?;
+            records = manifest.topics.iter().map(TopicEntry::records).sum();
             deleted::restore(&manifest, admin, &new_offsets, &mut omissions).await?;
-            for group in &groups {
-                let restored = group.restore(admin, &new_offsets, &catalog.queues, &mut omissions);
-                restored
-                    .await
-                    .with_context(|| format!("group {:?}", group.entry.group))?;
-            }
+            groups::restore(
+                &groups,
+                admin,
+                &new_offsets,
+                &catalog.queues,
+                &mut omissions,
+            )
+            .await?;
             catalog.restore(admin, &mut omissions).await?;
-            self.finish_queue_topics((&manifest, &catalog, &resumed), admin)
-                .await?;
+            writer.finish_queue_topics().await?;
             access.apply(admin, &mut omissions).await?;
         }
         let summary = Summary {
@@ -221,7 +226,7 @@ impl Restore {
                 // A topic's own name may belong to a namespace, which is another check's concern.
                 let probe = NewTopic {
                     name: SETTINGS_PROBE.to_owned(),
-                    ..self.new_topic(topic, topic.configs.clone())
+                    ..new_topic(topic, self.replication_factor, topic.configs.clone())
                 };
                 match admin.create_topic(&probe, true).await {
                     Err(error) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
@@ -267,7 +272,7 @@ impl Restore {
         let Some(topic) = topics.find(|t| catalog.topics_in_namespaces.contains(&t.name)) else {
             return Ok(());
         };
-        let new = self.new_topic(topic, Configs::new());
+        let new = new_topic(topic, self.replication_factor, Configs::new());
         let checked = admin.create_topic_in_namespace(&new, true).await;
         checked.with_context(|| {
             format!(
@@ -276,16 +281,6 @@ impl Restore {
                 topic.name
             )
         })
-    }
-
-    fn new_topic(&self, topic: &TopicEntry, configs: Configs) -> NewTopic {
-        NewTopic {
-            name: topic.name.clone(),
-            partitions: Some(topic.partitions.len() as i32),
-            replication_factor: Some(self.replication_factor.unwrap_or(topic.replication_factor)),
-            configs: configs.into_iter().collect(),
-            assignments: Vec::new(),
-        }
     }
 
     /// Applies the backup's broker settings and returns them. With `--beside` none is applied,
@@ -307,109 +302,6 @@ impl Restore {
         Ok(Vec::new())
     }
 
-    /// Restores the history of MQTT's routes, and returns the topics that were created for it.
-    async fn mqtt_layout<'a>(
-        &self,
-        (manifest, catalog, resumed): (&'a Manifest, &CatalogPlan, &Resumed),
-        admin: &Admin,
-        omissions: &mut Omissions,
-    ) -> Result<Vec<&'a TopicEntry>> {
-        // The layout is restored before the first record.
-        let is_restored = resumed
-            .values()
-            .flat_map(|it| &it.records)
-            .any(|count| *count > 0);
-        let layout = match self.is_partial() || is_restored {
-            true => None,
-            false => History::plan(manifest, admin, omissions).await?,
-        };
-        let Some(mut layout) = layout else {
-            return Ok(Vec::new());
-        };
-        let topics = layout.topics(manifest);
-        for topic in topics.iter().filter(|it| !resumed.contains_key(&it.name)) {
-            let created = self
-                .create(topic, &Limits::of(&self.dir, topic)?, catalog, admin)
-                .await;
-            created.with_context(|| format!("topic {:?}", topic.name))?;
-        }
-        layout
-            .restore((&self.dir, &topics), admin, omissions)
-            .await?;
-        Ok(topics)
-    }
-
-    /// Restores all topics and returns the number of records.
-    async fn topics(
-        &self,
-        (manifest, catalog, resumed): (&Manifest, &CatalogPlan, &Resumed),
-        target: &Target,
-        admin: &Admin,
-        new_offsets: &mut NewOffsets,
-        omissions: &mut Omissions,
-    ) -> Result<u64> {
-        let connect = async |config: ProducerConfig| -> Result<Producer> {
-            Ok(Producer::new(target.client()?, config.with_create_topics(false)).await?)
-        };
-        let existing = self
-            .mqtt_layout((manifest, catalog, resumed), admin, omissions)
-            .await?;
-        let default_producer = connect(ProducerConfig::default()).await?;
-        let progress = ProgressLine::new();
-        let count = manifest.topics.len();
-        let group_offsets = manifest.group_offsets();
-        let mut records = 0;
-        for (index, topic) in manifest.topics.iter().enumerate() {
-            let name = &topic.name;
-            progress.show(&format!(
-                "{index} of {count} topics; {records} records; {name}"
-            ));
-            let limits = Limits::of(&self.dir, topic)?;
-            let own_producer = match limits.producer() {
-                Some(config) => Some(connect(config).await?),
-                None => None,
-            };
-            let producer = own_producer.as_ref().unwrap_or(&default_producer);
-            let written = resumed.get(name);
-            if written.is_none() && !existing.iter().any(|it| it.name == *name) {
-                let created = self.create(topic, &limits, catalog, admin).await;
-                created.with_context(|| format!("topic {name:?}"))?;
-            }
-            let restored = self
-                .topic(topic, written, &group_offsets, admin, producer, new_offsets)
-                .await;
-            records += restored.with_context(|| format!("topic {name:?}"))?;
-            if !written.is_some_and(|it| it.is_finished)
-                && !lifetime::waits_for_queue(topic, &catalog.saved)
-            {
-                let reset = restore_limits(topic, &limits, false, admin).await;
-                reset.with_context(|| format!("topic {name:?}"))?;
-            }
-            if let Some(producer) = own_producer {
-                producer.close().await?;
-            }
-        }
-        default_producer.close().await?;
-        Ok(records)
-    }
-
-    /// Ends the lifted limits of the topics that have waited for their queues.
-    async fn finish_queue_topics(
-        &self,
-        (manifest, catalog, resumed): (&Manifest, &CatalogPlan, &Resumed),
-        admin: &Admin,
-    ) -> Result<()> {
-        for topic in &manifest.topics {
-            let is_finished = resumed.get(&topic.name).is_some_and(|it| it.is_finished);
-            if !is_finished && lifetime::waits_for_queue(topic, &catalog.saved) {
-                let limits = Limits::of(&self.dir, topic)?;
-                let reset = restore_limits(topic, &limits, true, admin).await;
-                reset.with_context(|| format!("topic {:?}", topic.name))?;
-            }
-        }
-        Ok(())
-    }
-
     /// # Errors
     /// The error names an existing topic that prevents the restore.
     async fn check_target(&self, manifest: &Manifest, admin: &Admin) -> Result<()> {
@@ -429,59 +321,6 @@ impl Restore {
             }
         }
         Ok(())
-    }
-
-    /// Creates a topic with its limits lifted.
-    async fn create(
-        &self,
-        topic: &TopicEntry,
-        limits: &Limits,
-        catalog: &CatalogPlan,
-        admin: &Admin,
-    ) -> Result<()> {
-        let mut configs = topic.configs.clone();
-        for (name, value) in limits.settings() {
-            configs.insert(name.to_owned(), value.to_owned());
-        }
-        let new = self.new_topic(topic, configs);
-        match catalog.topics_in_namespaces.contains(&topic.name) {
-            true => admin.create_topic_in_namespace(&new, false).await?,
-            false => admin.create_topic(&new, false).await?,
-        }
-        Ok(())
-    }
-
-    /// Writes the records of a topic that are not `written` yet, and returns the number of all.
-    async fn topic(
-        &self,
-        topic: &TopicEntry,
-        written: Option<&Written>,
-        group_offsets: &HashMap<(&str, i32), Vec<i64>>,
-        admin: &Admin,
-        producer: &Producer,
-        new_offsets: &mut NewOffsets,
-    ) -> Result<u64> {
-        let name: Arc<str> = topic.name.as_str().into();
-        for (partition, entry) in (0..).zip(&topic.partitions) {
-            let group_offsets = group_offsets.get(&(&*topic.name, partition));
-            let mut translation = Translation::new(group_offsets.into_iter().flatten().copied());
-            let mut reader = RecordsReader::open(&self.dir, entry)?;
-            let mut skipped = written.map_or(0, |it| it.records[partition as usize]);
-            while let Some((offset, mut record)) = reader.next()? {
-                translation.record(offset);
-                if skipped > 0 {
-                    skipped -= 1;
-                    continue;
-                }
-                record.topic = name.clone();
-                record.partition = Some(partition);
-                producer.send(record).await?;
-            }
-            new_offsets.insert(&topic.name, partition, translation);
-        }
-        producer.flush().await?;
-        check_end_offsets(topic, admin).await?;
-        Ok(topic.partitions.iter().map(|p| p.records).sum())
     }
 
     fn report(&self, summary: &Summary, json: bool) -> Result<()> {
@@ -514,41 +353,4 @@ impl Restore {
         }
         Ok(())
     }
-}
-
-/// Gives a topic its own settings in place of the lifted limits.
-async fn restore_limits(
-    topic: &TopicEntry,
-    limits: &Limits,
-    has_queue: bool,
-    admin: &Admin,
-) -> Result<()> {
-    let reset = |&(setting, _): &(&str, &str)| match topic.configs.get(setting) {
-        Some(value) => ConfigChange::Set(setting.to_owned(), value.clone()),
-        None => ConfigChange::Delete(setting.to_owned()),
-    };
-    let mut changes: Vec<_> = limits.settings().iter().map(reset).collect();
-    // One request makes all changes, so that no default of this cluster applies in between.
-    for (name, value) in lifetime::pins(topic, has_queue, admin).await {
-        changes.retain(|change| *change != ConfigChange::Delete(name.clone()));
-        changes.push(ConfigChange::Set(name, value));
-    }
-    let resource = ConfigResource::Topic(topic.name.clone());
-    admin.alter_configs(&resource, &changes, false).await?;
-    Ok(())
-}
-
-/// Checks that every record was written and that no other producer wrote to the topic.
-async fn check_end_offsets(topic: &TopicEntry, admin: &Admin) -> Result<()> {
-    let count = topic.partitions.len() as i32;
-    let partitions = (0..count).map(|p| (topic.name.clone(), p, StartPosition::Latest));
-    for (_, partition, end) in admin.offsets(partitions).await? {
-        let expected = topic.partitions[partition as usize].records as i64;
-        ensure!(
-            end == expected,
-            "partition {partition} ends at {end} after {expected} records; is another producer \
-             writing to it?"
-        );
-    }
-    Ok(())
 }

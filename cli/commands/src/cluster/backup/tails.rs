@@ -1,7 +1,8 @@
 //! A backup of only the last records of some topics, for `tidelog link resync`.
 
+use super::copier::Copier;
 use super::manifest::Manifest;
-use super::take::{Copier, create_empty_dir};
+use super::take::create_empty_dir;
 use anyhow::{Result, ensure};
 use std::ops::Range;
 use std::path::Path;
@@ -47,7 +48,7 @@ pub async fn save_tails(
             ranges,
             isolation,
         };
-        manifest.topics.push(copier.copy(&topic, index).await?);
+        manifest.topics.extend(copier.copy(&[topic], index).await?);
     }
     manifest.write(dir)
 }

@@ -1,10 +1,11 @@
 //! `tidelog cluster backup`.
 
 use super::access::Access;
-use super::manifest::{Configs, GroupEntry, Manifest, OffsetEntry, TopicEntry};
+use super::batches::{self, CONCURRENT_GROUPS};
+use super::copier::{Copier, OffsetRange, consumer_config};
+use super::manifest::{Configs, GroupEntry, Manifest, OffsetEntry};
 use super::mqtt_layout::History;
 use super::omissions::Omissions;
-use super::records::RecordsWriter;
 use super::{catalog, deleted, private, queues};
 use crate::lost_majority::Symptom;
 use crate::output::Target;
@@ -13,6 +14,7 @@ use crate::progress::ProgressLine;
 use crate::topic::names::doubt;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
+use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
@@ -21,11 +23,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tidelog_client::{
-    Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Error, ErrorCode,
-    Isolation, OffsetReset, StartPosition, TopicInfo,
+    Admin, ClientConfig, ConfigResource, ConfigSource, Consumer, Error, ErrorCode, Isolation,
+    StartPosition, TopicInfo,
 };
 use tidelog_ops::acl::visibility;
-use tidelog_ops::record_lifetime;
 use tidelog_values::cold::CollectMap as _;
 
 /// Backs up topics, settings, offsets, queue progress, users, ACLs and quotas to a directory.
@@ -41,9 +42,6 @@ pub struct Backup {
     #[command(flatten)]
     partial: Partial,
 }
-
-/// The range of a partition to copy: offsets in `[start, end)`.
-type OffsetRange = std::ops::Range<i64>;
 
 /// Waits for an election to end. Without a metadata leader, a broker responds from its own copy of
 /// the metadata, so that a backup could lack topics and still look complete.
@@ -103,15 +101,12 @@ impl Backup {
             isolation: Isolation::ReadCommitted,
         };
         let progress = ProgressLine::new();
-        for (index, topic) in topics.iter().enumerate() {
-            progress.show(&format!(
-                "{index} of {} topics; {}",
-                topics.len(),
-                topic.name
-            ));
-            let copied = copier.copy(topic, index).await;
-            let entry = copied.with_context(|| format!("topic {:?}", topic.name))?;
-            manifest.topics.push(entry);
+        for batch in batches::split(&topics, |topic| topic.partitions.len()) {
+            let done = manifest.topics.len();
+            let names = batches::describe(batch.iter().map(|topic| &topic.name));
+            progress.show(&format!("{done} of {} topics; {names}", topics.len()));
+            let copied = copier.copy(batch, done).await;
+            manifest.topics.extend(copied.context(names)?);
         }
         drop(progress);
         clamp(&mut manifest.groups, &ranges);
@@ -162,89 +157,6 @@ impl Backup {
         }
         Ok(())
     }
-}
-
-/// Writes topics to a backup directory.
-pub struct Copier<'a> {
-    pub dir: &'a Path,
-    pub client: &'a ClientConfig,
-    pub admin: &'a Admin,
-    pub ranges: &'a HashMap<(String, i32), OffsetRange>,
-    pub isolation: Isolation,
-}
-
-impl Copier<'_> {
-    /// Copies the settings and records of one topic.
-    pub async fn copy(&self, topic: &TopicInfo, index: usize) -> Result<TopicEntry> {
-        let resource = ConfigResource::Topic(topic.name.clone());
-        let (mut configs, mut inherited) = (Configs::new(), Configs::new());
-        for entry in self.admin.describe_configs(&resource).await? {
-            let Some(value) = entry.value else { continue };
-            if entry.source == ConfigSource::Topic {
-                configs.insert(entry.name, value);
-            } else if record_lifetime::find(&entry.name).is_some() {
-                inherited.insert(entry.name, value);
-            }
-        }
-        // A topic name may exceed the maximum length of a file name.
-        let topic_dir = format!("topic-{index:05}");
-        private::create_dir(&self.dir.join(&topic_dir))?;
-        let mut writers = Vec::with_capacity(topic.partitions.len());
-        let mut remaining = HashMap::new();
-        let mut starts = Vec::new();
-        for partition in &topic.partitions {
-            let range = &self.ranges[&(topic.name.clone(), partition.index)];
-            let file = format!("{topic_dir}/{}.records", partition.index);
-            writers.push((
-                RecordsWriter::create(self.dir, file)?,
-                range.start,
-                range.end,
-            ));
-            if range.start < range.end {
-                remaining.insert(partition.index, range.end);
-                let from = StartPosition::Offset(range.start);
-                starts.push((topic.name.clone(), partition.index, from));
-            }
-        }
-        // Retention may have advanced the start offset since; deleted records are not backed up.
-        let mut consumer = Consumer::new(
-            self.client.clone(),
-            consumer_config().with_isolation(self.isolation),
-        )
-        .await?;
-        consumer.assign(starts).await?;
-        while !remaining.is_empty() {
-            let fetched = consumer.next().await?;
-            let Some(&end) = remaining.get(&fetched.partition) else {
-                continue;
-            };
-            let (writer, ..) = &mut writers[fetched.partition as usize];
-            for record in fetched.records.iter().filter(|record| record.offset < end) {
-                writer.write(record)?;
-            }
-            if fetched.next_offset >= end {
-                remaining.remove(&fetched.partition);
-            }
-        }
-        fs::File::open(self.dir.join(topic_dir))?.sync_all()?;
-        let first = topic.partitions.first();
-        let partitions = writers
-            .into_iter()
-            .map(|(writer, start, end)| writer.finish(start, end));
-        Ok(TopicEntry {
-            name: topic.name.clone(),
-            replication_factor: first.map_or(1, |p| p.replicas.len() as i16),
-            configs,
-            inherited,
-            partitions: partitions.collect::<Result<_>>()?,
-        })
-    }
-}
-
-fn consumer_config() -> ConsumerConfig {
-    ConsumerConfig::default()
-        .with_isolation(Isolation::ReadCommitted)
-        .with_offset_reset(OffsetReset::Earliest)
 }
 
 pub fn create_empty_dir(dir: &Path) -> Result<()> {
@@ -345,27 +257,28 @@ async fn groups(
             is_share.entry(group).or_default();
         }
     }
-    let mut groups = Vec::new();
-    for (group, is_share) in is_share {
+    let read = stream::iter(is_share).map(|(group, is_share)| async move {
         let committed = admin.group_offsets(&group).await;
+        let resource = ConfigResource::Group(group.clone());
+        let configs = configs_from(admin, &resource, ConfigSource::Group).await;
+        (group, is_share, committed, configs)
+    });
+    let mut read = read.buffered(CONCURRENT_GROUPS);
+    let names: HashSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let mut groups = Vec::new();
+    while let Some((group, is_share, committed, configs)) = read.next().await {
         let Some(committed) = omissions.tolerate(&format!("group {group:?}"), committed)? else {
             continue;
         };
         let offsets: Vec<OffsetEntry> = committed
             .into_iter()
-            .filter(|(topic_partition, _)| {
-                topics
-                    .iter()
-                    .any(|topic| *topic.name == *topic_partition.topic)
-            })
+            .filter(|(topic_partition, _)| names.contains(&*topic_partition.topic))
             .map(|(topic_partition, committed)| OffsetEntry {
                 topic: topic_partition.topic.to_string(),
                 partition: topic_partition.partition,
                 offset: committed.offset,
             })
             .collect();
-        let resource = ConfigResource::Group(group.clone());
-        let configs = configs_from(admin, &resource, ConfigSource::Group).await;
         let part = format!("the settings of group {group:?}");
         let configs = omissions.tolerate(&part, empty_if_rejected(configs));
         let mut configs = configs.context(part)?.unwrap_or_default();
