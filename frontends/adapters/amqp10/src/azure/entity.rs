@@ -17,8 +17,8 @@ use tidelog_amqp_base::service_bus::{
 };
 use tidelog_messaging::catalog::{Protocol, Queue, QueueId, QueueKind};
 use tidelog_messaging::{
-    Client, DeathReason, Delivery, DeliveryId, Error, LeaseChange, LeaseError, LeaseToken,
-    MessageState, Outcome, Position, SessionLock, Strictness, Value,
+    Client, DeathReason, Delivery, DeliveryId, Error, LEASE_CHANGES_MAX, LeaseChange, LeaseError,
+    LeaseToken, MessageState, Outcome, Position, SessionLock, Strictness, Value,
 };
 use tidelog_values::clock::now_ms;
 
@@ -358,11 +358,14 @@ impl Entity {
         tokens: &[LeaseToken],
         changes: &[LeaseChange],
     ) -> Result<Vec<(usize, Fault)>> {
-        /// The number of tokens in one call. It is limited because each token gets a copy of the
-        /// annotations.
-        const CHUNK: usize = 128;
+        /// The number of tokens in one call if each token gets a copy of annotations.
+        const ANNOTATED_MAX: usize = 128;
+        let tokens_max = match changes {
+            [LeaseChange::Settle(_)] => LEASE_CHANGES_MAX,
+            _ => ANNOTATED_MAX,
+        };
         let (Caller { core, client }, mut results) = (&self.caller, Vec::new());
-        for tokens in tokens.chunks(CHUNK) {
+        for tokens in tokens.chunks(tokens_max) {
             let all = tokens
                 .iter()
                 .flat_map(|token| changes.iter().map(|change| (*token, change.clone())))

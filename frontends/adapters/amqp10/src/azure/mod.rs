@@ -1,6 +1,7 @@
 //! The nodes of Azure Service Bus and Event Hubs, and the administration API of Service Bus.
 
 pub mod administration;
+mod completions;
 mod entity;
 mod forwarder;
 mod hub;

@@ -1,6 +1,7 @@
 //! Receives from a queue, a subscription or a session of Service Bus. A message lock is a strict
 //! timed lease of the core.
 
+use super::completions::Completions;
 use super::entity::{Entity, RECEIVE_DISABLED, SessionLocks, lock_token, session_fault};
 use crate::codec::Item;
 use crate::error::{NOT_ALLOWED, Result, fault};
@@ -8,6 +9,7 @@ use crate::node::{Attach, FILTER, Outgoing, Peer, Receipt, Settled, Settlement, 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_amqp_base::destination::Caller;
@@ -36,6 +38,8 @@ struct Receiver {
     session: Option<SessionLock>,
     locks: SessionLocks,
     throttled_until: Mutex<Instant>,
+    /// By partition, so that one without a leader does not delay the others.
+    completions: Mutex<BTreeMap<i32, Completions<LeaseToken>>>,
 }
 
 pub async fn open(
@@ -115,6 +119,7 @@ pub async fn open(
         session,
         locks: locks.clone(),
         throttled_until: Instant::now().into(),
+        completions: Mutex::default(),
     }))
 }
 
@@ -127,6 +132,7 @@ pub fn of_locked_messages(entity: Entity) -> Arc<dyn Source> {
         session: None,
         locks: SessionLocks::default(),
         throttled_until: Instant::now().into(),
+        completions: Mutex::default(),
     })
 }
 
@@ -227,7 +233,16 @@ impl Source for Receiver {
 
     fn settle(&self, receipts: Vec<Receipt>, how: &Settlement) -> Settled {
         let (entity, tokens, how) = (self.entity.clone(), self.tokens(&receipts), how.clone());
-        Box::pin(async move { entity.settle(&tokens, how).await })
+        let is_completion = how == Settlement::Accept;
+        let settle = move |tokens: Vec<LeaseToken>| -> Settled {
+            Box::pin(async move { entity.settle(&tokens, how).await })
+        };
+        if is_completion && let [token] = tokens[..] {
+            let mut completions = self.completions.lock();
+            let of_partition = completions.entry(token.delivery.partition).or_default();
+            return of_partition.add(token, settle);
+        }
+        settle(tokens)
     }
 
     /// Fails in the cases in which the settlement would fail. It renews the locks, which proves
