@@ -83,7 +83,33 @@ impl QueueDescription {
         name: &str,
         declared: Option<DeclaredQueue>,
     ) -> Result<Option<QueueDescription>> {
-        match (load_queue(admin, name, declared.is_some()).await, declared) {
+        let loaded = load_queue(admin, name, declared.is_some()).await;
+        QueueDescription::with_declaration(loaded, declared)
+    }
+
+    /// Like [`find`](Self::find), for a queue whose share group a listing has just lacked. It saves
+    /// the five requests that would search for that group.
+    ///
+    /// # Errors
+    /// As [`find`](Self::find).
+    #[boxed]
+    pub async fn find_unlisted(
+        admin: &Admin,
+        name: &str,
+        declared: Option<DeclaredQueue>,
+    ) -> Result<Option<QueueDescription>> {
+        let loaded = match declared.is_some() {
+            true => load_unlisted(admin, name).await,
+            false => load_queue(admin, name, false).await,
+        };
+        QueueDescription::with_declaration(loaded, declared)
+    }
+
+    fn with_declaration(
+        loaded: Result<Option<QueueDescription>>,
+        declared: Option<DeclaredQueue>,
+    ) -> Result<Option<QueueDescription>> {
+        match (loaded, declared) {
             (Err(error), Some(declared)) => {
                 let mut queue = QueueDescription::without_group(declared);
                 // The clients of other protocols can use a queue whose share group is unusable.
@@ -263,22 +289,35 @@ pub fn waiting(progress: &ShareGroupProgress) -> Option<i64> {
 }
 
 /// Loads only the progress of several queues, concurrently. Unless it is `declared`, a queue without
-/// a share group is omitted. One that could not be loaded has its own error.
+/// a share group is omitted. One that could not be loaded has its own error. `unlisted` has the declared
+/// queues whose share groups a listing has just lacked.
 pub async fn load_queues(
     admin: &Admin,
     names: &[String],
     declared: &BTreeSet<String>,
+    unlisted: &BTreeSet<String>,
 ) -> Vec<(String, Result<QueueDescription>)> {
     let mut found = Vec::new();
     for chunk in names.chunks(CONCURRENT_GROUPS_MAX) {
-        let requests = chunk
-            .iter()
-            .map(|name| load_queue(admin, name, declared.contains(name)));
+        let mut requests = Vec::new();
+        for name in chunk {
+            requests.push(async move {
+                match unlisted.contains(name) {
+                    true => load_unlisted(admin, name).await,
+                    false => load_queue(admin, name, declared.contains(name)).await,
+                }
+            });
+        }
         let results = join_all(requests).await;
         let results = chunk.iter().zip(results);
         found.extend(results.filter_map(|(name, queue)| Some((name.clone(), queue.transpose()?))));
     }
     found
+}
+
+async fn load_unlisted(admin: &Admin, name: &str) -> Result<Option<QueueDescription>> {
+    let queue = QueueDescription::of(admin, without_members(name));
+    queue.await.map(Some)
 }
 
 /// Returns `None` if the queue no longer exists.

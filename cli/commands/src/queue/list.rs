@@ -33,11 +33,12 @@ pub async fn list(admin: &Admin, json: bool) -> Result<()> {
             true => declaration(admin, name).await,
             false => None,
         };
-        // The coordinator of such a queue may be missing, and a request would wait for it.
-        if gap.is_some() && !groups.contains(name) {
-            return Ok(found.map(QueueDescription::without_group));
+        match (groups.contains(name), &gap) {
+            (true, _) => QueueDescription::find(admin, name, found).await,
+            (false, None) => QueueDescription::find_unlisted(admin, name, found).await,
+            // The coordinator of such a queue may be missing, and a request would wait for it.
+            (false, Some(_)) => Ok(found.map(QueueDescription::without_group)),
         }
-        QueueDescription::find(admin, name, found).await
     };
     let queues = stream::iter(groups.union(&declared)).map(|name| describe(name));
     let queues: Vec<_> = queues.buffered(REQUESTS_MAX).collect().await;

@@ -62,7 +62,7 @@ impl GroupList {
         admin: &Admin,
         kind: Kind,
         query: ListQuery,
-        declared: &DeclaredQueues,
+        declared: &mut DeclaredQueues,
     ) -> Result<(GroupList, Vec<GroupListing>)> {
         let noun = match kind {
             Kind::Groups => "group",

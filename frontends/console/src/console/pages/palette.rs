@@ -137,7 +137,7 @@ async fn groups(request: &PageRequest) -> (Vec<SearchResult>, bool) {
     let Ok(Some((mut groups, gap))) = timeout(GROUPS_TIMEOUT, listed).await else {
         return (Vec::new(), false);
     };
-    let declared = DeclaredQueues::of(request);
+    let mut declared = DeclaredQueues::of(request);
     declared.add_to(&mut groups);
     let found = groups.into_iter().map(|group| {
         let (kind, mut name) = (

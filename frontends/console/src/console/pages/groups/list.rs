@@ -82,8 +82,8 @@ impl Page {
 
 async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = request.admin().await?;
-    let no_queues = DeclaredQueues::default();
-    let (list, groups) = GroupList::load(&admin, Kind::Groups, query, &no_queues).await?;
+    let mut no_queues = DeclaredQueues::default();
+    let (list, groups) = GroupList::load(&admin, Kind::Groups, query, &mut no_queues).await?;
     let page = Page {
         frame: request.frame(Section::Groups, "Groups"),
         list,

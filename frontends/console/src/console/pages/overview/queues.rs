@@ -40,7 +40,7 @@ impl Backlogs {
     async fn request(request: &PageRequest) -> Option<Backlogs> {
         let admin = request.admin().await.ok()?;
         let (mut groups, gap) = listing::groups(&admin).await.ok()?;
-        let all_declared = DeclaredQueues::of(request);
+        let mut all_declared = DeclaredQueues::of(request);
         all_declared.add_to(&mut groups);
         let declared = all_declared.names();
         let queues = groups.into_iter().filter(|group| group.kind == SHARE);
@@ -48,7 +48,7 @@ impl Backlogs {
         let mut is_complete = gap.is_none() && names.len() <= QUEUES_MAX;
         names.truncate(QUEUES_MAX);
         let mut queues = Vec::new();
-        for (_, queue) in load_queues(&admin, &names, &declared).await {
+        for (_, queue) in load_queues(&admin, &names, &declared, all_declared.unlisted()).await {
             is_complete &= queue
                 .as_ref()
                 .is_ok_and(|queue| queue.partition_errors.is_empty());

@@ -22,6 +22,8 @@ const CONCURRENT_QUEUES: usize = 32;
 pub struct DeclaredQueues {
     core: Option<Arc<dyn Messaging>>,
     by_group: BTreeMap<String, Arc<Queue>>,
+    /// The queues that [`add_to`](Self::add_to) has added, which no Kafka consumer has joined.
+    unlisted: BTreeSet<String>,
 }
 
 impl DeclaredQueues {
@@ -46,7 +48,11 @@ impl DeclaredQueues {
                 by_group.extend(shown.map(|queue| (queue.resource.clone(), queue)));
             }
         }
-        DeclaredQueues { core, by_group }
+        DeclaredQueues {
+            core,
+            by_group,
+            unlisted: BTreeSet::new(),
+        }
     }
 
     pub fn get(&self, group: &str) -> Option<&Arc<Queue>> {
@@ -82,17 +88,24 @@ impl DeclaredQueues {
         self.by_group.keys().cloned().collect()
     }
 
+    pub fn unlisted(&self) -> &BTreeSet<String> {
+        &self.unlisted
+    }
+
     /// Adds the queues that a list of groups lacks, and keeps it sorted.
-    pub fn add_to(&self, groups: &mut Vec<GroupListing>) {
-        groups.extend(self.by_group.keys().map(|name| {
+    pub fn add_to(&mut self, groups: &mut Vec<GroupListing>) {
+        self.unlisted = self.names();
+        // A consumer group can have the name of a queue.
+        for group in groups.iter().filter(|group| group.kind == SHARE) {
+            self.unlisted.remove(&group.group_id);
+        }
+        groups.extend(self.unlisted.iter().map(|name| {
             let mut listing = GroupListing::default();
             listing.group_id.clone_from(name);
             listing.kind = SHARE.to_owned();
             listing
         }));
-        // A consumer group can have the name of a queue.
         groups.cold_sort_by(|a, b| (&a.group_id, &a.kind).cmp(&(&b.group_id, &b.kind)));
-        groups.dedup_by(|a, b| a.group_id == b.group_id && a.kind == b.kind);
     }
 
     /// Describes queues, whether or not they are declared. Those that miss the deadline are `None`.
@@ -109,7 +122,11 @@ impl DeclaredQueues {
                     Some(_) => declaration(admin, name).await,
                     None => None,
                 };
-                QueueDescription::find(admin, name, declared).await.ok()?
+                let found = match self.unlisted.contains(name) {
+                    true => QueueDescription::find_unlisted(admin, name, declared).await,
+                    false => QueueDescription::find(admin, name, declared).await,
+                };
+                found.ok()?
             };
             requests.push(async move { timeout_at(deadline, request).await.ok()? });
         }

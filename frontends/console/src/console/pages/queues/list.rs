@@ -74,8 +74,8 @@ impl Page {
 
 async fn list(request: PageRequest, Query(query): Query<ListQuery>) -> Result<Response> {
     let admin = request.admin().await?;
-    let declared = DeclaredQueues::of(&request);
-    let (list, groups) = GroupList::load(&admin, Kind::Queues, query, &declared).await?;
+    let mut declared = DeclaredQueues::of(&request);
+    let (list, groups) = GroupList::load(&admin, Kind::Queues, query, &mut declared).await?;
     let names: Vec<String> = groups.into_iter().map(|group| group.group_id).collect();
     let deadline = Instant::now() + STATS_TIMEOUT;
     let counts = names
