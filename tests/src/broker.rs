@@ -173,6 +173,17 @@ impl Broker {
             .is_ok_and(|status| status == 200)
     }
 
+    /// The number of completed requests of a Kafka API, such as `Fetch`.
+    ///
+    /// # Errors
+    /// Fails if the broker does not serve its metrics.
+    pub async fn requests(&self, api: &str) -> Result<u64> {
+        let (_, page) = http_get(self.http, "/metrics").await?;
+        let prefix = format!("tidelog_requests_total{{api=\"{api}\"}} ");
+        let count = page.lines().find_map(|line| line.strip_prefix(&prefix));
+        Ok(count.unwrap_or("0").parse()?)
+    }
+
     /// Waits until `/readyz` returns 200. Fails immediately if the process has exited.
     ///
     /// # Errors

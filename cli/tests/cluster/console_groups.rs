@@ -124,3 +124,24 @@ async fn dead_letters_are_redriven_from_their_page() -> Result<()> {
     let deleted = browser.change(delete, "name=workers").await?;
     deleted.has(&["Deleted queue workers.", "There is no queue yet"])
 }
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_of_queues_do_not_search_for_missing_share_groups() -> Result<()> {
+    let cluster = one_broker().await?;
+    cluster.command(&["queue", "create", "jobs"])?;
+    cluster.command(&["queue", "send", "jobs", "a", "b"])?;
+    let broker = cluster.broker(1);
+    let before = broker.requests("DescribeGroups").await?;
+    let mut browser = Browser::new(broker.http);
+    wait_for_page(&mut browser, "/ui/queues", &["Waiting\">2<"]).await?;
+    wait_for_page(&mut browser, "/ui/", &["/ui/queues/jobs"]).await?;
+    let listed = cluster.command(&["queue", "list", "--json"])?;
+    ensure!(listed.contains("\"waiting\":2"), "{listed}");
+    ensure!(broker.requests("DescribeGroups").await? == before);
+
+    // The counter does see a search.
+    cluster.command(&["queue", "describe", "jobs"])?;
+    ensure!(broker.requests("DescribeGroups").await? > before);
+    Ok(())
+}

@@ -1,7 +1,7 @@
 //! `tidelog cluster restore` into a cluster that is in use, and with records above the limits.
 
 use anyhow::{Context, Result, ensure};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tempfile::TempDir;
 use tidelog_client::{
     Admin, Compression, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Producer,
@@ -188,5 +188,58 @@ async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
     let error = error.context("the restore must fail")?.to_string();
     ensure!(error.contains("--skip-group g"), "{error}");
     fixture.run("cluster restore BACKUP --beside --skip-group g")?;
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn many_small_topics_share_their_requests() -> Result<()> {
+    const TOPICS: i32 = 40;
+    let (source, target) = (Fixture::start().await?, Fixture::start().await?);
+    let names = Vec::from_iter((0..TOPICS).map(|number| format!("t{number}")));
+    // These partitions fill two batches.
+    source.run(&format!("topic create {} --partitions 4", names.join(" ")))?;
+    for (number, name) in (0..).zip(&names) {
+        source.run(&format!("produce {name} {name} --partition {}", number % 4))?;
+        let offsets = [(TopicPartition::new(name.as_str(), number % 4), 1)].into();
+        source.admin.alter_group_offsets(name, &offsets).await?;
+    }
+    source.run("cluster backup BACKUP")?;
+    let fetches = source.cluster.broker(1).requests("Fetch").await?;
+    ensure!((1..TOPICS as u64).contains(&fetches), "{fetches} fetches");
+
+    let backup = source.dir.path().display();
+    target.run(&format!("cluster restore {backup}"))?;
+    // Each batch is validated, and then created.
+    let creations = target.cluster.broker(1).requests("CreateTopics").await?;
+    ensure!(creations == 4, "{creations} requests");
+    let records = |fixture: &Fixture| -> Result<BTreeSet<String>> {
+        let printed = fixture.run("consume t* --format %t:%p=%v\\n")?;
+        Ok(printed.lines().map(str::to_owned).collect())
+    };
+    let restored = records(&target)?;
+    ensure!(restored.len() == names.len() && restored == records(&source)?);
+    for (number, name) in (0..).zip(&names) {
+        let committed = target.admin.group_offsets(name).await?;
+        ensure!(committed[&TopicPartition::new(name.as_str(), number % 4)].offset == 1);
+    }
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_topic_leaves_no_empty_topics_behind() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    fixture.run("topic create a b c --partitions 1")?;
+    fixture.run("cluster backup BACKUP")?;
+    fixture.run("topic delete a b c")?;
+    super::backup::edit_manifest(fixture.dir.path(), |manifest| {
+        manifest["topics"][1]["replication_factor"] = 3.into();
+    })?;
+    let error = fixture.run("cluster restore BACKUP").err();
+    let error = error.context("the restore must fail")?.to_string();
+    ensure!(error.contains("topic \"b\""), "{error}");
+    let topics = fixture.admin.list_topics().await?;
+    ensure!(topics.iter().all(|topic| topic.internal));
     Ok(())
 }
