@@ -19,7 +19,6 @@ use tidelog_broker_metadata::config::Service;
 use tidelog_broker_services::broker::Broker;
 use tidelog_messaging::{Accepted, Session};
 use tidelog_net::Stream;
-use tidelog_replication::BrokerAction;
 use tokio::sync::watch;
 
 /// How long shutdown waits for connections to close.
@@ -136,21 +135,10 @@ impl Adapters {
             self.stop.subscribe(),
             move |stream, session, stop| {
                 let (broker, serve) = (broker.clone(), serve.clone());
+                // The future would otherwise keep room for the arguments until the connection ends.
+                let session = AdapterSession::open(&broker, &stream, session, stop);
                 async move {
-                    // Clients retry after a closed connection, but treat a refusal as final.
-                    let is_ready = match session.listener.sasl {
-                        Some(_) => broker.cluster.permits(BrokerAction::TrustMetadata),
-                        None => broker.can_authorize(&session.principal),
-                    };
-                    if !is_ready {
-                        return session
-                            .log_close("the broker has not caught up with the metadata yet");
-                    }
-                    if let Some(fault) = broker.cluster.disabling_fault() {
-                        return session.log_close(&fault.to_string());
-                    }
-                    let session =
-                        Arc::new(AdapterSession::new(broker.clone(), &stream, session, stop));
+                    let Some(session) = session else { return };
                     let connection = &session.connection;
                     connection.set_demand(Demand::WholeCluster);
                     let _registration = broker.connections.register(connection);

@@ -3,6 +3,7 @@
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,9 +23,10 @@ use tidelog_broker_services::broker::Broker;
 use tidelog_budget::Account;
 use tidelog_messaging::{Credentials, User};
 use tidelog_net::Stream;
+use tidelog_replication::BrokerAction;
 use tidelog_values::clock::now_ms;
-use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 
 pub struct AdapterSession {
     broker: Arc<Broker>,
@@ -35,28 +37,45 @@ pub struct AdapterSession {
     pub connection: Arc<Connection>,
     /// When the OAuth token or `connections.max.reauth.ms` ends the session, in milliseconds since
     /// the Unix epoch.
-    expires_at_ms: watch::Sender<Option<i64>>,
+    expires_at_ms: Mutex<Option<i64>>,
+    /// Signals a change of `expires_at_ms`. A `watch` channel would take six times the memory.
+    renewed: Notify,
     stop: watch::Receiver<bool>,
 }
 
 impl AdapterSession {
-    pub fn new(
-        broker: Arc<Broker>,
+    /// Returns `None`, and logs the reason, if the broker cannot serve the client at present.
+    pub fn open(
+        broker: &Arc<Broker>,
         stream: &Stream,
         session: Session,
         stop: watch::Receiver<bool>,
-    ) -> AdapterSession {
+    ) -> Option<Arc<AdapterSession>> {
+        // Clients retry after a closed connection, but treat a refusal as final.
+        let is_ready = match session.listener.sasl {
+            Some(_) => broker.cluster.permits(BrokerAction::TrustMetadata),
+            None => broker.can_authorize(&session.principal),
+        };
+        if !is_ready {
+            session.log_close("the broker has not caught up with the metadata yet");
+            return None;
+        }
+        if let Some(fault) = broker.cluster.disabling_fault() {
+            session.log_close(&fault.to_string());
+            return None;
+        }
         let account = session.account.clone();
-        AdapterSession {
-            broker,
+        Some(Arc::new(AdapterSession {
+            broker: broker.clone(),
             session,
             is_encrypted: matches!(stream, Stream::Tls(_)),
             is_authenticated: AtomicBool::new(false),
             has_logged_close: AtomicBool::new(false),
             connection: Arc::new(Connection::new(account, certificate_expires_at_ms(stream))),
-            expires_at_ms: watch::Sender::new(None),
+            expires_at_ms: Mutex::new(None),
+            renewed: Notify::new(),
             stop,
-        }
+        }))
     }
 
     fn user(&self, name: &str) -> User {
@@ -113,8 +132,8 @@ impl AdapterSession {
             .set_credential(key_credential.or(credential));
         let after = |time: Duration| now_ms().saturating_add_unsigned(time.as_millis() as u64);
         let ends = sasl.settings.session_max.map(after).into_iter();
-        self.expires_at_ms
-            .send_replace(ends.chain(proof.expires_at_ms).min());
+        *self.expires_at_ms.lock() = ends.chain(proof.expires_at_ms).min();
+        self.renewed.notify_waiters();
         Some(self.user(&proof.user))
     }
 
@@ -201,13 +220,18 @@ impl AdapterSession {
     }
 
     async fn expired(&self) {
-        let mut expires_at_ms = self.expires_at_ms.subscribe();
         loop {
-            let at_ms = *expires_at_ms.borrow_and_update();
-            let left_ms = |at_ms: i64| u64::try_from(at_ms.saturating_sub(now_ms())).unwrap_or(0);
-            tokio::select! {
-                () = sleep(Duration::from_millis(at_ms.map_or(0, left_ms))), if at_ms.is_some() => break,
-                _ = expires_at_ms.changed() => {}
+            let renewed = self.renewed.notified();
+            let at_ms = *self.expires_at_ms.lock();
+            let Some(at_ms) = at_ms else {
+                renewed.await;
+                continue;
+            };
+            let left_ms = u64::try_from(at_ms.saturating_sub(now_ms())).unwrap_or(0);
+            // Boxed, so that a session without an expiry holds no timer.
+            let renewal = Box::pin(timeout(Duration::from_millis(left_ms), renewed));
+            if renewal.await.is_err() {
+                break;
             }
         }
         if let Some(sasl) = &self.session.listener.sasl {
@@ -298,5 +322,20 @@ impl tidelog_messaging::Session for AdapterSession {
         if !self.has_logged_close.swap(true, Ordering::Relaxed) {
             self.session.log_close(reason);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn future_bytes<A, F: Future>(_: impl FnOnce(A) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn a_session_without_an_expiry_holds_no_timer() {
+        let bytes = future_bytes(AdapterSession::expired);
+        assert!(bytes < 200, "the wait has {bytes} bytes");
     }
 }

@@ -49,7 +49,8 @@ pub struct Outbound {
     /// The wait for memory. While the user is short of memory, its connections take turns to send
     /// one message each.
     room: RoomWait,
-    turn: Option<Charge>,
+    /// Boxed, because few connections ever wait for a turn.
+    turn: Option<Box<Charge>>,
     rotation: usize,
     pub waits_for_output: bool,
 }
@@ -133,7 +134,7 @@ impl Outbound {
     /// there is something new to deliver.
     pub fn poll_events(&mut self, context: &mut Context) -> Result<bool> {
         if let Poll::Ready(Some(turn)) = self.room.poll(context) {
-            self.turn = Some(turn);
+            self.turn = Some(Box::new(turn));
             return Ok(true);
         }
         if let Some(Poll::Ready(result)) =

@@ -271,6 +271,7 @@ pub fn attach(
                 .feeds
                 .tap(topic, &ends.offsets, link.status.wake.clone());
             tap.add_filter(keys, &starts.offsets);
+            outbound.sources.reserve_exact(1);
             outbound.sources.push(Source {
                 tap,
                 connected_at: ends.offsets.clone(),

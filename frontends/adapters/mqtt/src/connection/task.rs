@@ -75,23 +75,10 @@ impl Task {
         let (mut ended, mut timer) = (transport.ended(), pin!(sleep_until(self.save_at)));
         let mut woken = pin!(status.wake.notified());
         loop {
-            // The packets that were read before a request to close are still handled.
-            let closing = status.closing.get();
-            if self.receive().await? || self.has_input_ended {
+            // Boxed, so that a waiting connection holds no memory for this work.
+            if self.work().boxed().await? {
                 return Ok(());
             }
-            closing.cloned().map_or(Ok(()), Err)?;
-            if !self.link.has_current_layout() {
-                resumption::follow_layout(&mut self.link, &mut self.outbound)
-                    .boxed()
-                    .await?;
-            }
-            let now = Instant::now();
-            self.outbound.deliver(&mut self.link, now)?;
-            if let Some(system) = &mut self.system {
-                system.send_if_due(&mut self.link, now);
-            }
-            self.save_if_due(now).await?;
             let deadline = self.deadline();
             // The timer is only moved to an earlier time. A timer that fires early costs one
             // iteration, which is cheaper than resetting it in every iteration.
@@ -121,6 +108,28 @@ impl Task {
             });
             events.await?;
         }
+    }
+
+    /// Does the work of one iteration. Returns whether the client has ended the connection.
+    async fn work(&mut self) -> Result<bool> {
+        // The packets that were read before a request to close are still handled.
+        let closing = self.link.status.closing.get().cloned();
+        if self.receive().await? || self.has_input_ended {
+            return Ok(true);
+        }
+        closing.map_or(Ok(()), Err)?;
+        if !self.link.has_current_layout() {
+            resumption::follow_layout(&mut self.link, &mut self.outbound)
+                .boxed()
+                .await?;
+        }
+        let now = Instant::now();
+        self.outbound.deliver(&mut self.link, now)?;
+        if let Some(system) = &mut self.system {
+            system.send_if_due(&mut self.link, now);
+        }
+        self.save_if_due(now).await?;
+        Ok(false)
     }
 
     /// Polls the socket, the pending publishes and the sources of deliveries. Returns whether
@@ -362,4 +371,21 @@ fn disconnect(link: &mut Link, reason: Reason, properties: &Properties) -> Resul
         link.session.set_will(None);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn future_bytes<A, B, F: Future>(_: impl FnOnce(A, B) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    /// Each bound is a size class of the allocator.
+    #[test]
+    fn an_idle_connection_stays_small() {
+        let (task, run) = (size_of::<Task>(), future_bytes(Task::run));
+        assert!(task <= 1536, "the task has {task} bytes");
+        assert!(run <= 448, "its loop has {run} bytes");
+    }
 }

@@ -190,7 +190,8 @@ impl Fanout {
             self.last_id,
             Subscriber {
                 wake,
-                filters: Vec::new(),
+                // Most subscribers have one filter.
+                filters: Vec::with_capacity(1),
                 lanes,
                 last_partition: 0,
             },
@@ -306,6 +307,14 @@ mod tests {
     use tidelog_messaging::Message;
 
     const KEYS: [&str; 3] = ["a", "b", "c"];
+
+    #[test]
+    fn a_subscriber_with_one_filter_reserves_no_more() {
+        let mut fanout = Fanout::new(&[0], Arc::default());
+        let id = fanout.join(Arc::default());
+        fanout.add_filter(id, KEYS[0], &[0]);
+        assert_eq!(fanout.subscribers[&id].filters.capacity(), 1);
+    }
 
     proptest! {
         #[test]
