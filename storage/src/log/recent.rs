@@ -3,7 +3,8 @@
 //! This process verified those bytes when they arrived, and they have not left its memory since, so
 //! they need no second checksum. The leader offers a batch before it proposes it, and
 //! [`PartitionLog::append`] recognizes the batch by its address. Batches that arrive in any other
-//! way, such as a follower's, are never served from memory.
+//! way, such as a follower's, are never served from memory. The exception is a transaction's marker,
+//! which is small enough to be verified and copied when it is applied.
 //!
 //! Only offsets of the active segment are served. Compaction and tiering leave that segment alone,
 //! and a repair restores the same bytes, so nothing here is ever invalidated.
@@ -14,7 +15,7 @@ use super::read::LogRead;
 use super::read_activity::ReadActivity;
 use super::recent_cache::RequestBuffer;
 use super::slice::Slice;
-use crate::batch::HEADER_BYTES;
+use crate::batch::{HEADER_BYTES, batch_crc};
 use crate::ids::Offset;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -47,8 +48,24 @@ struct AppliedBatch {
     next_offset: Offset,
     /// As in the segment, with the assigned offset and leader epoch.
     header: [u8; HEADER_BYTES],
+    body: Body,
+}
+
+enum Body {
     /// The whole batch, as the producer sent it.
-    sent: Weak<Bytes>,
+    Sent(Weak<Bytes>),
+    /// The bytes after the header of a marker.
+    Marker(Bytes),
+}
+
+impl Body {
+    /// The bytes after the header, unless the cache has evicted them.
+    fn records(&self) -> Option<Bytes> {
+        match self {
+            Body::Sent(sent) => Some(sent.upgrade()?.slice(HEADER_BYTES..)),
+            Body::Marker(records) => Some(records.clone()),
+        }
+    }
 }
 
 impl Default for RecentBatches {
@@ -65,17 +82,15 @@ impl RecentBatches {
     /// readable, or a waiting consumer would miss them.
     pub(super) fn record_applied(&self, batches: &[Accepted<'_>]) {
         let mut lists = self.lists.lock();
-        if lists.offered.is_empty() {
+        if lists.offered.is_empty() && lists.applied.is_empty() {
             return;
         }
         for batch in batches {
-            let address = batch.rest.as_ptr().addr().wrapping_sub(HEADER_BYTES);
-            // The address of an evicted batch may have been reused.
-            let is_same = |(offered, sent): &(usize, Weak<Bytes>)| {
-                *offered == address && sent.strong_count() > 0
+            let body = match batch.header.is_control() {
+                true => verified_marker(batch),
+                false => lists.take_offered(batch),
             };
-            let position = lists.offered.iter().position(is_same);
-            let Some((_, sent)) = position.and_then(|at| lists.offered.remove(at)) else {
+            let Some(body) = body else {
                 continue;
             };
             if lists.applied.len() == BATCHES_MAX {
@@ -85,7 +100,7 @@ impl RecentBatches {
                 base_offset: batch.header.base_offset,
                 next_offset: batch.header.last_offset() + 1,
                 header: batch.patched,
-                sent,
+                body,
             });
         }
     }
@@ -100,12 +115,31 @@ impl RecentBatches {
     }
 }
 
+fn verified_marker(batch: &Accepted<'_>) -> Option<Body> {
+    let whole = Bytes::from([&batch.patched, batch.rest].concat());
+    (batch_crc(&whole) == batch.header.crc).then(|| Body::Marker(whole.slice(HEADER_BYTES..)))
+}
+
 impl Lists {
+    fn take_offered(&mut self, batch: &Accepted<'_>) -> Option<Body> {
+        let address = batch.rest.as_ptr().addr().wrapping_sub(HEADER_BYTES);
+        // The address of an evicted batch may have been reused.
+        let is_same =
+            |(offered, sent): &(usize, Weak<Bytes>)| *offered == address && sent.strong_count() > 0;
+        let position = self.offered.iter().position(is_same)?;
+        Some(Body::Sent(self.offered.remove(position)?.1))
+    }
+
+    /// A marker goes with the batches before it.
     fn forget_evicted(&mut self) {
         let Lists { offered, applied } = self;
         let is_evicted = |sent: &Weak<Bytes>| sent.strong_count() == 0;
         while offered.pop_front_if(|(_, sent)| is_evicted(sent)).is_some() {}
-        while applied.pop_front_if(|b| is_evicted(&b.sent)).is_some() {}
+        let is_gone = |batch: &mut AppliedBatch| match &batch.body {
+            Body::Sent(sent) => is_evicted(sent),
+            Body::Marker(_) => true,
+        };
+        while applied.pop_front_if(is_gone).is_some() {}
     }
 
     /// Returns `None` if a batch that belongs to the result is missing.
@@ -122,13 +156,14 @@ impl Lists {
         let (mut next_offset, mut bytes) = (from, 0);
         while next_offset < upper {
             let batch = batches.next().filter(|b| b.base_offset <= next_offset)?;
-            let sent = batch.sent.upgrade()?;
-            if bytes + sent.len() > max_bytes && !(min_one_batch && bytes == 0) {
+            let records = batch.body.records()?;
+            let batch_bytes = HEADER_BYTES + records.len();
+            if bytes + batch_bytes > max_bytes && !(min_one_batch && bytes == 0) {
                 break;
             }
             headers.extend_from_slice(&batch.header);
-            bodies.push(sent.slice(HEADER_BYTES..));
-            bytes += sent.len();
+            bodies.push(records);
+            bytes += batch_bytes;
             next_offset = batch.next_offset;
         }
         let mut headers = Bytes::from(headers);

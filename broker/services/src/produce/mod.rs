@@ -235,10 +235,8 @@ impl ProduceContext<'_> {
             Some(batch) => batch.records.as_ptr() != records.as_ptr(),
             None => is_always_rewritten(&header, config),
         };
-        // A read of transactional batches includes their marker, which is only in the segment.
         if let Some(buffer) = &mut self.buffer
             && !is_rewritten
-            && !header.is_transactional()
         {
             partition.log().offer_verified(&records, buffer);
         }

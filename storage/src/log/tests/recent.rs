@@ -51,6 +51,27 @@ fn recent_batches_do_not_come_from_the_segment() {
 }
 
 #[test]
+fn transactions_are_served_with_their_markers() {
+    let (dir, cache) = (scratch(), RecentCache::new(CACHE_BYTES));
+    let log = followed_log(&dir);
+    for (producer, commit) in [(1, true), (2, false)] {
+        let batch = transactions::records(3, (producer, 0, 0));
+        log.offer_verified(&batch, &mut cache.request(batch.len()));
+        transactions::send_batch(&log, batch, (producer, 0));
+        transactions::mark(&log, (producer, 0), commit, 0, false);
+    }
+    assert_eq!(log.log_end_offset(), 8);
+    for from in [0, 3, 7] {
+        let read = read_all(&log, from).expect("a read from memory");
+        assert_eq!(read.slices.concat(), bytes_from(&log, from));
+    }
+
+    (0..2).for_each(|_| cache.expire());
+    log.release_idle();
+    assert!(read_all(&log, 7).is_none(), "the markers go too");
+}
+
+#[test]
 fn a_batch_that_was_not_offered_is_not_served() {
     let (dir, cache) = (scratch(), RecentCache::new(CACHE_BYTES));
     let log = followed_log(&dir);

@@ -21,7 +21,7 @@ fn append_one(log: &PartitionLog, bytes: Bytes, origin: BatchOrigin) -> AppendOu
     log.append(&[batch]).expect("appended")[0]
 }
 
-fn records(count: usize, (id, epoch, sequence): (i64, i16, i32)) -> Bytes {
+pub(super) fn records(count: usize, (id, epoch, sequence): (i64, i16, i32)) -> Bytes {
     let mut sample = Sample::of(count, 5, 1).by_producer(id, epoch, sequence);
     sample.attributes = TRANSACTIONAL;
     sample.build()
@@ -30,14 +30,22 @@ fn records(count: usize, (id, epoch, sequence): (i64, i16, i32)) -> Bytes {
 /// Sends like a broker. If no transaction is open, it assumes that the coordinator verified the
 /// producer.
 pub(super) fn send(log: &PartitionLog, count: usize, producer: (i64, i16, i32)) -> AppendOutcome {
-    let origin = match log.transaction_status(producer.0, producer.1) {
+    send_batch(log, records(count, producer), (producer.0, producer.1))
+}
+
+pub(super) fn send_batch(
+    log: &PartitionLog,
+    batch: Bytes,
+    (id, epoch): (i64, i16),
+) -> AppendOutcome {
+    let origin = match log.transaction_status(id, epoch) {
         TxnStatus::Open => BatchOrigin::Client,
         TxnStatus::Unverified { last_marker } => BatchOrigin::Verified {
             last_marker,
             keeps_sequence: false,
         },
     };
-    append_one(log, records(count, producer), origin)
+    append_one(log, batch, origin)
 }
 
 pub(super) fn mark(
