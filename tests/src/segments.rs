@@ -68,8 +68,8 @@ impl Batches {
             let head = self.rest.get(..LENGTH_END).unwrap_or(&[0; LENGTH_END]);
             let (offset, length) = head.split_at(8);
             let length = i32::from_be_bytes(length.try_into()?);
-            // Preallocated space that has not been written yet reads as zeros.
-            if length > 0 {
+            // Space that has not been written yet reads as zeros, or is the padding of a direct write.
+            if length > 0 && length != i32::MAX {
                 let size = LENGTH_END + usize::try_from(length)?;
                 ensure!(size <= self.rest.len(), "a segment ends inside a batch");
                 let offset = i64::from_be_bytes(offset.try_into()?);

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, MetadataRequest, MetadataRes
 use krafka::Kafka;
 use krafka::admin::{CreateTopicsOptions, NewTopic};
 
-use crate::broker::BrokerId;
+use crate::broker::{Broker, BrokerId};
 use crate::cluster::Cluster;
 use crate::load::connect_with;
 use crate::read::topic_name;
@@ -127,7 +127,8 @@ pub async fn leaders(
 pub async fn leader_of(cluster: &Cluster, topic: &str, partition: i32) -> Result<BrokerId> {
     let what = format!("a leader of {topic}-{partition}");
     wait::until(&what, LEADER_TIMEOUT, async || {
-        for broker in cluster.brokers.iter().filter(|broker| broker.is_started()) {
+        let responds = |broker: &&Broker| broker.is_started() && !broker.is_paused();
+        for broker in cluster.brokers.iter().filter(responds) {
             // The broker may just have been killed. The others can respond too.
             let Ok(known) = leaders(cluster, broker.id, topic).await else {
                 continue;

@@ -4,13 +4,17 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use tidelog_tests::keyed::{Replica, Update, Writer};
+use tidelog_tests::keyed::{self, Replica, Update, Writer};
+use tidelog_tests::produce::request;
+use tidelog_tests::wire::Wire;
 use tidelog_tests::{Broker, Cluster, ClusterOptions, read, segments, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
 
 const KEYS: u32 = 400;
 const VALUE_BYTES: usize = 2_000;
+const TIMESTAMP: i64 = 1_700_000_000_000;
+
 fn options() -> ClusterOptions {
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     ClusterOptions {
@@ -44,7 +48,7 @@ fn updates(round: u32) -> Vec<Update> {
 
 async fn write(cluster: &Cluster, writer: &mut Writer, rounds: std::ops::Range<u32>) -> Result<()> {
     for round in rounds {
-        let timestamp = 1_700_000_000_000 + i64::from(round);
+        let timestamp = TIMESTAMP + i64::from(round);
         writer.write(cluster, &updates(round), timestamp).await?;
     }
     Ok(())
@@ -149,6 +153,61 @@ async fn independently_compacted_replicas_agree_through_kills_and_snapshots() ->
     }
     cluster.start_all().await?;
     write(&cluster, &mut writer, 950..960).await?;
+    check(&cluster, topic, &writer).await
+}
+
+/// A former leader keeps running with a batch in its segment that is never committed, while the others drop
+/// tombstones. Its journal references that segment, which the snapshot has to replace.
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_an_uncommitted_batch_in_its_segment_gets_a_snapshot() -> Result<()> {
+    let mut options = options();
+    (options.settings).push(("journal.reference.bytes".to_owned(), "1".to_owned()));
+    let mut cluster = Cluster::start_with(options).await?;
+    let topic = "deposed";
+    topics::create(&cluster, topic, 1, 3).await?;
+    let mut writer = Writer::new(topic);
+    // No other update has this key.
+    let (created, deleted) = ([(KEYS, Some(vec![1]))], [(KEYS, None)]);
+    writer.write(&cluster, &created, TIMESTAMP).await?;
+    let leader = topics::leader_of(&cluster, topic, 0).await?;
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let dir = segments::partition_dir(cluster.broker(leader), topic, 0);
+    let committed_bytes = log_bytes(&dir);
+
+    let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
+    let batch = keyed::batch(&updates(10_000), TIMESTAMP)?;
+    let (_, uncommitted) = wire.encode(&request(topic, 0, batch), 9)?;
+    (followers.iter()).try_for_each(|id| cluster.broker(*id).pause())?;
+    wire.send_frame(&uncommitted).await?;
+    wait::until("the batch is written", RECOVERY_TIMEOUT, async || {
+        Ok((log_bytes(&dir) > committed_bytes).then_some(()))
+    })
+    .await?;
+    cluster.broker(leader).pause()?;
+    for id in followers {
+        cluster.broker_mut(id).kill()?;
+        cluster.start_one(id)?;
+    }
+
+    let mut writer = Writer::new(topic);
+    writer.write(&cluster, &deleted, TIMESTAMP).await?;
+    write(&cluster, &mut writer, 0..700).await?;
+    for id in followers {
+        wait::until("the tombstone is dropped", RECOVERY_TIMEOUT, async || {
+            let Ok(replica) = Replica::read(cluster.broker(id), topic, 0).await else {
+                return Ok(None);
+            };
+            let has_key = replica.records.values().any(|(key, _)| *key == KEYS);
+            Ok((!has_key && !replica.records.is_empty()).then_some(()))
+        })
+        .await?;
+    }
+    cluster.broker(leader).resume()?;
+    cluster
+        .broker(leader)
+        .wait_for_log("comparing with")
+        .await?;
     check(&cluster, topic, &writer).await
 }
 

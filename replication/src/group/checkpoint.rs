@@ -1,10 +1,12 @@
 //! Checkpoints one group, so that the journal no longer needs its entries.
 
+use super::RaftGroup;
 use super::log_store::GroupLog;
 use super::state_machine::{GroupMachine, stopped};
 use std::io;
 use std::time::Duration;
 use tidelog_storage::error::StorageError;
+use tidelog_storage::log::PartitionLog;
 
 /// Checkpoints a group and waits until the checkpoint is durable. Blocks on the disk.
 ///
@@ -13,6 +15,19 @@ use tidelog_storage::error::StorageError;
 pub(crate) fn checkpoint_durably(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
     checkpoint_group(log, machine)?;
     if log.sync() { Ok(()) } else { Err(stopped()) }
+}
+
+/// The checkpoint that [`PartitionLog::release_closed_segments`] needs. Blocks on the disk.
+///
+/// # Errors
+/// See [`checkpoint_durably`].
+pub(crate) fn checkpoint_for_rewrite(
+    group: &RaftGroup,
+    partition: &PartitionLog,
+) -> Result<(), StorageError> {
+    group.log.forget_references();
+    checkpoint_durably(&group.log, &group.machine)
+        .map_err(|error| StorageError::from_io(partition.dir(), error))
 }
 
 /// Checkpoints a group. Blocks on the disk, and waits until it takes the writes.

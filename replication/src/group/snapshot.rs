@@ -1,7 +1,7 @@
 //! Installs a snapshot from the leader by copying all data that the replica is missing.
 
 use super::RaftGroup;
-use super::checkpoint::abort_after_failed_sync;
+use super::checkpoint::{abort_after_failed_sync, checkpoint_for_rewrite};
 use super::state_machine::{Machine, Manifest, stopped};
 use crate::catch_up::{Recipient, Transfer, Urgency, retry_while_disk_full};
 use crate::ids::BrokerId;
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use tidelog_storage::error::StorageError;
+use tidelog_storage::ids::Offset;
 use tidelog_storage::log::PartitionLog;
 
 impl RaftGroup {
@@ -114,7 +115,7 @@ impl RaftGroup {
     /// For a compacted log, closes and checkpoints all segments, so that they can be compared with
     /// a source that may have removed tombstones.
     async fn close_for_refresh(
-        &self,
+        self: &Arc<Self>,
         partition: &Arc<PartitionLog>,
         manifest: &[u8],
     ) -> io::Result<()> {
@@ -122,14 +123,24 @@ impl RaftGroup {
         if !may_need.map_err(io::Error::other)? {
             return Ok(());
         }
-        let partition = partition.clone();
-        let closed = self
-            .context
-            .transport
-            .host
-            .spawn_blocking(move || partition.close_segment_of(partition.log_end_offset() - 1));
+        let (host, log) = (&self.context.transport.host, partition.clone());
+        let closed = host.spawn_blocking(move || log.close_segment_of(log.log_end_offset() - 1));
         closed.await.map_err(io::Error::other)?;
-        self.checkpoint().await
+        self.checkpoint().await?;
+        if partition.replaceable_before() == Offset::MAX {
+            return Ok(());
+        }
+        // The journal references batches of entries that the snapshot replaces.
+        let (group, log) = (self.clone(), partition.clone());
+        let release = move || log.release_closed_segments(|| checkpoint_for_rewrite(&group, &log));
+        let released = retry_while_disk_full(host, self.id, |e| self.waits_after(e), release);
+        released.await?.map_err(io::Error::other)
+    }
+
+    /// Counts a write that the disk has rejected, and returns whether it should be repeated.
+    fn waits_after(&self, error: &StorageError) -> bool {
+        self.log.journal().record_error(error);
+        !self.log.is_closed() && !self.machine.is_stopping()
     }
 
     /// Makes the local state durable, waiting for free disk space if necessary.
@@ -138,10 +149,7 @@ impl RaftGroup {
         let checkpointed = retry_while_disk_full(
             &self.context.transport.host,
             self.id,
-            |error| {
-                self.log.journal().record_error(error);
-                !self.log.is_closed() && !self.machine.is_stopping()
-            },
+            |error| self.waits_after(error),
             move || machine.checkpoint(&log),
         );
         match checkpointed.await? {

@@ -179,6 +179,10 @@ impl GroupMachine {
         let mut last = self.checkpointing.lock();
         if let Machine::Partition(partition) = &self.machine {
             partition.remove_unreferenced()?;
+            if self.is_stopping() {
+                // Otherwise the next start cuts the padding off.
+                let _ = partition.end_direct_writes();
+            }
         }
         loop {
             // A stop is the last chance to replace a corrupt file, which only `store` detects.

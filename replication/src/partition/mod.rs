@@ -21,7 +21,7 @@ use crate::group::offset_prediction::OffsetPrediction;
 use crate::status::BrokerAction;
 use in_sync::Tracker;
 
-use crate::group::checkpoint::checkpoint_durably;
+use crate::group::checkpoint::checkpoint_for_rewrite;
 use crate::raft::forced::ForcedStart;
 use crate::raft::types::{Command, Reply};
 use crate::transport::Transport;
@@ -319,10 +319,8 @@ impl Partition {
         let closed_before = self.log.active_base_offset();
         // A crash must not restore a checkpoint that describes one of these segments before
         // compaction.
-        self.log.release_closed_segments(|| {
-            checkpoint_durably(&self.group.log, &self.group.machine)
-                .map_err(|e| StorageError::from_io(self.log.dir(), e))
-        })?;
+        let checkpoint = || checkpoint_for_rewrite(&self.group, &self.log);
+        self.log.release_closed_segments(checkpoint)?;
         Ok(CompactionRun {
             closed_before,
             ..*run

@@ -1,7 +1,7 @@
 //! Repairs corrupt records with the batches of the other replicas and of remote storage.
 
 use crate::catch_up::{Absent, CorruptSource, blocking, read_batches, read_corrupt_bytes};
-use crate::group::checkpoint::checkpoint_durably;
+use crate::group::checkpoint::checkpoint_for_rewrite;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
 use std::collections::BTreeSet;
@@ -187,11 +187,7 @@ impl<'a> Attempt<'a> {
             };
             let group = self.partition.group.clone();
             let write = move |log: &PartitionLog| {
-                let checkpoint = || {
-                    checkpoint_durably(&group.log, &group.machine)
-                        .map_err(|e| StorageError::from_io(log.dir(), e))
-                };
-                log.continue_repair(repair, batches, checkpoint)
+                log.continue_repair(repair, batches, || checkpoint_for_rewrite(&group, log))
             };
             next = self.on_disk(write).await?;
             self.steps += 1;

@@ -102,11 +102,17 @@ pub async fn run_purger(shared: Arc<NodeShared>) {
 }
 
 /// Removes the files that partitions have deleted but that the journal references until the next
-/// checkpoint.
+/// checkpoint, and the padding of segments that are no longer busy.
 async fn remove_obsolete_segments(shared: Arc<NodeShared>) {
     for partition in shared.partitions() {
         let group = partition.group.clone();
         let applied = group.machine.applied_index();
+        if partition.log().check_direct_writes() {
+            let log = partition.log().clone();
+            let end = move || log.end_direct_writes();
+            // The next check repeats it after an error.
+            let _ = shared.transport.host.spawn_blocking(end).await;
+        }
         if partition.log().has_removable_segments(applied) {
             remove_obsolete_segments_of(&shared, group).await;
         }

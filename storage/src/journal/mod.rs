@@ -362,6 +362,11 @@ impl Journal {
         Some(placement::backlog_bytes_of(group, bytes))
     }
 
+    /// See [`JournalConfig::direct_io`], which applies to referenced segments too.
+    pub fn allows_direct_io(&self) -> bool {
+        self.shared.config.direct_io
+    }
+
     /// The data directory, which holds the partitions' directories.
     pub fn data_dir(&self) -> &Path {
         self.shared.config.data_dir()

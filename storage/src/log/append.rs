@@ -4,7 +4,6 @@ use super::mirror::LogMode;
 use super::producers::{BatchOrigin, ProducerCheck, ProducerRejection, ProducerState};
 use super::segment::Segment;
 use super::transactions::{TxnStep, track_batch};
-use super::write::Caching;
 use super::write_back::queue_write_back;
 use super::{PartitionLog, Writer, WriterGuard};
 use crate::batch::{BatchHeader, EndTxnMarker, HEADER_BYTES};
@@ -169,12 +168,6 @@ impl PartitionLog {
         Some(check == ProducerCheck::Append && writer.mirror.mode() == LogMode::Writable)
     }
 
-    /// Whether the batch at `offset` was written while this replica had no readers, so reading it
-    /// may hit the disk.
-    pub fn may_have_left_cache(&self, offset: Offset) -> bool {
-        offset < self.dropped_below.load(Ordering::Relaxed)
-    }
-
     /// Writes batches segment by segment. An error includes the number of batches that are already
     /// readable.
     fn write_accepted(
@@ -225,10 +218,10 @@ impl PartitionLog {
                 run.len()
             };
             let run = &accepted[done..done + count];
-            if caching == Caching::Drop {
-                let end = run.last().map_or(0, |a| a.header.last_offset() + 1);
-                self.dropped_below.store(end, Ordering::Relaxed);
-            }
+            self.recording(
+                caching,
+                run.last().map_or(0, |a| a.header.last_offset() + 1),
+            );
             self.recent.record_applied(run);
             for batch in run {
                 assert_eq!(

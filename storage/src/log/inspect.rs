@@ -1,6 +1,7 @@
 //! Inspects the files of a partition directory without opening the log, whether or not a broker is
 //! running. It is read-only, uses bounded memory and continues past corrupt data.
 
+use super::direct::PADDING_PREFIX;
 use super::index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, be_u32, read_file};
 pub use super::txn_index::AbortedTransaction;
 use super::txn_index::ENTRY_BYTES as TXN_ENTRY_BYTES;
@@ -38,7 +39,7 @@ pub enum SegmentPart {
     Batch(SegmentBatch),
     /// Bytes `[from, to)` are not a valid batch. `to` is the next batch or the end of the file.
     Unreadable { from: u64, to: u64, reason: String },
-    /// The rest of the file is zeros: preallocated and not written yet.
+    /// The rest of the file is not written yet: zeros, or the padding of a direct write.
     Reserved { from: u64, to: u64 },
 }
 
@@ -256,7 +257,7 @@ impl SegmentReader {
         self.position = to;
         let reason = match self.bad_block.take().filter(|at| (from..to).contains(at)) {
             Some(at) => format!("the disk cannot read the block at byte {at}"),
-            None if found.is_none() && self.is_zero(from)? => {
+            None if found.is_none() && self.is_unwritten(from)? => {
                 return Ok(Some(SegmentPart::Reserved { from, to }));
             }
             None => reason,
@@ -341,8 +342,10 @@ impl SegmentReader {
         Ok(None)
     }
 
-    fn is_zero(&self, from: u64) -> Result<bool, StorageError> {
-        let mut at = from;
+    fn is_unwritten(&self, from: u64) -> Result<bool, StorageError> {
+        let prefix = self.read(from, PADDING_PREFIX.len())?;
+        let is_padding = PADDING_PREFIX.starts_with(&prefix);
+        let mut at = from + if is_padding { prefix.len() as u64 } else { 0 };
         while at < self.length {
             let window = self.read(at, SEARCH_BYTES)?;
             if window.iter().any(|&byte| byte != 0) {

@@ -7,6 +7,7 @@
 //!   `segment_file` limits the open files, and `release` closes those of one log. `lazy_index`
 //!   loads indexes on demand.
 //! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
+//!   `references` protects those. `caching` decides what stays in the page cache, and `direct` bypasses it.
 //!   `flush` makes one log durable and `batch_flush` many. `writer_lock` orders the writes.
 //! - Reads: `read` reads up to one of the `watermarks`, and `recent` serves the end of the log from
 //!   the broker's `recent_cache`. `cold_read` loads what has left the page cache.
@@ -25,6 +26,7 @@
 mod ages;
 mod append;
 mod batch_flush;
+mod caching;
 mod catch_up;
 mod checkpoint;
 mod cold_read;
@@ -33,6 +35,7 @@ mod config;
 mod copy_buffer;
 mod corruption;
 mod dir_guard;
+mod direct;
 mod epochs;
 pub(crate) mod files;
 mod flush;
@@ -56,6 +59,7 @@ mod read;
 mod read_activity;
 mod recent;
 mod recent_cache;
+mod references;
 mod release;
 mod remote;
 mod repair;
@@ -123,6 +127,7 @@ use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset, ProducerId};
 use crate::volume::Volume;
 use ages::Ages;
+use caching::CachePolicy;
 use checkpoint::LogState;
 use compaction::CompactionState;
 use corruption::Reports;
@@ -193,10 +198,13 @@ pub struct PartitionLog {
     read_activity: ReadActivity,
     /// Its lock comes after `writer`, and no other is taken while it is held.
     recent: RecentBatches,
+    cache_policy: CachePolicy,
     /// Data below this offset may have been dropped from the page cache.
     dropped_below: AtomicI64,
     /// One past the last Raft entry that the journal no longer references.
     settled: AtomicU64,
+    /// Held during a speculative write. Lock it after `swap_lock` and before `writer`.
+    speculating: Mutex<()>,
     /// No other lock is taken while it is held.
     ages: Mutex<Ages>,
     /// Compaction keeps expired tombstones and markers until then.
@@ -327,7 +335,9 @@ impl PartitionLog {
             dir_guard: Arc::new(DirGuard::new(dir)),
             read_activity: ReadActivity::default(),
             recent: RecentBatches::default(),
+            cache_policy: CachePolicy::default(),
             dropped_below: AtomicI64::new(0),
+            speculating: Mutex::default(),
             settled: AtomicU64::new(0),
             tombstones_held_until: Mutex::default(),
             ages: Mutex::new(Ages::read(dir)),

@@ -41,6 +41,9 @@ impl PartitionLog {
         if !self.is_listed(segment) {
             return Ok(());
         }
+        // A direct write repeats the last block from memory, and fails beside a write to the page cache.
+        let _speculating = (!segment.is_closed()).then(|| self.speculating.lock());
+        segment.end_direct_writes()?;
         let path = segment.path();
         let io = |error| StorageError::io(path, error);
         // The kernel reports a failed write once to each open file, and a checkpoint must see it too.

@@ -161,6 +161,7 @@ impl PartitionLog {
                 Err(error) => return Err(error),
             }
         }
+        self.cache_policy.record_read(read.bytes as u64);
         Ok(read)
     }
 

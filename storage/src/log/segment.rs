@@ -4,6 +4,7 @@
 //! ([`super::window`]). The readable length is published after the bytes are written. [`super::seek`]
 //! finds the batches.
 
+use super::direct::DirectWrites;
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
 use super::lazy_index::IndexUse;
 use super::overwrite::zero_bad_tail;
@@ -81,6 +82,7 @@ pub struct Segment {
     removed: AtomicBool,
     synced: Mutex<SyncState>,
     tail_state: SpeculativeTail,
+    pub direct: DirectWrites,
     write_back: WriteBack,
     /// Creation time. After a restart, it is estimated for the active segment, and is the time of the
     /// last write for a closed one.
@@ -114,6 +116,7 @@ impl Segment {
             removed: AtomicBool::new(false),
             synced: Mutex::default(),
             tail_state: SpeculativeTail::default(),
+            direct: DirectWrites::default(),
             write_back: WriteBack::default(),
             created_ms,
             first_timestamp: AtomicI64::new(-1),
@@ -187,6 +190,7 @@ impl Segment {
             removed: AtomicBool::new(false),
             synced: Mutex::default(),
             tail_state: SpeculativeTail::default(),
+            direct: DirectWrites::default(),
             write_back: WriteBack::default(),
             created_ms: created_ms.unwrap_or(written_ms),
             first_timestamp: AtomicI64::new(first_timestamp.unwrap_or(-1)),
@@ -335,6 +339,7 @@ impl Segment {
     /// Writes `slices` at the end without publishing them. After an error nothing is visible, and
     /// the next write overwrites the partial data.
     pub fn write(&self, slices: &[IoSlice<'_>]) -> Result<(), StorageError> {
+        self.direct.record_append();
         let mut written = self.write_at(slices, self.bytes());
         // The kernel reads the last block before it adds to it.
         if written.is_err()
@@ -351,15 +356,18 @@ impl Segment {
                 let file = self.file.if_open();
                 if file.is_some_and(|file| file.set_len(self.bytes()).is_err()) && self.is_on_disk()
                 {
-                    // The log then rolls, and checkpoints record the length of this segment.
-                    self.tail_state
-                        .end
-                        .store(self.bytes() + 1, Ordering::Release);
+                    self.record_excess();
                 }
             }
             Err(_) => {}
         }
         written.map(|_| ())
+    }
+
+    /// Records that the file has bytes after the published end that cannot be cut off now. The log then
+    /// rolls, and checkpoints record the length of this segment.
+    fn record_excess(&self) {
+        (self.tail_state.end).fetch_max(self.bytes() + 1, Ordering::AcqRel);
     }
 
     /// Writes `slices` at or beyond the published end and returns their end position.
@@ -370,10 +378,33 @@ impl Segment {
         );
         let failed = |error| StorageError::write(&self.path, error);
         let file = self.file.get(false, || self.open_file()).map_err(failed)?;
+        self.direct.end(&file).map_err(failed)?;
         for chunk in slices.chunks(IOV_MAX) {
             at += write_all(&file, chunk, at).map_err(failed)?;
         }
         Ok(at)
+    }
+
+    /// Like [`Segment::write_at`], for batches that follow all data in the file, and that need not be cached.
+    pub fn write_uncached_at(&self, slices: &[IoSlice<'_>], at: u64) -> Result<u64, StorageError> {
+        assert!(
+            at >= self.bytes(),
+            "published batches are never overwritten"
+        );
+        match self.direct.write(&**self.file()?, slices, at) {
+            Ok(Some(end)) => Ok(end),
+            Ok(None) => self.write_at(slices, at),
+            Err(error) => Err(StorageError::write(&self.path, error)),
+        }
+    }
+
+    /// Cuts off the padding of direct writes, if there is any.
+    pub fn end_direct_writes(&self) -> Result<(), StorageError> {
+        if !self.direct.is_padded() {
+            return Ok(());
+        }
+        let ended = self.direct.end(&**self.file()?);
+        ended.map_err(|error| StorageError::write(&self.path, error))
     }
 
     /// Records that a speculative write is about to extend the file to `end`, with Raft entry
@@ -394,6 +425,11 @@ impl Segment {
         self.tail_state.referenced_until.load(Ordering::Acquire)
     }
 
+    /// Records that the journal references nothing in this closed segment any more.
+    pub fn forget_references(&self) {
+        self.tail_state.referenced_until.store(0, Ordering::Release);
+    }
+
     pub fn freeze_tail(&self) {
         self.tail_state.frozen.store(true, Ordering::Release);
     }
@@ -408,6 +444,7 @@ impl Segment {
 
     /// Durably truncates the file of a closed segment to its published length.
     pub fn truncate_to_published(&self) -> Result<(), StorageError> {
+        self.end_direct_writes()?;
         let file = self.file()?;
         preserving_mtime(&file, || file.set_len(self.bytes()))
             .map_err(|e| StorageError::write(&self.path, e))?;
@@ -646,6 +683,9 @@ impl Segment {
     /// Closes the segment for writing. As in Kafka, adds the last timestamp to the time index, and
     /// writes the index files for external tools. They are synced with the segment.
     pub fn seal(&self) {
+        if self.end_direct_writes().is_err() {
+            self.record_excess();
+        }
         if self.written_end() > self.bytes() {
             self.freeze_tail();
         }

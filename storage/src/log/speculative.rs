@@ -5,17 +5,15 @@
 //! the prediction holds when the batch is applied, nothing remains to be written. It fails if an
 //! earlier batch was a duplicate or was truncated. The segment is then rolled and the batch goes to
 //! the new segment, because the journal may reference data beyond the published end, which must
-//! never be overwritten. Once a checkpoint covers those entries
-//! ([`PartitionLog::mark_checkpointed`]), the excess data is truncated
-//! ([`PartitionLog::remove_unreferenced`]).
+//! never be overwritten. [`super::references`] truncates that data later.
 
+use super::PartitionLog;
 use super::append::{Accepted, assign_offset, fits_offsets};
 use super::dir_guard::DirGuard;
 use super::files::DirSync;
 use super::segment::Segment;
 use super::split_sync;
 use super::write::Caching;
-use super::{PartitionLog, WriterGuard};
 use crate::batch::BatchHeader;
 use crate::deferred_delete::SharedFile;
 use crate::error::StorageError;
@@ -23,12 +21,10 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::journal::ReferencedFile;
 use bytes::Bytes;
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Number of batches that skip the speculative write after a misprediction, whose cause may soon
@@ -165,6 +161,11 @@ impl SpeculativeState {
         next.is_some_and(|p| from + bytes <= p.position)
     }
 
+    /// Discards the batches in `segment`, which is closed. They are written again when they are applied.
+    pub fn forget(&mut self, segment: &Arc<Segment>) {
+        self.placed.retain(|p| !Arc::ptr_eq(&p.segment, segment));
+    }
+
     /// Discards the batches of entries after `after`, which were truncated or replaced by a
     /// snapshot.
     pub fn truncate(&mut self, after: Option<u64>) {
@@ -186,7 +187,14 @@ impl PartitionLog {
         new: &[SpeculativeBatch],
     ) -> Option<SpeculativeWrite> {
         let _guard = self.dir_guard.hold().ok()?;
+        let _speculating = self.speculating.lock();
         let (segment, planned) = self.plan_speculative(pending, new)?;
+        let bytes = planned
+            .iter()
+            .map(|p| p.batch.header.size_in_bytes() as u64);
+        let end_offset = planned.last()?.batch.header.last_offset() + 1;
+        let caching = self.caching_for_speculative(bytes.sum(), end_offset);
+        let prefers_direct = caching == Caching::Drop && self.may_write_directly();
         let written = segment.file().and_then(|file| {
             // Issue one write per contiguous run of batches.
             let mut rest = &planned[..];
@@ -200,7 +208,10 @@ impl PartitionLog {
                 let count = rest.iter().take_while(follows).count();
                 let (run, others) = rest.split_at(count);
                 let slices: Vec<IoSlice<'_>> = run.iter().flat_map(|p| p.batch.slices()).collect();
-                let end = segment.write_at(&slices, first.position)?;
+                let end = match prefers_direct {
+                    true => segment.write_uncached_at(&slices, first.position)?,
+                    false => segment.write_at(&slices, first.position)?,
+                };
                 self.volume.count_written(end - first.position);
                 rest = others;
             }
@@ -230,7 +241,7 @@ impl PartitionLog {
                 segment: segment.clone(),
                 dir_guard: self.dir_guard.clone(),
                 dir_sync: self.dir_sync.clone(),
-                caching: self.caching(),
+                caching,
             }),
             segment,
         })
@@ -238,7 +249,7 @@ impl PartitionLog {
 
     /// Whether the log can take speculative writes only after its next batch is applied.
     pub fn lacks_first_batch(&self) -> bool {
-        !self.config.read().compact && self.segments.read().last().is_none_or(|s| !s.is_on_disk())
+        self.segments.read().last().is_none_or(|s| !s.is_on_disk())
     }
 
     /// Predicts the positions of the batches and reserves them.
@@ -247,11 +258,7 @@ impl PartitionLog {
         pending: &[PendingBatch],
         new: &'a [SpeculativeBatch],
     ) -> Option<(Arc<Segment>, Vec<PlannedBatch<'a>>)> {
-        let segment_bytes = {
-            let config = self.config.read();
-            // Compaction replaces segments.
-            (!config.compact).then_some(config.segment_bytes)?
-        };
+        let segment_bytes = self.config.read().segment_bytes;
         let mut writer = self.writer.lock();
         if writer.speculative.backoff_batches > 0 {
             let batches = u32::try_from(new.len()).unwrap_or(u32::MAX);
@@ -316,137 +323,10 @@ impl PartitionLog {
         Some((segment, planned))
     }
 
-    /// The page cache policy for written data.
-    pub(super) fn caching(&self) -> Caching {
-        // Every replica reads its own log to compact it.
-        if self.has_readers() || self.config.read().compact {
-            Caching::Keep
-        } else {
-            Caching::Drop
-        }
-    }
-
-    /// The page cache policy for a sync of all published data. Also records the dropped range for
-    /// readers.
-    pub(super) fn caching_for_full_sync(&self) -> Caching {
-        let caching = self.caching();
-        if caching == Caching::Drop {
-            self.dropped_below
-                .fetch_max(self.log_end_offset(), Ordering::Relaxed);
-        }
-        caching
-    }
-
     /// Discards the speculative writes of entries after `after`, which Raft has truncated.
     pub fn truncate_speculative(&self, after: Option<u64>) {
         self.writer.lock().speculative.truncate(after);
     }
-
-    /// Records that a durable checkpoint covers the entries up to `applied`, so the journal no
-    /// longer references them.
-    pub fn mark_checkpointed(&self, applied: u64) {
-        self.settled.fetch_max(applied + 1, Ordering::AcqRel);
-    }
-
-    /// Whether the journal no longer references `segment`.
-    pub(super) fn is_unreferenced(&self, segment: &Segment) -> bool {
-        segment.referenced_until() <= self.settled.load(Ordering::Acquire)
-    }
-
-    /// Whether the file of a closed segment may be replaced: neither the journal nor a checkpoint
-    /// references a position in it.
-    pub(super) fn may_be_replaced(&self, segment: &Segment) -> bool {
-        self.is_unreferenced(segment) && !segment.is_tail_frozen()
-    }
-
-    /// Whether the journal may reference any segment of this log.
-    pub fn is_referenced(&self) -> bool {
-        let writer = self.writer.lock();
-        let segments = self.segments.read();
-        let mut all = segments.iter().chain(&writer.speculative.retired);
-        all.any(|segment| !self.is_unreferenced(segment))
-    }
-
-    /// Whether a checkpoint covering the entries up to `applied` would allow retired segments to be
-    /// removed.
-    pub fn has_removable_segments(&self, applied: u64) -> bool {
-        let writer = self.writer.read();
-        let mut retired = writer.speculative.retired.iter();
-        retired.any(|segment| segment.referenced_until() <= applied.saturating_add(1))
-    }
-
-    /// Removes retired segments that the journal no longer references, and truncates closed
-    /// segments to their published length.
-    ///
-    /// # Errors
-    /// Returns an I/O error. The next call retries.
-    pub fn remove_unreferenced(&self) -> Result<(), StorageError> {
-        if self.settled.load(Ordering::Acquire) == 0 {
-            return Ok(());
-        }
-        let _guard = self.dir_guard.hold()?;
-        let (to_truncate, retired) = {
-            let mut writer = self.writer.lock();
-            let segments = self.segments.read();
-            let closed = segments.iter().rev().skip(1);
-            let to_truncate =
-                closed.filter(|s| s.written_end() > s.bytes() && self.is_unreferenced(s));
-            let retired = &mut writer.speculative.retired;
-            let retired = retired.extract_if(.., |segment| self.is_unreferenced(segment));
-            (
-                to_truncate.cloned().collect::<Vec<_>>(),
-                retired.collect::<Vec<_>>(),
-            )
-        };
-        for segment in retired {
-            self.retire_segment(&mut self.writer.lock(), segment)?;
-        }
-        for segment in to_truncate {
-            segment.truncate_to_published()?;
-            segment.close_file();
-        }
-        Ok(())
-    }
-
-    /// Removes the files of a segment that has left the log, immediately or once the journal no
-    /// longer references it.
-    pub(super) fn retire_segment(
-        &self,
-        writer: &mut WriterGuard<'_>,
-        segment: Arc<Segment>,
-    ) -> Result<(), StorageError> {
-        let removed = self
-            .is_unreferenced(&segment)
-            .then(|| writer.on_disk(|| remove(segment.clone())));
-        match removed {
-            // `remove_unreferenced` repeats a removal that the disk has rejected.
-            None | Some(Err(StorageError::DiskFull { .. })) => {
-                writer.speculative.retired.push(segment)
-            }
-            Some(removed) => removed?,
-        }
-        Ok(())
-    }
-}
-
-/// Removes a segment's files. Their blocks are freed when the last handle is closed, which can take
-/// a second on file systems mounted with `discard`. A large segment is therefore closed on a
-/// separate thread.
-fn remove(segment: Arc<Segment>) -> Result<(), StorageError> {
-    const LARGE_BYTES: u64 = 16 << 20;
-    let is_large = segment.bytes() >= LARGE_BYTES;
-    let indexes = ["index", "timeindex", "txnindex"].iter();
-    let indexes = indexes.filter(|_| is_large);
-    let indexes = indexes.map(|suffix| File::open(segment.path().with_extension(suffix)));
-    let indexes: Vec<File> = indexes.filter_map(Result::ok).collect();
-    let removed = segment.remove();
-    removed.map_err(|e| StorageError::write(segment.path(), e))?;
-    if is_large {
-        let thread = std::thread::Builder::new().name("segment-end".to_owned());
-        // If the thread cannot be spawned, the files are closed here.
-        let _ = thread.spawn(move || drop((segment, indexes)));
-    }
-    Ok(())
 }
 
 /// A segment file that the journal references.

@@ -1,6 +1,6 @@
 //! The implementation for Linux.
 
-use memmap2::{Mmap, MmapOptions};
+use memmap2::{Mmap, MmapMut, MmapOptions};
 use rustix::fs::{
     Advice, FallocateFlags, IFlags, Mode, OFlags, SeekFrom, fadvise, fallocate, fcntl_setfl,
     ioctl_getflags, ioctl_setflags,
@@ -56,11 +56,29 @@ pub fn write_out(file: &File, range: Range<u64>) -> bool {
     const FLAGS: u32 = libc::SYNC_FILE_RANGE_WAIT_BEFORE
         | libc::SYNC_FILE_RANGE_WRITE
         | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    let is_known =
-        |system: rustix::fs::StatFs| [EXT4_MAGIC, XFS_MAGIC].contains(&(system.f_type as u32));
     *IS_KERNEL_SUPPORTED
-        && rustix::fs::fstatfs(file).is_ok_and(is_known)
+        && is_on_ext4_or_xfs(file)
         && reopen(file).is_ok_and(|other| call_sync_file_range(&other, range, FLAGS))
+}
+
+fn is_on_ext4_or_xfs(file: &File) -> bool {
+    rustix::fs::fstatfs(file)
+        .is_ok_and(|system| [EXT4_MAGIC, XFS_MAGIC].contains(&(system.f_type as u32)))
+}
+
+/// Opens a file again for direct writes, which a sync of `file` then makes durable. Returns `None` unless
+/// the file system is known to keep its page cache coherent with them.
+pub fn reopen_direct(file: &File) -> Option<File> {
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let open = || rustix::fs::open(path_of(file), flags, Mode::empty()).ok();
+    is_on_ext4_or_xfs(file).then(open)?.map(File::from)
+}
+
+/// Memory for direct writes. A huge page reaches the device in one piece.
+pub fn aligned_buffer(bytes: usize) -> io::Result<MmapMut> {
+    let buffer = MmapMut::map_anon(bytes)?;
+    let _ = buffer.advise(memmap2::Advice::HugePage);
+    Ok(buffer)
 }
 
 /// Starts writeback of a range of a file. Blocks only for space in the disk's queue.
@@ -79,7 +97,11 @@ pub fn wait_for_write_back(file: &File, range: Range<u64>) {
 /// open file. Waiting on `file` itself would consume the error, and its next sync would then
 /// succeed although the data is lost.
 fn reopen(file: &File) -> io::Result<File> {
-    File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+    File::open(path_of(file))
+}
+
+fn path_of(file: &File) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
 }
 
 /// Returns whether the call has succeeded.

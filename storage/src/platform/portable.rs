@@ -1,6 +1,6 @@
 //! The implementation for macOS, which the feature `portable` also selects on Linux.
 
-use memmap2::{Advice, Mmap};
+use memmap2::{Advice, Mmap, MmapMut};
 use rustix::fs::{FallocateFlags, fallocate, fstat};
 use rustix::io::Errno;
 use std::fs::File;
@@ -21,6 +21,14 @@ pub fn sync_range(file: &File, _start: u64, _length: usize) -> io::Result<()> {
 
 pub fn write_out(_: &File, _: Range<u64>) -> bool {
     false
+}
+
+pub fn reopen_direct(_: &File) -> Option<File> {
+    None
+}
+
+pub fn aligned_buffer(bytes: usize) -> io::Result<MmapMut> {
+    MmapMut::map_anon(bytes)
 }
 
 pub fn copies_on_write(_: &Path) -> bool {

@@ -56,6 +56,11 @@ impl GroupLog {
         self.entries.lock().pinned_after = Some(applied.unwrap_or(0));
     }
 
+    /// Makes later checkpoints include the batches of the present entries, instead of their references.
+    pub fn forget_references(&self) {
+        self.lock_journaled().references.clear();
+    }
+
     /// Journals the group's full state: the vote, `state` as of `applied`, and the later entries.
     /// Holds the log's lock, so that the journal order matches the order of changes. Returns false
     /// if a snapshot has meanwhile replaced the entries after `applied`; the caller must then

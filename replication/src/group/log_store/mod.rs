@@ -148,6 +148,9 @@ impl GroupLog {
             }
             total_bytes.add(entries.bytes);
         }
+        if let Some(partition) = partition.as_ref().filter(|_| journal.allows_direct_io()) {
+            partition.allow_direct_writes();
+        }
         Ok(Arc::new(GroupLog {
             group,
             journal,

@@ -179,44 +179,6 @@ impl PartitionLog {
         }
     }
 
-    /// The base offset of the first segment whose file must not be replaced yet.
-    fn replaceable_before(&self) -> Offset {
-        let segments = self.segments.read();
-        let first = segments.iter().find(|s| !self.may_be_replaced(s));
-        first.map_or(Offset::MAX, |segment| segment.base_offset)
-    }
-
-    /// Makes the closed segments replaceable, as far as their entries are applied. `checkpoint` must
-    /// take a checkpoint of this log, and wait until it is durable.
-    ///
-    /// # Errors
-    /// Returns the error of `checkpoint`, or an I/O error.
-    pub fn release_closed_segments(
-        &self,
-        mut checkpoint: impl FnMut() -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
-        checkpoint()?;
-        self.remove_unreferenced()?;
-        let truncated: Vec<Arc<Segment>> = {
-            let writer = self.writer.lock();
-            // During a catch-up, checkpoints record the lengths from before it.
-            if writer.before_catch_up.is_some() {
-                return Ok(());
-            }
-            let segments = self.segments.read();
-            let frozen = segments.iter().rev().skip(1).filter(|s| s.is_tail_frozen());
-            let truncated =
-                frozen.filter(|s| self.is_unreferenced(s) && s.written_end() <= s.bytes());
-            truncated.cloned().collect()
-        };
-        if !truncated.is_empty() {
-            // The first checkpoint may record their lengths, which would not fit a replacement.
-            checkpoint()?;
-            truncated.iter().for_each(|segment| segment.unfreeze_tail());
-        }
-        Ok(())
-    }
-
     /// Makes compaction keep expired tombstones and markers for `period`. A replica that copies this log
     /// would otherwise have to read all of it again after each removal, and might never finish.
     pub fn hold_tombstones(&self, period: Duration) {

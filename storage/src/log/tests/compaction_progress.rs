@@ -24,34 +24,40 @@ fn a_record_that_several_rounds_read_is_not_counted_as_removed() {
 }
 
 #[test]
-fn a_log_that_is_switched_to_compaction_releases_its_referenced_segments() {
-    for has_unused_tail in [false, true] {
+fn a_rewrite_releases_the_segments_that_unapplied_entries_reference() {
+    for fate in ["none", "truncated", "pending"] {
         let dir = scratch();
         let log = open(dir.path(), None);
+        log.update_config(compacted());
         let batch = update(1, Some(1), 1_000).build();
         apply_entry(&log, 1, &batch);
         sync_speculative(&log, 2, 0, &batch);
         apply_entry(&log, 2, &batch);
-        if has_unused_tail {
+        if fate != "none" {
             sync_speculative(&log, 3, 0, &batch);
+        }
+        if fate == "truncated" {
             log.truncate_speculative(Some(2));
         }
         log.roll_if_written_before(i64::MAX);
-        log.update_config(compacted());
         assert!(log.compaction_need(5_000).is_some_and(|need| need.is_due));
         assert_eq!(compact_at(&log, 5_000, 1 << 20).bytes_read, 0);
 
         let mut checkpoints = Vec::new();
         let released = log.release_closed_segments(|| {
             checkpoints.push(flush(&log));
-            log.mark_checkpointed(3);
+            log.mark_checkpointed(2);
             Ok(())
         });
         released.expect("released");
-        assert_eq!(checkpoints.len(), 1 + usize::from(has_unused_tail));
+        assert_eq!(checkpoints.len(), 1 + usize::from(fate != "none"));
+        if fate == "pending" {
+            apply_entry(&log, 3, &batch);
+            assert_eq!(record_count(&log), 3);
+        }
         assert_eq!(compact_at(&log, 5_000, 1 << 20).records_removed, 1);
         drop(log);
         let log = open(dir.path(), checkpoints.last().map(Vec::as_slice));
-        assert_eq!(record_count(&log), 1);
+        assert_eq!(record_count(&log), 1, "{fate}");
     }
 }

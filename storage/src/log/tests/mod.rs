@@ -8,6 +8,7 @@ mod compaction;
 mod compaction_progress;
 mod compaction_transactions;
 mod crash;
+mod direct;
 mod disk_full;
 mod failed_writes;
 mod finished;

@@ -537,7 +537,6 @@ fn a_gap_between_synced_batches_is_synced_too() {
     assert!(state_of(&after) == state_of(&log));
 }
 
-/// A topic may become compacted while the journal references its segments.
 #[test]
 fn referenced_segments_are_not_compacted() {
     let dir = scratch();
@@ -568,11 +567,7 @@ fn referenced_segments_are_not_compacted() {
     apply(2..=3);
     apply(4..=4);
     log.update_config(super::compaction::compacted());
-    assert_eq!(
-        write(5..=5),
-        0,
-        "a compacted log is not written speculatively"
-    );
+    assert_eq!(write(5..=5), 1, "a compacted log writes its batches once");
     let compact = || super::compaction::compact_at(&log, 5_000, 1 << 20).segments_before;
     assert_eq!(compact(), 0);
     log.mark_checkpointed(4);

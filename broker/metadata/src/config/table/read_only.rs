@@ -393,7 +393,7 @@ settings! {
     /// with at least eight times `journal.file.bytes`; empty: the journal is in `data.dir`
     journal_dir: String = "", Kind::Text, "journal.dir";
 
-    /// writes the journal with direct I/O, bypassing the page cache, if the file system supports it
+    /// writes the journal and busy partitions with direct I/O, bypassing the page cache, if the file system supports it
     journal_direct_io: bool = true, Kind::Bool, "journal.direct.io";
 
     /// size of a journal file
