@@ -119,6 +119,11 @@ pub trait ReferencedFile: Send + Sync {
     /// An id that is equal for handles to the same file.
     fn id(&self) -> usize;
 
+    /// Whether the bytes have reached the volume already, which has measured that transfer.
+    fn is_measured(&self) -> bool {
+        false
+    }
+
     /// Makes earlier writes to `range`, and the file's directory entry, durable.
     ///
     /// # Errors

@@ -6,10 +6,14 @@
 //! reader that misses them loses little. On a slow volume, that reader would take the producers' bandwidth.
 
 use super::PartitionLog;
+use super::segment::Segment;
 use super::write::Caching;
 use crate::error::StorageError;
 use crate::ids::Offset;
+use crate::volume::Transfer;
+use std::io::IoSlice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 /// Each byte that is read from a segment keeps this many later ones in the cache. A reader that keeps pace
 /// thus finds everything there, whereas a single miss changes little.
@@ -55,6 +59,26 @@ impl PartitionLog {
             && !self.volume.is_slow()
     }
 
+    /// Like [`Segment::write_directly`]. The volume measures the write, and so learns if it is slow.
+    pub(super) fn write_directly(
+        &self,
+        segment: &Segment,
+        slices: &[IoSlice<'_>],
+        at: u64,
+    ) -> Result<Option<u64>, StorageError> {
+        let began = Instant::now();
+        let end = segment.write_directly(slices, at)?;
+        if let Some(end) = end {
+            self.volume.record_commit(Transfer {
+                bytes: end - at,
+                began,
+                ended: Instant::now(),
+                round_trips: Some(1),
+            });
+        }
+        Ok(end)
+    }
+
     /// The policy for batches that are written when they are applied.
     pub(super) fn caching(&self) -> Caching {
         // Every replica reads its own log to compact it.
@@ -87,8 +111,8 @@ impl PartitionLog {
         caching
     }
 
-    /// Whether the batch at `offset` was written while this replica had no readers, so reading it
-    /// may hit the disk.
+    /// Whether the batch at `offset` was written while no reader needed the cache, so reading it may
+    /// hit the disk.
     pub fn may_have_left_cache(&self, offset: Offset) -> bool {
         offset < self.dropped_below.load(Ordering::Relaxed)
     }

@@ -11,9 +11,11 @@ use crate::platform;
 use memmap2::MmapMut;
 use parking_lot::Mutex;
 use rustix::param::page_size;
+use rustix::process::{Resource, getrlimit};
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -24,6 +26,8 @@ const FIRST_BYTES_MIN: u64 = 64 << 10;
 const RUN_BYTES_MIN: u64 = 1 << 20;
 /// The most bytes of one operation: a huge page.
 const BUFFER_BYTES: usize = 2 << 20;
+/// Direct writes need a second descriptor, and begin only while less than this fraction of the limit is in use.
+const FILE_LIMIT_DIVISOR: u64 = 4;
 /// The padding is cut off after this many checks without a write.
 const IDLE_CHECKS: u8 = 2;
 
@@ -122,7 +126,10 @@ impl DirectWrites {
 
 impl PaddedFile {
     fn open(file: &File, end: u64) -> io::Result<Option<Box<PaddedFile>>> {
-        let Some(direct) = platform::reopen_direct(file) else {
+        // A new file gets the lowest free descriptor.
+        let spare = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / FILE_LIMIT_DIVISOR;
+        let is_spare = |direct: &File| u64::from(direct.as_raw_fd().unsigned_abs()) < spare;
+        let Some(direct) = platform::reopen_direct(file).filter(is_spare) else {
             return Ok(None);
         };
         // Space that is reserved for a pending batch may lie beyond the end of the file.

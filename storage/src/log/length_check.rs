@@ -12,7 +12,7 @@ pub enum Tail {
     Intact,
     /// The batches from this offset on are not all there.
     Corrupt(Offset),
-    /// A repair has left bytes after the last batch, which ends at this position.
+    /// A repair or a direct write has left bytes after the last batch, which ends at this position.
     Padded(u64),
 }
 

@@ -55,7 +55,7 @@ struct SpeculativeTail {
 pub struct Segment {
     pub base_offset: Offset,
     path: PathBuf,
-    /// Size of a mapping. The file never grows beyond it.
+    /// Size of a mapping. No batch ends beyond it.
     capacity: u64,
     published: AtomicU64,
     file: Arc<SegmentFile>,
@@ -385,17 +385,18 @@ impl Segment {
         Ok(at)
     }
 
-    /// Like [`Segment::write_at`], for batches that follow all data in the file, and that need not be cached.
-    pub fn write_uncached_at(&self, slices: &[IoSlice<'_>], at: u64) -> Result<u64, StorageError> {
+    /// See [`DirectWrites::write`].
+    pub fn write_directly(
+        &self,
+        slices: &[IoSlice<'_>],
+        at: u64,
+    ) -> Result<Option<u64>, StorageError> {
         assert!(
             at >= self.bytes(),
             "published batches are never overwritten"
         );
-        match self.direct.write(&**self.file()?, slices, at) {
-            Ok(Some(end)) => Ok(end),
-            Ok(None) => self.write_at(slices, at),
-            Err(error) => Err(StorageError::write(&self.path, error)),
-        }
+        let written = self.direct.write(&**self.file()?, slices, at);
+        written.map_err(|error| StorageError::write(&self.path, error))
     }
 
     /// Cuts off the padding of direct writes, if there is any.
@@ -732,8 +733,11 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 pub fn preserving_mtime<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let modified = file.metadata()?.modified()?;
     let changed = change()?;
-    file.set_modified(modified)?;
-    Ok(changed)
+    match file.set_modified(modified) {
+        // Only the file's owner may set that time. The records then seem newer, and stay longer.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(changed),
+        restored => restored.map(|()| changed),
+    }
 }
 
 fn read_first_timestamp(file: &File) -> Option<i64> {

@@ -195,6 +195,7 @@ impl PartitionLog {
         let end_offset = planned.last()?.batch.header.last_offset() + 1;
         let caching = self.caching_for_speculative(bytes.sum(), end_offset);
         let prefers_direct = caching == Caching::Drop && self.may_write_directly();
+        let mut is_measured = true;
         let written = segment.file().and_then(|file| {
             // Issue one write per contiguous run of batches.
             let mut rest = &planned[..];
@@ -208,9 +209,14 @@ impl PartitionLog {
                 let count = rest.iter().take_while(follows).count();
                 let (run, others) = rest.split_at(count);
                 let slices: Vec<IoSlice<'_>> = run.iter().flat_map(|p| p.batch.slices()).collect();
-                let end = match prefers_direct {
-                    true => segment.write_uncached_at(&slices, first.position)?,
-                    false => segment.write_at(&slices, first.position)?,
+                let direct_end = match prefers_direct {
+                    true => self.write_directly(&segment, &slices, first.position)?,
+                    false => None,
+                };
+                is_measured &= direct_end.is_some();
+                let end = match direct_end {
+                    Some(end) => end,
+                    None => segment.write_at(&slices, first.position)?,
                 };
                 self.volume.count_written(end - first.position);
                 rest = others;
@@ -242,6 +248,7 @@ impl PartitionLog {
                 dir_guard: self.dir_guard.clone(),
                 dir_sync: self.dir_sync.clone(),
                 caching,
+                is_measured,
             }),
             segment,
         })
@@ -336,11 +343,16 @@ struct SegmentFile {
     dir_guard: Arc<DirGuard>,
     dir_sync: Arc<DirSync>,
     caching: Caching,
+    is_measured: bool,
 }
 
 impl ReferencedFile for SegmentFile {
     fn id(&self) -> usize {
         Arc::as_ptr(&self.segment) as usize
+    }
+
+    fn is_measured(&self) -> bool {
+        self.is_measured
     }
 
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError> {

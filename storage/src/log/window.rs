@@ -88,7 +88,7 @@ impl Windows {
     }
 
     /// Maps a window that covers `[from, to)` of `file`. Readers must stay below the published
-    /// length. The file never grows beyond `capacity`.
+    /// length. No batch ends beyond `capacity`.
     pub fn map(
         &self,
         file: Arc<SharedFile>,

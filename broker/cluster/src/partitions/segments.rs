@@ -85,6 +85,7 @@ struct ReadPlan {
     bytes: usize,
     behind_bytes: u64,
     is_far_behind: bool,
+    may_be_evicted: bool,
     /// The result of the first probe. A second one would find the pages that the first has loaded.
     residency: Option<Residency>,
     began: Instant,
@@ -98,12 +99,14 @@ impl ReadPlan {
             bytes: 0,
             behind_bytes: 0,
             is_far_behind: false,
+            may_be_evicted: false,
             residency: None,
             began: Instant::now(),
         };
         if from < upper {
             plan.behind_bytes = log.bytes_behind(from);
-            plan.is_far_behind = plan.behind_bytes > COLD_BYTES || log.may_have_left_cache(from);
+            plan.is_far_behind = plan.behind_bytes > COLD_BYTES;
+            plan.may_be_evicted = plan.is_far_behind || log.may_have_left_cache(from);
             let range_bytes = plan.behind_bytes.saturating_sub(log.bytes_behind(upper));
             let bytes_max = range.bytes_max.max(usize::from(range.at_least_one));
             plan.bytes = bytes_max.min((range_bytes + INDEX_STEP_MAX) as usize);
@@ -124,7 +127,7 @@ impl ReadPlan {
         match self.residency.get_or_insert_with(probe) {
             Residency::Cached => false,
             Residency::Evicted => true,
-            Residency::Unknown => self.is_far_behind,
+            Residency::Unknown => self.may_be_evicted,
         }
     }
 
@@ -137,7 +140,7 @@ impl ReadPlan {
             let _pending = log.track_read();
             self.is_cold(log)
         };
-        let is_behind = self.is_far_behind || self.behind_bytes >= PREFETCH_FROM_BYTES;
+        let is_behind = self.may_be_evicted || self.behind_bytes >= PREFETCH_FROM_BYTES;
         if is_cold && is_behind && self.range.bytes_max > 0 {
             let loaded = log.prefetch(self.range.from, self.bytes);
             if loaded < self.bytes {
@@ -150,7 +153,7 @@ impl ReadPlan {
         }
         let _pending = log.track_read();
         let records = self.read(log)?;
-        if is_cold && self.is_far_behind {
+        if is_cold && self.may_be_evicted {
             log.read_ahead(records.batches.next_offset, records.batches.bytes);
         }
         Ok(records)

@@ -272,6 +272,9 @@ fn limits(shared: &Shared) -> Limits {
 }
 
 fn record_transfer(shared: &Shared, part: &SyncRange, began: Instant) {
+    if part.file.is_measured() {
+        return;
+    }
     shared.volumes.data.record_commit(Transfer {
         bytes: part.bytes() + SYNC_OVERHEAD_BYTES,
         began,

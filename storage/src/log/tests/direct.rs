@@ -33,6 +33,8 @@ impl Pair {
         let (mut log, model) = (open(&dirs[0]), open(&dirs[1]));
         // Other tests must not make the volume seem slow.
         log.volume = Box::leak(Box::default());
+        // Neither must the delays of this one.
+        log.volume.set_lacks_processors(true);
         log.allow_direct_writes();
         let mut pair = Pair {
             log,
@@ -117,6 +119,16 @@ fn a_busy_leader_bypasses_the_page_cache_until_it_is_idle() {
     pair.log.end_direct_writes().unwrap();
     assert!(!pair.is_padded() && !pair.log.check_direct_writes());
     pair.assert_same_batches();
+}
+
+#[test]
+fn the_volume_measures_direct_writes() {
+    let Some(mut pair) = Pair::new() else { return };
+    pair.flood();
+    let before = pair.log.volume.transferred_bytes();
+    pair.propose(LARGE_BYTES, true);
+    let measured = pair.log.volume.transferred_bytes() - before;
+    assert_eq!(measured, pair.pending[0].len() as u64);
 }
 
 #[test]
