@@ -12,6 +12,7 @@ use crate::ids::METADATA_GROUP;
 use crate::raft::configuration::GroupMembership;
 use crate::raft::types::*;
 use crate::registry::NodeShared;
+use crate::status::BrokerAction;
 use crate::transport::RequestError;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -170,11 +171,18 @@ impl Node {
     /// applied locally.
     ///
     /// # Errors
-    /// Fails if no leader can confirm its majority, or after `limit`.
+    /// Fails if this broker rejects Raft requests, if no leader can confirm its majority, or after
+    /// `limit`.
     #[boxed]
     pub async fn catch_up_with_metadata(&self, limit: Duration) -> Result<(), ProposeError> {
         let deadline = Instant::now() + limit;
         let no_leader = ProposeError::NotLeader { leader: None };
+        // A restarted follower learns the commit index from the barrier's heartbeat, and the leader
+        // does not repeat a heartbeat that only a minority has rejected.
+        let status = &self.shared().transport.status;
+        if !status.permits(BrokerAction::TakePart) {
+            return Err(no_leader);
+        }
         let index = match self.metadata_leader() {
             Some(leader) if leader == self.broker() => {
                 let index = self.metadata_group().barrier(limit).await;

@@ -46,6 +46,14 @@ impl Node {
         status.update(|facts| facts.is_registered = true)
     }
 
+    /// For tests: sets [`Facts::is_checked`], which a start leaves unset only for a moment.
+    #[cfg(debug_assertions)]
+    #[doc(hidden)]
+    pub fn set_checked(&self, is_checked: bool) {
+        let status = &self.shared.transport.status;
+        status.update(|facts| facts.is_checked = is_checked);
+    }
+
     /// The position of the latest restore among [`Node::metadata_recoveries`], from 1; 0 without one.
     pub fn last_restore(&self) -> u64 {
         self.shared.transport.history.last_restore()

@@ -467,6 +467,24 @@ impl Member {
         self.node.facts().is_checked
     }
 
+    #[cfg(debug_assertions)]
+    pub fn set_checked(&self, is_checked: bool) {
+        self.node.set_checked(is_checked);
+    }
+
+    #[cfg(debug_assertions)]
+    pub fn write_metadata(&self) -> Result<Bytes, ProposeError> {
+        let runtime = self.runtime.as_ref().ok_or(ProposeError::Stopped)?;
+        let command = Bytes::from_static(b"command");
+        runtime.block_on(self.node.propose_metadata(command, false))
+    }
+
+    #[cfg(debug_assertions)]
+    pub fn catch_up_with_metadata(&self) -> Result<(), ProposeError> {
+        let runtime = self.runtime.as_ref().ok_or(ProposeError::Stopped)?;
+        runtime.block_on(self.node.catch_up_with_metadata(TIMEOUT))
+    }
+
     /// Whether the replica has stopped because its leader has another history.
     pub fn has_diverged(&self) -> bool {
         self.node.diverged_groups() == [GROUP]

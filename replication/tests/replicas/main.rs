@@ -12,6 +12,8 @@ mod harness;
 mod idle;
 mod latency;
 mod lease;
+#[cfg(debug_assertions)]
+mod metadata;
 mod offset_prediction;
 mod older_copy;
 mod reassignment;
