@@ -160,6 +160,8 @@ impl Cluster {
     #[boxed]
     pub(crate) async fn topic(&self, name: &str, create: bool) -> Result<Arc<TopicInfo>> {
         if let Some(topic) = self.cached_topic(name) {
+            // A listing of all topics fills the cache, but tracks none of them.
+            self.inner.tracked_topics.lock().insert(name.to_owned());
             return Ok(topic);
         }
         let mut retry = self.retry("look up the topic");

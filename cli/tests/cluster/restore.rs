@@ -8,7 +8,7 @@ use tidelog_client::{
     ProducerConfig, Record, StartPosition, TopicPartition,
 };
 use tidelog_tests::client_suite::ground::client;
-use tidelog_tests::{Cluster, ClusterOptions, wait};
+use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
 use super::RECOVERY_TIMEOUT;
 
@@ -241,5 +241,55 @@ async fn a_rejected_topic_leaves_no_empty_topics_behind() -> Result<()> {
     ensure!(error.contains("topic \"b\""), "{error}");
     let topics = fixture.admin.list_topics().await?;
     ensure!(topics.iter().all(|topic| topic.internal));
+    Ok(())
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resumed_restore_has_the_settings_of_every_group() -> Result<()> {
+    const SETTING: &str = "consumer.session.timeout.ms";
+    let (source, target) = (Fixture::start().await?, Fixture::start().await?);
+    let groups = ["a", "b", "c"];
+    source.run("topic create orders --partitions 1")?;
+    for group in groups {
+        let offsets = [(TopicPartition::new("orders", 0), 0)].into();
+        source.admin.alter_group_offsets(group, &offsets).await?;
+        source.run(&format!("group alter {group} --config {SETTING}=51000"))?;
+    }
+    source.run("cluster backup BACKUP")?;
+    let set_timeout_of_b = |value: &str| {
+        super::backup::edit_manifest(source.dir.path(), |manifest| {
+            manifest["groups"][1]["configs"][SETTING] = value.into();
+        })
+    };
+    let restore = format!("cluster restore {} --beside", source.dir.path().display());
+    set_timeout_of_b("1")?;
+    ensure!(target.run(&restore).is_err());
+    set_timeout_of_b("51000")?;
+    target.run(&format!("{restore} --resume"))?;
+    for group in groups {
+        let resource = ConfigResource::Group(group.into());
+        let settings = target.settings(resource, ConfigSource::Group).await?;
+        ensure!(settings.contains_key(SETTING), "{group} has {settings:?}");
+    }
+    Ok(())
+}
+
+/// A restore lists the topics first, and then looks up their offsets.
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_listed_the_topics_finds_their_new_leaders() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    topics::create(&cluster, "orders", 1, 3).await?;
+    let leader = topics::leader_of(&cluster, "orders", 0).await?;
+    let admin = Admin::new(client(&cluster.bootstrap())).await?;
+    wait::until("the topic is listed", RECOVERY_TIMEOUT, async || {
+        let listed = admin.list_topics().await?;
+        Ok(listed.iter().any(|it| it.name == "orders").then_some(()))
+    })
+    .await?;
+    cluster.broker_mut(leader).kill()?;
+    let end = ("orders".to_owned(), 0, StartPosition::Latest);
+    ensure!(admin.offsets([end]).await? == [("orders".to_owned(), 0, 0)]);
     Ok(())
 }

@@ -100,8 +100,11 @@ async fn has_settings(group: &str, admin: &Admin) -> Result<bool> {
     Ok(settings.iter().any(|s| s.source == ConfigSource::Group))
 }
 
-/// Commits the translated offsets, and then restores the progress of queues and the settings. `queues`
+/// Restores the progress of queues and the settings, and then commits the translated offsets. `queues`
 /// has the declared queues.
+///
+/// The commits come last, because they create the groups, and a resumed restore beside other topics
+/// leaves the settings of an existing group alone.
 pub async fn restore(
     groups: &[GroupPlan<'_>],
     admin: &Admin,
@@ -109,19 +112,18 @@ pub async fn restore(
     queues: &HashSet<String>,
     omissions: &mut Omissions,
 ) -> Result<()> {
-    let commits = stream::iter(groups).map(|group| async move {
-        let committed = group.commit_offsets(admin, new_offsets).await;
-        committed.with_context(|| format!("group {:?}", group.entry.group))
-    });
-    let commits = commits.buffer_unordered(CONCURRENT_GROUPS);
-    commits.try_collect::<()>().await?;
     for group in groups {
         let restored = group.restore_queue_and_settings(admin, new_offsets, queues, omissions);
         restored
             .await
             .with_context(|| format!("group {:?}", group.entry.group))?;
     }
-    Ok(())
+    let commits = stream::iter(groups).map(|group| async move {
+        let committed = group.commit_offsets(admin, new_offsets).await;
+        committed.with_context(|| format!("group {:?}", group.entry.group))
+    });
+    let commits = commits.buffer_unordered(CONCURRENT_GROUPS);
+    commits.try_collect().await
 }
 
 impl GroupPlan<'_> {

@@ -72,12 +72,14 @@ impl RecordsWriter {
             value: record.value.clone(),
             headers: headers.collect(),
         };
-        self.buffer.clear();
         stored.encode_length_delimited(&mut self.buffer)?;
         self.hasher.update(&self.buffer);
         self.bytes += self.buffer.len() as u64;
         self.records += 1;
         let written = self.out.write_all(&self.buffer);
+        // Many files are open together, so none may keep the memory of a large record.
+        self.buffer.clear();
+        self.buffer.shrink_to(self.out.capacity());
         written.with_context(|| self.path.display().to_string())
     }
 
