@@ -69,7 +69,7 @@ impl GroupList {
             Kind::Queues => "queue",
         };
         let (mut groups, gap) = listing::groups(admin).await?;
-        declared.add_to(&mut groups);
+        declared.add_to(&mut groups, gap.as_ref());
         let groups = query.filter(kind, groups, declared);
         let base = format!("/ui/{noun}s?find={}&", encoded(&query.find));
         let pagination = Pagination::new(groups.len(), query.page, base);

@@ -138,7 +138,7 @@ async fn groups(request: &PageRequest) -> (Vec<SearchResult>, bool) {
         return (Vec::new(), false);
     };
     let mut declared = DeclaredQueues::of(request);
-    declared.add_to(&mut groups);
+    declared.add_to(&mut groups, gap.as_ref());
     let found = groups.into_iter().map(|group| {
         let (kind, mut name) = (
             if group.kind == SHARE {

@@ -41,7 +41,7 @@ impl Backlogs {
         let admin = request.admin().await.ok()?;
         let (mut groups, gap) = listing::groups(&admin).await.ok()?;
         let mut all_declared = DeclaredQueues::of(request);
-        all_declared.add_to(&mut groups);
+        all_declared.add_to(&mut groups, gap.as_ref());
         let declared = all_declared.names();
         let queues = groups.into_iter().filter(|group| group.kind == SHARE);
         let mut names: Vec<String> = queues.map(|group| group.group_id).collect();

@@ -9,6 +9,7 @@ use tidelog_client::{Admin, GroupListing, Operation, ResourceType};
 use tidelog_messaging::catalog::{Protocol, Queue, QueueKind};
 use tidelog_messaging::{Client, Messaging, QueueCounts};
 use tidelog_ops::SHARE;
+use tidelog_ops::listing::Gap;
 use tidelog_ops::queue::{QueueDescription, declaration};
 use tidelog_values::cold::ColdSort as _;
 use tidelog_values::problems::ObstacleCode;
@@ -93,7 +94,7 @@ impl DeclaredQueues {
     }
 
     /// Adds the queues that a list of groups lacks, and keeps it sorted.
-    pub fn add_to(&mut self, groups: &mut Vec<GroupListing>) {
+    pub fn add_to(&mut self, groups: &mut Vec<GroupListing>, gap: Option<&Gap>) {
         self.unlisted = self.names();
         // A consumer group can have the name of a queue.
         for group in groups.iter().filter(|group| group.kind == SHARE) {
@@ -105,6 +106,10 @@ impl DeclaredQueues {
             listing.kind = SHARE.to_owned();
             listing
         }));
+        // An incomplete list does not prove that a group is missing.
+        if gap.is_some() {
+            self.unlisted.clear();
+        }
         groups.cold_sort_by(|a, b| (&a.group_id, &a.kind).cmp(&(&b.group_id, &b.kind)));
     }
 
