@@ -10,6 +10,12 @@ use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long completions wait for the previous call. Their locks run meanwhile, and during an outage the
+/// timeouts of the two calls would add up.
+const TURN_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The rejections of a call, by the index of their token.
 type Rejections = Result<Arc<BTreeMap<usize, Fault>>>;
@@ -20,7 +26,7 @@ struct Call<T> {
     result: Shared<BoxFuture<'static, Rejections>>,
 }
 
-/// The completions for one partition, of which one call is in flight at a time.
+/// The completions for one partition, whose calls take turns.
 pub struct Completions<T> {
     last: Option<Call<T>>,
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -52,7 +58,7 @@ impl<T: Send + 'static> Completions<T> {
         let tokens = Arc::new(Mutex::new(vec![token]));
         let (turn, waiting) = (self.turn.clone(), tokens.clone());
         let result = async move {
-            let _turn = turn.lock().await;
+            let _turn = timeout(TURN_WAIT_MAX, turn.lock()).await;
             let tokens = std::mem::take(&mut *waiting.lock());
             let rejections = complete(tokens).await;
             rejections.map(|all| Arc::new(BTreeMap::from_iter(all)))
@@ -80,8 +86,8 @@ mod tests {
 
     type Reply = oneshot::Sender<Result<Vec<(usize, Fault)>>>;
 
-    #[test]
-    fn the_completions_during_one_call_share_the_next_and_keep_their_own_outcomes() {
+    #[tokio::test]
+    async fn the_completions_during_one_call_share_the_next_and_keep_their_own_outcomes() {
         let calls = Arc::new(Mutex::new(Vec::<(Vec<u32>, Reply)>::new()));
         let mut completions = Completions::<u32>::default();
         let mut add = |token: u32| {
