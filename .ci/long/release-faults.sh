@@ -96,6 +96,7 @@ part_power-loss() {
   step "a journal write without a flush is caught" linted catches journal-without-flush \
     'lost-write|inconsistent-offsets|journal is corrupt'
   step "a reference without a flush is caught" linted catches reference-without-flush 'lost-write|cannot read entry'
+  step "the same after a direct write" linted catches reference-without-flush 'lost-write|cannot read entry' --workload large
   step "a checkpoint without a flush is caught" linted catches checkpoint-without-flush 'lost-write|corrupt or missing|lacks synced bytes' \
     --set journal.file.bytes=1048576 --set journal.reference.bytes=0
   step "a state file without a flush is caught" linted catches state-without-flush 'cannot read the state' \

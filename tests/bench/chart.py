@@ -24,6 +24,8 @@ SUBTITLE = (
 )
 LOADS = {
     "sustained": "Sustained, large batches",
+    "sustained_compacted": "Sustained, compacted",
+    "sustained_groups": "Sustained, three groups",
     "sustained_small": "Sustained, 16 KiB batches",
     "sustained_java": "Sustained, Java's defaults",
     "sustained_rf1": "Sustained, one replica",

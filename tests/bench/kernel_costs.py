@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What the kernel alone takes for a gigabyte that three brokers take in: the least they could spend.
+"""What the kernel alone takes for a gigabyte that three brokers take in through the page cache.
 
 kernel_costs.py FOLDER [MIB]: writes MIB (1024) to a file in FOLDER, as a leader does (synced, kept in the page cache)
 and as a follower does (synced, forgotten), and sends as much over the loopback. Three rounds, in CPU seconds per GB.
