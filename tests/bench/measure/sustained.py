@@ -220,7 +220,9 @@ def rows(case: str, title: str) -> list[Row]:
 ROWS = [
     *rows("sustained", "1 KiB in large batches, 6 partitions"),
     *rows("sustained_compacted", f"the same, compacted, {COMPACTED_KEYS:,} keys"),
-    *rows("sustained_groups", f"the same, read by {GROUPS} groups at the end of the log"),
+    *rows(
+        "sustained_groups", f"the same, read by {GROUPS} groups at the end of the log"
+    ),
     *rows("sustained_small", "1 KiB in batches of 16 KiB, 24 partitions, franz-go"),
     *rows("sustained_java", "1 KiB in Java's default batches, 24 partitions"),
     *rows("sustained_rf1", "1 KiB, one partition, one replica"),
