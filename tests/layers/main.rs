@@ -22,7 +22,7 @@ const BROKER: &[(&str, Option<&str>)] = &[
     ("broker/coordinator", None),
     ("broker/queues", None),
     ("broker/services", Some("shares producer_states housekeeping tiering recovery scrub stats metrics telemetry traces produce
-        dead_letters state_topic usage broker audit_topic inspection")),
+        dead_letters state_topic usage broker audit_topic erasure inspection")),
     ("broker/kafka", None),
     ("broker/messaging-core", None),
     ("broker", Some("exposition rpc_handlers frontend http adapters start")),

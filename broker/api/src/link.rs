@@ -152,6 +152,11 @@ pub trait StandbyHost {
     fn read_keyed(&self, from: KeyedPosition) -> BoxFuture<'_, Result<KeyedPage, HostError>>;
     /// Writes records of one partition together. Fails unless the cluster is a standby.
     fn import_keyed(&self, records: Vec<KeyedRecord>) -> Change<'_>;
+
+    /// Stores an order of the source, whose offsets the mirror must have reached.
+    fn import_erasure(&self, order: tidelog_proto_link::erasure::Order) -> Change<'_>;
+    /// Whether the metadata has an unfinished order with this id.
+    fn is_erasing(&self, id: u64) -> bool;
 }
 
 /// What the leaders of a mirror partition know of a lag that has lasted.

@@ -12,7 +12,7 @@ const READ_BYTES: usize = 1 << 20;
 pub enum LoadOutcome {
     /// All records below this offset were replayed.
     Complete(i64),
-    /// `keep_going` returned `false`, or the replica was closed.
+    /// `keep_going` returned `false`, the replica was closed, or an erasure has begun.
     Abandoned,
     /// The log cannot be read at this offset.
     Unreadable(i64, StorageError),
@@ -26,7 +26,7 @@ pub fn replay<S: Shard>(
     keep_going: impl Fn() -> bool,
 ) -> LoadOutcome {
     let end = log.log_end_offset();
-    let mut next = log.log_start_offset();
+    let (mut next, erasure_epoch) = (log.log_start_offset(), log.erasure_epoch());
     while next < end {
         if !keep_going() {
             return LoadOutcome::Abandoned;
@@ -53,7 +53,11 @@ pub fn replay<S: Shard>(
         }
         next = read.next_offset;
     }
-    LoadOutcome::Complete(end)
+    // An erasure that has begun meanwhile may have hidden the tombstones of records that were read.
+    match log.erasure_epoch() == erasure_epoch {
+        true => LoadOutcome::Complete(end),
+        false => LoadOutcome::Abandoned,
+    }
 }
 
 fn replay_batch<S: Shard>(shard: &mut S, header: &BatchHeader, batch: &[u8]) {

@@ -15,6 +15,35 @@ use tokio::sync::mpsc;
 
 /// The table of MQTT sessions, by client id.
 pub const MQTT_SESSIONS: &str = "mqtt-sessions";
+/// The table of the views with MQTT's retained messages, by topic.
+pub const MQTT_RETAINED: &str = "mqtt-retained";
+
+/// The value of a view's field: a copy of one record. This is a stored format.
+#[derive(prost::Message)]
+pub struct ViewRecord {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    #[prost(int64, tag = "3")]
+    pub timestamp_ms: i64,
+    /// The encoded fields of the record. A tombstone has only the key, and is therefore not a
+    /// retained message.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub fields: Bytes,
+    /// The record's rank in MQTT's layout, or 0 if the cluster has no recorded layout.
+    #[prost(uint64, tag = "5")]
+    pub rank: u64,
+}
+
+impl ViewRecord {
+    pub fn precedence(&self) -> Precedence {
+        Precedence {
+            rank: self.rank,
+            time_ms: self.timestamp_ms,
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct EntryKey<'a> {

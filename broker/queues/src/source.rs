@@ -13,7 +13,7 @@ use tidelog_budget::{Account, Charge};
 use tidelog_replication::Partition;
 use tidelog_storage::batch::{BatchHeader, for_each_record};
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::AbortedTransaction;
+use tidelog_storage::log::{AbortedTransaction, Erasure};
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// The most chunks in the cache. A priority queue reads at one position for each priority in use.
@@ -51,6 +51,11 @@ pub trait Source {
     /// Returns the range of singly deleted records that contains `offset`, or else the first one
     /// after it. Only [`Undeleted`] skips such records.
     fn deleted_from(&self, _offset: i64) -> Option<Range<i64>> {
+        None
+    }
+
+    /// Returns an erasure once, when it has begun.
+    fn new_erasure(&mut self) -> Option<Arc<Erasure>> {
         None
     }
 
@@ -107,6 +112,9 @@ pub struct LogSource {
     partition: Arc<Partition>,
     /// The cached chunks, the most recently used first.
     chunks: VecDeque<Chunk>,
+    /// The log's erasure epoch when the cache was last emptied, and when an erasure was last returned.
+    cached_epoch: u64,
+    reported_epoch: u64,
     is_failing: bool,
     /// The share group that reads, if it must skip the copies that were redriven for others.
     pub(crate) group: Option<String>,
@@ -118,6 +126,8 @@ impl LogSource {
             cluster,
             partition,
             chunks: VecDeque::new(),
+            cached_epoch: 0,
+            reported_epoch: 0,
             is_failing: false,
             group: None,
         }
@@ -220,7 +230,18 @@ impl Source for LogSource {
             .with_deleted(|deleted| deleted.range_from(offset))
     }
 
+    fn new_erasure(&mut self) -> Option<Arc<Erasure>> {
+        let log = self.partition.log();
+        let epoch = log.erasure_epoch();
+        let is_new = std::mem::replace(&mut self.reported_epoch, epoch) != epoch;
+        is_new.then(|| log.erasure_from(0))?
+    }
+
     fn read(&mut self, from: i64) -> Result<(&[Record], i64), Unreadable> {
+        let epoch = self.partition.log().erasure_epoch();
+        if std::mem::replace(&mut self.cached_epoch, epoch) != epoch {
+            self.clear();
+        }
         let has_offset = |chunk: &Chunk| (chunk.first..chunk.next).contains(&from);
         match self.chunks.iter().position(has_offset) {
             Some(position) => self.chunks.make_contiguous()[..=position].rotate_right(1),

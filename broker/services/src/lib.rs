@@ -13,6 +13,7 @@
 //! | [`tiering`] | moves old records to remote storage |
 //! | [`recovery`] | lets a cluster continue after it has lost a majority |
 //! | [`metrics`], [`stats`] | count what the broker does, and keep the statistics of the last hour |
+//! | [`erasure`] | removes records from all copies |
 //! | [`usage`] | stores the traffic of topics and users, and reports it |
 //! | [`inspection`] | lists the clients, and writes the parts of a debug bundle |
 //! | [`telemetry`], [`traces`] | collect the metrics of clients, and export spans |
@@ -23,6 +24,7 @@
 pub mod audit_topic;
 pub mod broker;
 pub mod dead_letters;
+pub mod erasure;
 pub mod housekeeping;
 pub mod inspection;
 pub mod metrics;

@@ -255,4 +255,23 @@ impl StandbyHost for FrontEnd {
         let core = Core::new(self.broker().clone());
         Box::pin(async move { core.import_keyed(records).await.map_err(transient) })
     }
+
+    fn import_erasure(&self, order: tidelog_proto_link::erasure::Order) -> Change<'_> {
+        Box::pin(async move {
+            let stored =
+                tidelog_broker_services::erasure::requests::import(self.own_cluster(), order);
+            stored
+                .await
+                .map_err(|it| HostError(it.error.code(), it.message))
+        })
+    }
+
+    fn is_erasing(&self, id: u64) -> bool {
+        self.own_cluster()
+            .metadata
+            .load()
+            .erasures
+            .find(id)
+            .is_some()
+    }
 }

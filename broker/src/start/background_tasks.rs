@@ -63,6 +63,7 @@ pub fn start(broker: &Arc<Broker>, endpoints: &[Endpoint], removals: &Removals) 
         cluster,
         broker_sessions::end_stale,
     );
+    tasks.periodic("erasures", broker, tidelog_broker_services::erasure::run);
     from_floor(cluster, "scrub", &broker.scrubber, Scrubber::run);
     from_floor(cluster, "tiering", cluster, tiering::run);
     from_floor(cluster, "producer-expiry", &broker.appender, |appender| {

@@ -175,6 +175,7 @@ impl Parts {
             admission_refusal: Default::default(),
             shedding: Default::default(),
             recovery: Default::default(),
+            hiding: Default::default(),
             tenant_bytes: Default::default(),
             schema_registry: OnceLock::new(),
             rest_api: OnceLock::new(),

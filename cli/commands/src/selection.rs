@@ -1,4 +1,4 @@
-//! The options that select records, for `search` and `topic copy`.
+//! The options that select records, for `search`, `topic copy` and `topic erase`.
 
 use crate::output::{Target, name_value, unescape};
 use anyhow::{Error, Result};

@@ -14,7 +14,7 @@
 //! finds what holds records back. [`plan`] says what a change would bring about, and [`outcome`] what a
 //! failed one has. [`access_state`] reads and changes groups, revocations, audit rules and [`tenants`],
 //! [`users`] describes users with their groups, and [`password`] rotates their passwords.
-//! [`copy`] copies the records that a search would find, and [`walk`] reads ranges of offsets.
+//! [`copy`] copies the records that a search would find, [`erase`] erases them, and [`walk`] reads ranges of offsets.
 //! [`usage`] reports what tenants, topics and users store, write and read.
 
 pub mod access_state;
@@ -25,6 +25,7 @@ pub mod copy;
 pub mod dead_letters;
 pub mod deleted_entries;
 pub mod diagnosis;
+pub mod erase;
 pub mod holders;
 pub mod inspection;
 pub mod lag;

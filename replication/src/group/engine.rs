@@ -156,6 +156,13 @@ impl RaftGroup {
         0
     }
 
+    /// Purges the entries of a partition up to `applied`. A follower that lacks one gets a snapshot.
+    pub(crate) fn purge_through(&self, applied: LogId) {
+        if let Some(state) = self.engine.core() {
+            state.lock().purge_before(&self.log, applied.index + 1);
+        }
+    }
+
     /// Whether this replica of a partition is copying its log, or waits for its turn to.
     pub(crate) fn is_copying(&self) -> bool {
         self.engine

@@ -77,11 +77,16 @@ impl CoreState {
             .filter(|(_, bytes)| (1..=lag_bytes_max).contains(bytes))
             .min();
         let (end, bytes) = kept.unwrap_or((applied.index + 1, 0));
+        self.purge_before(log, end);
+        bytes
+    }
+
+    /// Purges the entries before `end`, which must be applied.
+    pub fn purge_before(&mut self, log: &GroupLog, end: u64) {
         if let Some(upto) = self.raft.entry_before(end) {
             log.purge(upto);
             self.raft.purge_before(upto.index);
         }
-        bytes
     }
 }
 

@@ -132,6 +132,13 @@ impl GroupMachine {
         self.applied.lock().last
     }
 
+    /// Like [`GroupMachine::applied_log_id`], but includes the entries of all records that the log has
+    /// published. Blocks on the disk.
+    pub fn settled_log_id(&self) -> Option<LogId> {
+        let _changing = self.changing.lock();
+        self.applied_log_id()
+    }
+
     /// The configuration as of the last applied entry.
     pub fn membership(&self) -> GroupMembership {
         self.applied.lock().membership.clone()

@@ -22,6 +22,7 @@ mod deletions;
 mod directory;
 mod disk_errors;
 pub mod disk_space;
+mod erasures;
 mod formation;
 pub mod in_sync;
 pub mod incoming;

@@ -178,14 +178,16 @@ impl Node {
             copy_cursors: Default::default(),
             repairs: self.repairs.clone(),
             repairing: Default::default(),
+            uploading: Default::default(),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),
             end_check: Arc::default(),
         });
-        self.shared
-            .partitions
-            .write()
-            .insert(group.id, partition.clone());
+        {
+            let erasures = self.shared.erasures.lock();
+            partition.log.set_erasure(erasures.get(&group.id).cloned());
+            (self.shared.partitions.write()).insert(group.id, partition.clone());
+        }
         partition.queue_in_sync_check();
         self.repairs.watch(&partition);
         if group.guard.phase().needs_survey() {

@@ -3,10 +3,11 @@
 //! `in_sync` decides which followers are in sync, `log_end` whether the replica may report the end
 //! of its log to a consumer, and `repair` replaces corrupt records with data from another replica,
 //! when `repairs` finds that due. `remote` has the operations of tiered storage, and `mirror` those of cluster links.
-//! `append_time` orders the times that the leader gives to batches.
+//! `append_time` orders the times that the leader gives to batches, and `erase` removes erased records.
 
 mod append_time;
 mod copy_source;
+mod erase;
 pub(crate) mod in_sync;
 pub mod log_end;
 mod loose_offsets;
@@ -106,6 +107,9 @@ pub struct Partition {
     pub(crate) repairs: Arc<repairs::Repairs>,
     /// Held during a repair.
     pub(crate) repairing: tokio::sync::Mutex<()>,
+    /// Held while this replica writes an object to remote storage and lists it, so that an erasure can
+    /// tell which objects are orphans.
+    pub uploading: tokio::sync::Mutex<()>,
     /// The followers' progress while this replica leads. Locked before the group's state.
     pub(crate) in_sync: Mutex<Tracker>,
     /// A check of the in-sync replicas is queued.

@@ -66,6 +66,8 @@ pub struct NodeShared {
     pub replaced_leaders: ArcSwap<BTreeMap<GroupId, BrokerId>>,
     /// Brokers that the metadata marks as in maintenance.
     pub maintenance: watch::Sender<BTreeSet<BrokerId>>,
+    /// Locked before `partitions`.
+    pub erasures: Mutex<BTreeMap<GroupId, Arc<tidelog_storage::log::Erasure>>>,
     pub disks: Disks,
     pub copy_scheduler: Arc<Scheduler>,
     pub rebuild: Rebuild,
@@ -101,6 +103,7 @@ impl NodeShared {
             transfers: Mutex::default(),
             replaced_leaders: ArcSwap::default(),
             maintenance: watch::Sender::default(),
+            erasures: Mutex::default(),
             disks: Disks::default(),
             rebuild,
             rpc_handler: OnceLock::new(),

@@ -159,6 +159,10 @@ impl KeptFiles {
         unused.map(|(path, _)| path.clone()).collect()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub fn forget(&mut self, file: &Path) {
         self.0.retain(|(path, _)| path != file);
     }

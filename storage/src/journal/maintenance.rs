@@ -2,7 +2,7 @@
 //! groups, recycles the older files and purges the journal.
 
 use super::device::Aligned;
-use super::purge::PurgeTimer;
+use super::purge::{self, PurgeTimer};
 use super::schedule::{Demand, Due, Need};
 use super::{Checkpointer, FILES_PER_CHECKPOINT, Journal, Shared};
 use crate::volume::{Priority, StepSize};
@@ -27,6 +27,8 @@ pub struct Requests {
     has_preparation_failed: bool,
     /// The state files that no checkpoint references any more.
     pub obsolete: Vec<PathBuf>,
+    /// The callers that wait for a purge.
+    pub purges: Vec<purge::Waiter>,
     pub closed: bool,
 }
 
@@ -70,10 +72,9 @@ pub fn run_file_thread(journal: &Journal) {
 pub fn run_checkpoint_thread(journal: &Journal, checkpointer: &dyn Checkpointer) {
     let mut purges = PurgeTimer::new(journal.shared.config.retention);
     let mut deadline = purges.due;
-    while journal
-        .shared
-        .wait_for(|requests| requests.checkpoint.is_some(), Some(deadline))
-    {
+    let is_requested = |it: &Requests| it.checkpoint.is_some() || !it.purges.is_empty();
+    while journal.shared.wait_for(is_requested, Some(deadline)) {
+        purge::serve_requests(journal, checkpointer);
         purges.purge_if_due(journal, checkpointer);
         let postponed = checkpoint_if_due(journal, checkpointer);
         deadline = postponed.map_or(purges.due, |at| at.min(purges.due));
@@ -83,6 +84,7 @@ pub fn run_checkpoint_thread(journal: &Journal, checkpointer: &dyn Checkpointer)
 /// Does the requested work of both threads.
 pub fn step(journal: &Journal, checkpointer: &dyn Checkpointer) {
     maintain_files(journal);
+    purge::serve_requests(journal, checkpointer);
     if journal.shared.requests.lock().checkpoint.is_some() {
         checkpoint_if_due(journal, checkpointer);
     }

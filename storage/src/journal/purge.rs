@@ -49,6 +49,38 @@ impl PurgeTimer {
     }
 }
 
+/// Gets the result of a purge, with the reason of a failure.
+pub type Waiter = Box<dyn FnOnce(Result<(), String>) + Send>;
+
+impl Journal {
+    /// Removes the entries that are applied now from all files, and then calls `done`. A journal that
+    /// is closed first never does.
+    pub fn request_purge(&self, done: Waiter) {
+        self.shared.request(|requests| requests.purges.push(done));
+        if let Some(stepper) = &self.stepper {
+            stepper.filled();
+        }
+    }
+}
+
+/// One purge serves all callers that have waited for it.
+pub fn serve_requests(journal: &Journal, checkpointer: &dyn Checkpointer) {
+    let waiters = std::mem::take(&mut journal.shared.requests.lock().purges);
+    if waiters.is_empty() {
+        return;
+    }
+    let files = &journal.shared.files;
+    // Only a checkpoint releases such files.
+    (journal.shared.has_entries).fetch_or(files.has_kept(), Ordering::Relaxed);
+    let result = match purge(journal, checkpointer) {
+        Ok(()) if files.has_kept() => {
+            Err("the entries from before the start are still in use".to_owned())
+        }
+        result => result.map_err(|error| error.to_string()),
+    };
+    waiters.into_iter().for_each(|done| done(result.clone()));
+}
+
 /// Does nothing if the files hold no entry. Must not run beside another checkpoint.
 pub fn purge(journal: &Journal, checkpointer: &dyn Checkpointer) -> io::Result<()> {
     let has_entries = &journal.shared.has_entries;

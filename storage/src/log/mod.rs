@@ -19,7 +19,7 @@
 //!   `opening` and `length_check` look for it at a start. `former` keeps the records of an unfinished copy.
 //! - Cluster linking: `mirror` restricts the batches that the log accepts.
 //! - Cleanup: `start` deletes old records and `compaction` removes superseded ones. `ages` measures
-//!   their age where timestamps cannot.
+//!   their age where timestamps cannot. `erasure` hides the records that are being erased.
 //! - Tiered storage: `remote` lists the uploaded ranges and defines their format, and `local_start`
 //!   drops the local copies.
 
@@ -37,6 +37,7 @@ mod corruption;
 mod dir_guard;
 mod direct;
 mod epochs;
+mod erasure;
 pub(crate) mod files;
 mod flush;
 pub mod former;
@@ -89,10 +90,12 @@ pub use append::{AppendBatch, AppendOutcome};
 pub use batch_flush::with_batched_writeback;
 pub use cold_read::Residency;
 pub use compaction::{
-    CompactionNeed, CompactionReport, CompactionRun, OffsetSet, SegmentRefresh, Throttle,
+    CompactionNeed, CompactionReport, CompactionRun, EraseError, OffsetSet, SegmentRefresh,
+    Throttle,
 };
 pub use config::LogConfig;
 pub use epochs::EpochCheck;
+pub use erasure::{Erasure, KeyRule};
 pub use flush::{FlushTicket, LogOutline};
 pub use index::INDEX_STEP_MAX;
 pub use local_start::LocalSegment;
@@ -209,6 +212,8 @@ pub struct PartitionLog {
     ages: Mutex<Ages>,
     /// Compaction keeps expired tombstones and markers until then.
     tombstones_held_until: Mutex<Option<std::time::Instant>>,
+    /// No other lock is taken while its lock is held.
+    erasure: erasure::ErasureSlot,
     /// Compaction progress.
     compaction: Mutex<CompactionState>,
     /// Held while `compaction` is changed and saved, so that its readers do not wait for the disk.
@@ -341,6 +346,7 @@ impl PartitionLog {
             settled: AtomicU64::new(0),
             tombstones_held_until: Mutex::default(),
             ages: Mutex::new(Ages::read(dir)),
+            erasure: Default::default(),
             compaction: Mutex::new(compaction),
             saving_compaction: Mutex::new(()),
             compacting: Mutex::new(()),

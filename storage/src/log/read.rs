@@ -107,6 +107,21 @@ impl PartitionLog {
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<LogRead<S>, StorageError> {
+        // In this order, because an erasure ends only after its segments have been replaced.
+        let Some(erasure) = self.erasure_of_read(from) else {
+            return self.read_stored(from, upper, max_bytes, min_one_batch);
+        };
+        let read = self.read_stored(from, upper, max_bytes, min_one_batch)?;
+        Ok(erasure.hide(read)?.into_form())
+    }
+
+    fn read_stored<S: ReadForm>(
+        &self,
+        from: Offset,
+        upper: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogRead<S>, StorageError> {
         self.check_open()?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         if from < start || from > end {
@@ -147,7 +162,7 @@ impl PartitionLog {
                 if until < read.next_offset {
                     self.report(until);
                     return match until > from {
-                        true => self.read_as(from, until, max_bytes, min_one_batch),
+                        true => self.read_stored(from, until, max_bytes, min_one_batch),
                         false => continues.map(|_| read),
                     };
                 }

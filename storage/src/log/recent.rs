@@ -7,7 +7,7 @@
 //! which is small enough to be verified and copied when it is applied.
 //!
 //! Only offsets of the active segment are served. Compaction and tiering leave that segment alone,
-//! and a repair restores the same bytes, so nothing here is ever invalidated.
+//! an erasure closes it, and a repair restores the same bytes, so nothing here is ever invalidated.
 
 use super::PartitionLog;
 use super::append::Accepted;
@@ -214,7 +214,8 @@ impl PartitionLog {
         let upper = upper.min(end);
         let is_readable = (self.log_start_offset()..upper).contains(&from)
             && self.check_open().is_ok()
-            && !self.is_behind(from);
+            && !self.is_behind(from)
+            && self.erasure_of_read(from).is_none();
         let read = match is_readable {
             true => (recent.lists.lock()).read(from, upper, max_bytes, min_one_batch),
             false => None,

@@ -1,6 +1,7 @@
 //! The state that most modules need: the broker's id, settings, replicas and cluster metadata.
 
 pub mod catch_up;
+mod erasures;
 mod floor;
 mod hold;
 mod rebuild;
@@ -70,6 +71,7 @@ pub struct Cluster {
     /// The name and the validator of each listener that accepts OAuth tokens.
     pub token_validators: Vec<(String, TokenValidator)>,
     pub recovery: RecoveryProgress,
+    pub hiding: erasures::Hiding,
     pub tenant_bytes: tenant_bytes::TenantBytes,
     /// Weak, because the registry holds a handle to the broker.
     pub schema_registry: OnceLock<Weak<dyn SchemaRegistry>>,

@@ -301,6 +301,9 @@ impl Pass<'_> {
             Ok(found) => found,
             Err(error) => return self.redirect(topic, requested.partition, error),
         };
+        if !self.cluster.may_serve_records() {
+            return self.failed(PartitionError::NotLeaderOrFollower.into());
+        }
         // Register before reading, so that no later append is missed.
         found.partition.notify_on_change(waiter);
         if let Some(replica) = self.preferred_replica(&found) {

@@ -73,6 +73,8 @@ pub struct LogReader<'a> {
     remote: Option<(&'a Arc<ChunkCache>, &'a Partition)>,
     /// `None` reads only chunks that are cached already.
     kind: Option<ReaderKind>,
+    /// See [`Cluster::may_serve_records`].
+    may_serve: bool,
 }
 
 impl<'a> LogReader<'a> {
@@ -86,6 +88,7 @@ impl<'a> LogReader<'a> {
             log: partition.log(),
             remote: cluster.remote.as_ref().map(|r| (&r.cache, partition)),
             kind,
+            may_serve: cluster.may_serve_records(),
         }
     }
 
@@ -95,6 +98,7 @@ impl<'a> LogReader<'a> {
             log,
             remote: None,
             kind: None,
+            may_serve: true,
         }
     }
 
@@ -104,6 +108,10 @@ impl<'a> LogReader<'a> {
     /// Fails if the log cannot be read, or the records have yet to be downloaded.
     pub fn read(&self, range: ReadRange) -> Result<Records, ReadFailure> {
         let offset = range.from;
+        if !self.may_serve {
+            let path = self.log.dir().to_owned();
+            return Err(StorageError::Closed { path }.into());
+        }
         if !self.log.is_remote(offset) {
             match segments::read(self.log, range) {
                 // The segments were dropped a moment ago.
@@ -111,6 +119,7 @@ impl<'a> LogReader<'a> {
                 result => return Ok(result?),
             }
         }
+        let erasure = self.log.erasure_from(0);
         let chunk = self.chunk(offset).map_err(|miss| {
             let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
             match offset < start {
@@ -118,7 +127,10 @@ impl<'a> LogReader<'a> {
                 false => ReadFailure::Remote { offset, miss },
             }
         })?;
-        let batches = chunk.read(offset, range.upper, range.bytes_max, range.at_least_one)?;
+        let mut batches = chunk.read(offset, range.upper, range.bytes_max, range.at_least_one)?;
+        if let Some(erasure) = erasure {
+            batches = erasure.hide(batches).map_err(StorageError::from)?;
+        }
         let until = batches.next_offset;
         if let Some((cache, partition)) = self.remote
             && self.kind != Some(ReaderKind::Lookup)

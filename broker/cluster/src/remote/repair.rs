@@ -23,11 +23,14 @@ impl RemoteReader for RepairSource {
         let topic = Uuid::from_bytes(topic);
         Box::pin(async move {
             let key = PartitionKey { topic, partition };
+            let erasure = log.erasure_from(0);
             let chunk = cache.wait(key, &log, from, ReaderKind::Lookup).await;
             let read = chunk
                 .map_err(io::Error::other)?
                 .read(from, until, usize::MAX, true);
-            Ok(read.map_err(io::Error::other)?.slices.concat())
+            let batches = read.map_err(io::Error::other)?.slices.concat();
+            let rest = erasure.map(|it| it.apply_to_all(&batches)).transpose();
+            Ok(rest.map_err(io::Error::other)?.flatten().unwrap_or(batches))
         })
     }
 }

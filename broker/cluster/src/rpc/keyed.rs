@@ -8,7 +8,7 @@ pub struct KeyedRequest {
     /// The entry's key, in the form `TABLE/NAME`.
     #[prost(string, tag = "1")]
     pub key: String,
-    #[prost(oneof = "KeyedCall", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "KeyedCall", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub call: Option<KeyedCall>,
 }
 
@@ -28,6 +28,22 @@ pub enum KeyedCall {
     /// A broker that does not know this call sends no reply.
     #[prost(message, tag = "7")]
     List(ListCall),
+    /// Never sent to another broker.
+    #[prost(message, tag = "8")]
+    Erase(EraseCall),
+}
+
+/// Handles one page of a view's fields for an erasure. The reply has the name of the next one.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct EraseCall {
+    /// The id of the order.
+    #[prost(fixed64, tag = "1")]
+    pub order: u64,
+    #[prost(string, tag = "2")]
+    pub from: String,
+    /// Writes the fields again, instead of only removing the erased ones.
+    #[prost(bool, tag = "3")]
+    pub rewrites: bool,
 }
 
 /// Lists one page of a shard's entries: those of the table of the request's key, from that key on.
@@ -177,7 +193,7 @@ pub struct ReadCall {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyedReply {
-    /// Whether a claim, a write or an import was accepted.
+    /// Whether a claim, a write or an import was accepted, or whether an erasure has found the view.
     #[prost(bool, tag = "1")]
     pub is_accepted: bool,
     #[prost(message, optional, tag = "2")]
@@ -205,6 +221,9 @@ pub struct KeyedReply {
     /// The size of the fields of a read, if they are withheld.
     #[prost(uint64, tag = "11")]
     pub withheld_bytes: u64,
+    /// The number of fields that an erasure has removed.
+    #[prost(uint64, tag = "12")]
+    pub erased: u64,
 }
 
 impl KeyedReply {

@@ -12,6 +12,7 @@ use super::Coordinator;
 use async_recursion::async_recursion as boxed;
 use deletions::Deletions;
 pub use shard::copies::portable;
+pub use shard::erase::field_prefix;
 use shard::{KeyedShard, Listeners};
 use std::sync::Arc;
 use tidelog_broker_cluster::cluster::Cluster;

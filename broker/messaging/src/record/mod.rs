@@ -161,6 +161,12 @@ pub fn decoded_bytes(bytes: &[u8]) -> usize {
     sum + size_of::<Message>() + usize::from(has_types) * nested_bytes * size_of::<Value>()
 }
 
+/// Returns the record's key and value as Kafka's consumers see them. A null value is empty.
+pub fn key_and_value(bytes: &[u8]) -> (Option<&[u8]>, &[u8]) {
+    let tail = Tail::parse(bytes);
+    (tail.key, tail.value)
+}
+
 /// Returns the record's headers as Kafka's consumers see them. A null value is empty.
 pub fn headers(bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     Tail::parse(bytes)

@@ -35,6 +35,7 @@ pub struct TopicConfig {
     /// The subjects that the schema ids of keys are validated against, if they are.
     pub key_subjects: Option<SubjectNameStrategy>,
     pub value_subjects: Option<SubjectNameStrategy>,
+    pub is_erasable: bool,
     pub tiering: Tiering,
     /// Whether batches reach other racks through remote storage.
     pub is_relayed: bool,
@@ -66,6 +67,7 @@ impl From<&TopicValues> for TopicConfig {
             value_subjects: values
                 .confluent_value_schema_validation
                 .then_some(values.confluent_value_subject_name_strategy),
+            is_erasable: values.erase_enable,
             tiering: Tiering::from(values),
             is_relayed: values.remote_replication_enable,
             log: LogConfig {

@@ -10,6 +10,7 @@ use super::access::users::AlterUsers;
 use super::catalog::commands::{CatalogChange, CatalogReply};
 use super::catalog::{Catalog, CatalogRecord};
 use super::downtimes::{self, RecordDowntimes};
+use super::erasures::{AlterErasures, Erasures, ErasuresRecord};
 use super::features::supported_levels;
 use super::home::{AutomaticMove, Home};
 use super::image::{BrokerMeta, Dropped, MetadataImage, PartitionMeta, Reassignment, Topic};
@@ -37,7 +38,7 @@ pub struct Envelope {
     pub version: u32,
     #[prost(
         oneof = "Command",
-        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52, 60, 61, 62"
+        tags = "2, 3, 4, 5, 6, 7, 12, 13, 14, 15, 16, 17, 24, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50, 51, 52, 60, 61, 62, 63"
     )]
     pub command: Option<Command>,
 }
@@ -119,6 +120,8 @@ pub enum Command {
     Migrate(Migrate),
     #[prost(message, tag = "62")]
     AlterAccessState(Box<AlterAccessState>),
+    #[prost(message, tag = "63")]
+    AlterErasures(Box<AlterErasures>),
 }
 
 /// Registers a new data directory under an id that has been used, and marks the broker as
@@ -617,6 +620,8 @@ pub struct Snapshot {
     pub releases: Option<ReleasesRecord>,
     #[prost(btree_map = "int32, uint64", tag = "60")]
     pub downtimes_ms: BTreeMap<i32, u64>,
+    #[prost(message, optional, tag = "61")]
+    pub erasures: Option<ErasuresRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -871,6 +876,7 @@ impl Snapshot {
             recoveries: image.recoveries.record(),
             standby: image.standby.record(),
             releases: image.releases.record(),
+            erasures: image.erasures.record(),
             downtimes_ms: downtimes::encode(&image.downtimes),
             unpurged: image
                 .unpurged
@@ -904,6 +910,7 @@ impl Snapshot {
             recoveries: Recoveries::from_record(self.recoveries.as_ref()),
             standby: Standby::from_record(self.standby.as_ref()),
             releases: Releases::from_record(self.releases.as_ref()),
+            erasures: Erasures::from_record(self.erasures.as_ref()),
             downtimes: downtimes::decode(&self.downtimes_ms),
             applied_index: self.applied_index,
             cluster_id: self.cluster_id.clone(),

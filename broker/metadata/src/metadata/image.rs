@@ -4,6 +4,7 @@ use super::access::Access;
 use super::catalog::Catalog;
 use super::deleted::Deleted;
 use super::downtimes::Downtimes;
+use super::erasures::Erasures;
 use super::features::SupportedLevels;
 use super::history::Rule;
 use super::home::Home;
@@ -211,6 +212,7 @@ pub struct MetadataImage {
     /// By topic name.
     pub mirrors: SortedMap<String, Arc<Mirror>>,
     pub standby: Standby,
+    pub erasures: Erasures,
 }
 
 /// A replica that its broker must remove.

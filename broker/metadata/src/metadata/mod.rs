@@ -8,6 +8,7 @@
 //! - [`replacements`] admits a new data directory under the id of a lost one.
 //! - [`releases`] ends the hold of a restored cluster.
 //! - [`downtimes`] counts how long brokers have been unreachable.
+//! - [`erasures`] has the orders that erase records, and their confirmations.
 //! - [`deleted`] records the Raft groups and directories of deleted partitions.
 //! - [`client_metrics`] stores subscriptions to client metrics.
 //! - [`access`] stores users, ACLs, quotas and delegation tokens.
@@ -26,6 +27,7 @@ pub mod command;
 pub mod definitions;
 pub mod deleted;
 pub mod downtimes;
+pub mod erasures;
 pub mod features;
 pub mod history;
 pub mod home;

@@ -4,7 +4,7 @@
 //!
 //! | Version | Adds |
 //! |---|---|
-//! | 11 | the default dead-letter queues with the topics of their sources, and `dead.letter.discard`; dead letters that wait for every target of Tidelog's own commands; the records that a forced recovery has set aside; the migration from below the floor, and the queues that keep their former policies; groups, confirmed ACLs of groups, revocations, previous passwords and audit rules |
+//! | 11 | the default dead-letter queues with the topics of their sources, and `dead.letter.discard`; dead letters that wait for every target of Tidelog's own commands; the records that a forced recovery has set aside; the migration from below the floor, and the queues that keep their former policies; groups, confirmed ACLs of groups, revocations, previous passwords and audit rules; erasures |
 //!
 //! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
 //! the newest version that its builds support. An existing cluster keeps its version until an
@@ -41,6 +41,8 @@ pub const FIRST_WITH_SET_ASIDE: u32 = 11;
 pub const FIRST_WITH_GROUPS: u32 = 11;
 /// The first version in which brokers record the use of topics and the clients of users.
 pub const FIRST_WITH_USAGE: u32 = 11;
+/// The first version in which records can be erased.
+pub const FIRST_WITH_ERASURES: u32 = 11;
 
 impl MetadataImage {
     /// The `metadata.version` in use.

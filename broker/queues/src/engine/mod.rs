@@ -103,6 +103,8 @@ pub struct Engine<S> {
     end: i64,
     /// The offset after the last transaction marker.
     markers_end: i64,
+    /// The offset after the last record that was erased while this engine ran.
+    erased_end: i64,
     /// The state that the previous leader left, until the scan has passed all of it.
     inherited: Option<ShareProgress>,
     totals: ShareTotals,
@@ -197,6 +199,7 @@ impl<S: Source> Engine<S> {
             scan: progress.start,
             end: progress.start,
             markers_end: 0,
+            erased_end: 0,
             totals: progress.totals,
             named: PendingEntries::restore(&progress.named).map(Box::new),
             ack_history: AckHistory::restore(&progress.named),
@@ -241,6 +244,7 @@ impl<S: Source> Engine<S> {
         self.stamps.observe(end, now_ms);
         self.selectors.begin_iteration();
         self.drop_below(start);
+        self.drop_erased();
         self.recover();
         if !self.is_recovering() {
             self.follow_clock_jump();
@@ -483,6 +487,19 @@ impl<S: Source> Engine<S> {
             self.index.finish(offset);
         }
         self.skip_to(start);
+    }
+
+    /// Finishes the messages whose records are being erased, even if they are leased.
+    fn drop_erased(&mut self) {
+        let Some(erasure) = self.source.new_erasure() else {
+            return;
+        };
+        let indexed = self.index.entries().map(|(offset, _)| offset);
+        for offset in Vec::from_iter(indexed.filter(|it| erasure.offsets.contains(*it))) {
+            self.discard(offset, DiscardReason::Purged);
+        }
+        // Unread offsets count as ready messages.
+        self.erased_end = self.erased_end.max(erasure.end());
     }
 
     fn skip_to(&mut self, offset: i64) {

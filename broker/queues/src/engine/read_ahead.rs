@@ -68,10 +68,11 @@ impl<S: Source> Engine<S> {
         } else {
             self.budget.limit()
         };
-        // Markers and aborted records must not count as ready messages, so the scan passes all
-        // markers. Neither must the copies that were redriven for other queues, so a queue that
+        // Markers, aborted and erased records must not count as ready messages, so the scan passes
+        // them. Neither must the copies that were redriven for other queues, so a queue that
         // seems full reads on before it drops or refuses a message.
-        if self.is_eager || is_stalled || self.scan < self.markers_end || self.exceeds_limit(1, 0) {
+        let has_gaps = self.scan < self.markers_end.max(self.erased_end);
+        if self.is_eager || is_stalled || has_gaps || self.exceeds_limit(1, 0) {
             let has_room = self.scan < self.end && self.read_ahead_used() < limit;
             if has_room {
                 self.scan_more();

@@ -19,7 +19,7 @@ use tidelog_storage::log::{CompactionReport, CompactionRun, DeletedPrefix, Offse
 use tidelog_values::clock::now_ms;
 use tokio::runtime::Handle;
 
-/// Cleaner statistics for `/metrics`.
+/// Cleaner statistics for `/metrics`, and the limit that erasures share with the cleaner.
 #[derive(Default)]
 pub struct CleanerStatus {
     pub runs: AtomicU64,
@@ -31,6 +31,7 @@ pub struct CleanerStatus {
     pub max_dirty_permille: AtomicU64,
     /// Milliseconds since the Unix epoch, or 0 if the cleaner has never run.
     pub last_run_ms: AtomicI64,
+    pub throttle: Throttle,
 }
 
 impl CleanerStatus {
@@ -110,7 +111,6 @@ struct Shared {
     /// eligible again.
     ineligible_until: Mutex<HashMap<GroupId, Instant>>,
     woken: Condvar,
-    throttle: Throttle,
 }
 
 /// The cleaner threads, which run until [`Cleaner::stop`]. A simulated host has no threads and uses
@@ -144,8 +144,8 @@ impl Cleaner {
             threads: Mutex::default(),
             ineligible_until: Mutex::default(),
             woken: Condvar::new(),
-            throttle: Throttle::new(settings.bytes_per_second),
         });
+        status.throttle.set_limit(settings.bytes_per_second);
         let host = cluster.node.host();
         if settings.threads > 0 {
             if matches!(host, Host::Simulated(_)) {
@@ -184,7 +184,7 @@ impl Shared {
             if std::mem::replace(&mut *self.settings.lock(), settings) == settings {
                 continue;
             }
-            self.throttle.set_limit(settings.bytes_per_second);
+            self.status.throttle.set_limit(settings.bytes_per_second);
             if matches!(self.cluster.node.host(), Host::System)
                 && let Err(error) = self.start_threads()
             {
@@ -377,7 +377,7 @@ impl Shared {
             now_ms: now_ms(),
             closed_before: 0,
             memory_bytes: self.settings.lock().memory_bytes,
-            throttle: &self.throttle,
+            throttle: &self.status.throttle,
             should_continue: &should_continue,
         };
         let began = Instant::now();

@@ -56,11 +56,10 @@ pub async fn expired(replica: &Replica, offset: i64) -> Result<(), TaskError> {
     replica.propose(RemoteChange::Forgotten(offset)).await
 }
 
-/// Deletes the unlisted objects that are at least `age_ms` old, and reports listed ones that are
-/// missing. A younger object may belong to an upload that is about to be listed.
-pub async fn sweep(replica: &Replica, age_ms: i64) -> Result<(), TaskError> {
+/// Deletes the unlisted objects that are at least `age_ms` old. A younger object may belong to an upload
+/// that is about to be listed. Returns the names of the listed objects that the store did not have.
+pub async fn orphans(replica: &Replica, age_ms: i64) -> Result<BTreeSet<String>, TaskError> {
     let (log, prefix) = (replica.log(), replica.key().prefix());
-    let listed_before = log.remote_ranges(i64::MIN, i64::MAX);
     let objects = replica.bucket.list(&prefix).await?.objects;
     replica.confirm_leader().await?;
     // Only committed records are uploaded, so no orphan extends beyond the log.
@@ -81,7 +80,7 @@ pub async fn sweep(replica: &Replica, age_ms: i64) -> Result<(), TaskError> {
         .into());
     }
     let listed = log.remote_ranges(i64::MIN, i64::MAX);
-    let names: BTreeSet<String> = listed.iter().map(RemoteRange::object_name).collect();
+    let mut names: BTreeSet<String> = listed.iter().map(RemoteRange::object_name).collect();
     let orphans = objects.iter().filter(|object| {
         let is_own = RemoteRange::from_object_name(&object.name).is_some();
         let is_old = now_ms().saturating_sub(object.modified_ms) >= age_ms;
@@ -96,13 +95,22 @@ pub async fn sweep(replica: &Replica, age_ms: i64) -> Result<(), TaskError> {
         );
     }
     delete_all(&replica.cluster, &replica.bucket, orphans).await?;
-    let present: BTreeSet<&str> = objects.iter().map(|object| &*object.name).collect();
+    for object in &objects {
+        names.remove(&object.name);
+    }
+    Ok(names)
+}
+
+/// Deletes the [`orphans`], and reports listed objects that are missing.
+pub async fn sweep(replica: &Replica, age_ms: i64) -> Result<(), TaskError> {
+    let log = replica.log();
+    let listed_before = log.remote_ranges(i64::MIN, i64::MAX);
+    let missing = orphans(replica, age_ms).await?;
     for range in listed_before
         .iter()
         .filter(|r| r.end > log.log_start_offset())
     {
-        let name = range.object_name();
-        if names.contains(&name) && !present.contains(&*name) {
+        if missing.contains(&range.object_name()) {
             let key = replica.key().object(range);
             return Err(RemoteError::Missing { key }.into());
         }

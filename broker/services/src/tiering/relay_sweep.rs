@@ -46,6 +46,21 @@ pub async fn run(cluster: &Cluster, bucket: &Bucket) {
     }
 }
 
+/// Deletes all objects that exist now, after their transfers have had the time to end.
+///
+/// # Errors
+/// Fails if the store does not respond, or belongs to another cluster.
+pub async fn clear(cluster: &Cluster, bucket: &Bucket) -> Result<(), TaskError> {
+    let mut listed = BTreeSet::new();
+    sweep(cluster, bucket, &mut listed).await?;
+    if !listed.is_empty() {
+        let timeout_ms = cluster.config.fixed.remote_replication_timeout_ms;
+        tokio::time::sleep(Duration::from_millis(timeout_ms)).await;
+        sweep(cluster, bucket, &mut listed).await?;
+    }
+    Ok(())
+}
+
 /// Deletes the objects that are still `listed`, and replaces that with the new listing.
 async fn sweep(
     cluster: &Cluster,

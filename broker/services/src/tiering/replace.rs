@@ -49,6 +49,7 @@ pub(super) async fn offer(
     if from >= lost.end || log.is_remote(from) {
         return Ok(());
     }
+    let _uploading = replica.partition.uploading.lock().await;
     let Some(epoch) = ask(replica, lost, None).await else {
         return Ok(());
     };
@@ -81,6 +82,7 @@ pub async fn respond(cluster: &Arc<Cluster>, request: &ReplaceObject) -> Option<
         return None;
     }
     if let Some(range) = request.replacement {
+        let _uploading = replica.partition.uploading.lock().await;
         bucket.footer(replica.key(), &range).await.ok()?;
         replica.propose(RemoteChange::Added(range)).await.ok()?;
         tracing::warn!(

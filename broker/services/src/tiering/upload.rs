@@ -15,7 +15,7 @@ use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
 /// The size of every part but the last. Some stores require them to be equal.
-const PART_BYTES: usize = 32 << 20;
+pub const PART_BYTES: usize = 32 << 20;
 /// The size of one read. Its pages are still in the processor's cache for the chunk's checksum.
 const READ_BYTES: usize = 512 << 10;
 
@@ -30,6 +30,7 @@ pub async fn upload(
     join_ms: i64,
     rate: &RateLimiter,
 ) -> Result<(), TaskError> {
+    let _uploading = replica.partition.uploading.lock().await;
     let epoch = replica.check_leader()?;
     if replica.log().has_compacted_records(offsets.start) {
         return Err(RemoteError::Local(format!(
@@ -106,14 +107,45 @@ fn timestamp_at(partition: &Partition, offset: i64) -> i64 {
 
 /// What an upload may have written to the store.
 #[derive(Default)]
-struct Started {
+pub struct Started {
     key: Option<String>,
     parts: Option<Box<dyn Upload>>,
 }
 
 impl Started {
+    /// Sends the next part of the object `key`. An object with one part takes one request.
+    pub async fn put(
+        &mut self,
+        bucket: &Bucket,
+        key: &str,
+        part: Vec<Bytes>,
+        is_last: bool,
+    ) -> Result<(), RemoteError> {
+        self.key = Some(key.to_owned());
+        if self.parts.is_none() && is_last {
+            let bytes: usize = part.iter().map(Bytes::len).sum();
+            return bucket
+                .send(key, bytes as u64, bucket.store.put(key, part))
+                .await;
+        }
+        let upload = match &mut self.parts {
+            Some(upload) => upload,
+            none => none.insert(bucket.send(key, 0, bucket.store.begin_upload(key)).await?),
+        };
+        // A short last part needs as much time for its retries as the others.
+        bucket
+            .send(key, PART_BYTES as u64, upload.put_part(part))
+            .await?;
+        if is_last {
+            bucket
+                .send(key, PART_BYTES as u64, upload.complete())
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Tries to remove an object that was never proposed. A failed request may have taken effect.
-    async fn discard(self, bucket: &Bucket) {
+    pub async fn discard(self, bucket: &Bucket) {
         let Some(key) = self.key else {
             return;
         };
@@ -141,29 +173,10 @@ async fn send(
         let bytes: usize = part.iter().map(Bytes::len).sum();
         rate.acquire(bytes).await;
         let key = replica.key().object(&source.range);
-        started.key = Some(key.clone());
-        if started.parts.is_none() && source.is_finished() {
-            bucket
-                .send(&key, bytes as u64, bucket.store.put(&key, part))
-                .await?;
-            return Ok(source.range);
-        }
-        let upload = match &mut started.parts {
-            Some(upload) => upload,
-            none => none.insert(
-                bucket
-                    .send(&key, 0, bucket.store.begin_upload(&key))
-                    .await?,
-            ),
-        };
-        // A short last part needs as much time for its retries as the others.
-        bucket
-            .send(&key, PART_BYTES as u64, upload.put_part(part))
+        started
+            .put(bucket, &key, part, source.is_finished())
             .await?;
         if source.is_finished() {
-            bucket
-                .send(&key, PART_BYTES as u64, upload.complete())
-                .await?;
             return Ok(source.range);
         }
     }

@@ -79,7 +79,7 @@ fn rate(text: &str) -> Result<Rate, String> {
 }
 
 /// Keeps the client's error, for which the command has remedies.
-fn plain_error(error: copy::Error) -> Error {
+pub fn plain_error(error: copy::Error) -> Error {
     match error {
         copy::Error::Client(error) => error.into(),
         copy::Error::Refused(reason) => anyhow!(reason),

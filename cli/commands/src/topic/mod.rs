@@ -6,6 +6,7 @@ mod delete;
 mod delete_records;
 mod describe;
 mod elect;
+mod erase;
 mod list;
 pub mod names;
 mod reassign;
@@ -66,6 +67,11 @@ enum Command {
                       After an interruption, the same command continues without a gap or a duplicate."
     )]
     Copy(Box<copy::CopyCommand>),
+    /// Remove selected records for good, from all replicas and from remote storage
+    #[command(after_help = "Examples:\n  tidelog topic erase people --key c7\n  \
+                      tidelog topic erase orders --where 'customer.id = c7' --execute\n  \
+                      tidelog topic erase orders --status")]
+    Erase(Box<erase::EraseCommand>),
     /// Delete the records before a position, or all records
     #[command(
         name = "delete-records",
@@ -122,6 +128,7 @@ impl Topic {
                 Command::Describe(describe) => describe.run(admin, json).await,
                 Command::Alter(alter) => alter.run(admin, json).await,
                 Command::Copy(copy) => Box::pin(copy.run(admin, &self.target)).await,
+                Command::Erase(erase) => Box::pin(erase.run(admin, &self.target)).await,
                 Command::DeleteRecords(delete) => delete.run(admin, json).await,
                 Command::Move(moves) => moves.run(admin, json).await,
                 Command::Elect(elect) => elect.run(admin, json).await,

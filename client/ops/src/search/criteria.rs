@@ -61,6 +61,15 @@ impl Criteria {
         !has_times && !self.has_contents()
     }
 
+    /// The key, if all its records in the selected partitions match.
+    pub fn only_key(&self) -> Option<&[u8]> {
+        let others = Criteria {
+            key: None,
+            ..self.clone()
+        };
+        (self.key.as_deref()).filter(|_| others.takes_all() && self.offsets.is_none())
+    }
+
     /// Whether a key, a header or a value is sought.
     pub fn has_contents(&self) -> bool {
         self.key.is_some()

@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tidelog_messaging::budget::Charge;
 use tidelog_messaging::{
-    EntryKey, FieldChange, LogRecord, Message, MqttDiscard, MqttSkip, Precedence, Selection, Topic,
-    ViewPage, ViewUpdate, record,
+    EntryKey, FieldChange, LogRecord, MQTT_RETAINED, Message, MqttDiscard, MqttSkip, Precedence,
+    Selection, Topic, ViewPage, ViewRecord, ViewUpdate, record,
 };
 use tidelog_values::clock::now_ms;
 
@@ -38,39 +38,13 @@ const ADDED_HEADER_BYTES: usize = 256;
 /// The time for which the view remembers a deletion, in case another partition has an older value.
 const TOMBSTONE_MS: i64 = 3_600_000;
 
-#[derive(prost::Message)]
-struct Stored {
-    #[prost(uint32, tag = "1")]
-    partition: u32,
-    #[prost(int64, tag = "2")]
-    offset: i64,
-    #[prost(int64, tag = "3")]
-    timestamp_ms: i64,
-    /// The encoded fields of the record. A tombstone has only the key, and is therefore not a
-    /// retained message.
-    #[prost(bytes = "bytes", tag = "4")]
-    fields: Bytes,
-    /// The record's [`Layout::rank`], or 0 if the cluster has no recorded layout.
-    #[prost(uint64, tag = "5")]
-    rank: u64,
-}
-
-impl Stored {
-    fn precedence(&self) -> Precedence {
-        Precedence {
-            rank: self.rank,
-            time_ms: self.timestamp_ms,
-        }
-    }
-
-    fn envelope(self) -> Envelope {
-        let record = LogRecord {
-            offset: self.offset,
-            timestamp_ms: self.timestamp_ms,
-            fields: self.fields,
-        };
-        Envelope::read(self.partition as usize, record)
-    }
+fn envelope_of(stored: ViewRecord) -> Envelope {
+    let record = LogRecord {
+        offset: stored.offset,
+        timestamp_ms: stored.timestamp_ms,
+        fields: stored.fields,
+    };
+    Envelope::read(stored.partition as usize, record)
 }
 
 /// Returns the fields of a tombstone.
@@ -83,7 +57,7 @@ fn key_only(name: &str) -> Bytes {
 
 /// The last record of a name in one scan.
 struct Latest {
-    stored: Stored,
+    stored: ViewRecord,
     /// Whether the record sets a value, which means that it neither deletes the value nor is
     /// dropped.
     has_value: bool,
@@ -117,7 +91,7 @@ pub struct Retained {
 
 fn key(topic: &Topic) -> EntryKey<'_> {
     EntryKey {
-        table: "mqtt-retained",
+        table: MQTT_RETAINED,
         name: &topic.name,
     }
 }
@@ -279,7 +253,7 @@ impl Retained {
             };
             let tombstone = (ttl_ms.is_some() && expires_ms.is_none()).then(|| {
                 let fields = key_only(&name);
-                Stored { fields, ..stored }.encode_to_vec()
+                ViewRecord { fields, ..stored }.encode_to_vec()
             });
             changes.push(FieldChange {
                 name,
@@ -381,7 +355,7 @@ impl Retained {
                     .await?;
                 for (name, value) in &page.fields {
                     if wanted.contains(name.as_str())
-                        && let Ok(stored) = Stored::decode(value.clone())
+                        && let Ok(stored) = ViewRecord::decode(value.clone())
                         && layout
                             .route_of(name, (&other, stored.partition as usize), stored.offset)
                             .is_some()
@@ -460,10 +434,10 @@ impl Retained {
         let elsewhere = self.elsewhere(&layout, topic, &names).await?;
         let mut envelopes = Vec::new();
         for (name, value) in page.fields {
-            if let Ok(stored) = Stored::decode(value) {
+            if let Ok(stored) = ViewRecord::decode(value) {
                 let newest = elsewhere.newest.get(&name);
                 let is_replaced = newest.is_some_and(|newest| *newest > stored.precedence());
-                let mut envelope = stored.envelope();
+                let mut envelope = envelope_of(stored);
                 envelope.is_retained &= !is_replaced;
                 envelopes.push(envelope);
             }
@@ -507,7 +481,7 @@ fn latest(
             _ => None,
         };
         let has_value = is_live && dropped.is_none();
-        let stored = Stored {
+        let stored = ViewRecord {
             partition: partition as u32,
             offset,
             timestamp_ms: log_record.timestamp_ms,
@@ -565,7 +539,7 @@ mod tests {
         let outcome = |bytes: usize, is_full: bool| {
             let mut all = latest(&layout, (&topic, 0), vec![retained("a", bytes)], is_full);
             let last = all.remove("a").unwrap();
-            let envelope = last.stored.envelope();
+            let envelope = last.envelope_of(stored);
             assert_eq!(
                 (envelope.key.as_str(), envelope.is_retained),
                 ("a", last.has_value)

@@ -256,7 +256,11 @@ pub async fn delete(call: &Call<'_>) -> Result<Plan> {
         return Err(Error::new(crate::standby::saved::notice(saved)));
     }
     if !call.request.is_dry_run {
-        call.context.host.delete_link(link).await?;
+        call.context.host.delete_link(link.clone()).await?;
+        if link.copies_everything {
+            let left = Box::pin(crate::standby::erasures::leave(call.context, &link));
+            let _ = tokio::time::timeout(std::time::Duration::from_secs(2), left).await;
+        }
     }
     Ok(Plan::default())
 }

@@ -7,11 +7,12 @@
 //! original counts as finished. The `removals` of queues and mirrors wait in the same way. `barrier`
 //! reports when the records are there, and `moved` which records it cannot do without. It has to `search`
 //! the topics that cannot be copied for those. A mirror that must be deleted earlier has its messages
-//! `saved`, by a `transfer`. `export` is the source's side.
+//! `saved`, by a `transfer`. `erasures` are repeated behind the barrier too. `export` is the source's side.
 
 mod barrier;
 mod definitions;
 mod differences;
+pub mod erasures;
 pub mod export;
 mod keyed;
 mod moved;
@@ -30,6 +31,7 @@ use crate::sync::selection::unmirrored;
 use barrier::{Barrier, Passage};
 use definitions::DefinitionSync;
 pub use definitions::{deleted_topics, protected_marks};
+use erasures::ErasureSync;
 use keyed::{KeyedChanges, KeyedSync};
 use progress::ProgressChanges;
 use removals::{Ids, Removals};
@@ -37,6 +39,7 @@ use saved::Saver;
 use search::Search;
 use std::time::Duration;
 use tidelog_ops::link::{call, request};
+use tidelog_proto_link::erasure::Copied;
 use tidelog_proto_link::{
     Action, Definition, DefinitionsRequest, Link, LinkRequest, Missing, Scope, TopicStatus,
 };
@@ -71,6 +74,7 @@ struct Snapshot {
     taken_ms: i64,
     documents: Vec<Definition>,
     progress: ProgressChanges,
+    erasures: Vec<Copied>,
     keyed: KeyedChanges,
     removals: Ids,
     barrier: Barrier,
@@ -101,6 +105,7 @@ impl Snapshot {
 #[derive(Default)]
 pub struct StateSync {
     definitions: DefinitionSync,
+    erasures: ErasureSync,
     keyed: KeyedSync,
     saver: Saver,
     search: Search,
@@ -156,14 +161,20 @@ impl StateSync {
         }
         Box::pin(saved::release(context, link, &mut removals)).await?;
         if is_ready? {
-            self.apply(context, link).await?;
+            self.apply(context, link, &local).await?;
             if is_last {
                 return Ok(missing);
             }
         }
         if self.snapshot.is_none() {
             let topology = source.topology(None).await?;
+            let erasures = Box::pin(self.erasures.read(context, &source)).await?;
+            if erasures.iter().any(|it| it.is_settled) {
+                // The source has also erased the tombstones in its keyed store.
+                self.keyed = KeyedSync::default();
+            }
             self.snapshot = Some(Snapshot {
+                erasures,
                 taken_ms,
                 documents: self.definitions.documents.clone(),
                 removals: removals.waiting,
@@ -240,7 +251,7 @@ impl StateSync {
     }
 
     /// Every part can be repeated, so the snapshot stays after a failure.
-    async fn apply(&mut self, context: &Context, link: &Link) -> Result<()> {
+    async fn apply(&mut self, context: &Context, link: &Link, local: &[TopicStatus]) -> Result<()> {
         let Some(snapshot) = &self.snapshot else {
             return Ok(());
         };
@@ -248,6 +259,8 @@ impl StateSync {
         definitions::copy_documents(context, link, &snapshot.documents).await?;
         progress::write(context, &snapshot.progress.states).await?;
         self.keyed.write(context, &snapshot.keyed).await?;
+        Box::pin((self.erasures).write(context, &snapshot.erasures, local, &mut self.warnings))
+            .await;
         context.report(&link.name, |report| {
             report.findings.state_synced_ms = snapshot.taken_ms
         });

@@ -219,6 +219,10 @@ impl FileSet {
         self.state.lock().kept.unused()
     }
 
+    pub fn has_kept(&self) -> bool {
+        !self.state.lock().kept.is_empty()
+    }
+
     /// Deletes files from [`FileSet::unused_kept`], after that checkpoint and its recycling.
     pub fn delete_kept(&self, files: &[PathBuf]) -> io::Result<()> {
         for file in files {

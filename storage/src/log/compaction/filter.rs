@@ -69,6 +69,11 @@ pub trait BatchFilter {
     fn changed_below(&self) -> Offset {
         Offset::MAX
     }
+
+    /// Whether the result may have gaps that the segment did not have.
+    fn drops_batches(&self) -> bool {
+        true
+    }
 }
 
 impl BatchFilter for Filter<'_> {

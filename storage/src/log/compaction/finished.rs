@@ -214,7 +214,6 @@ impl BatchFilter for FinishedFilter<'_> {
     }
 
     fn changed_below(&self) -> Offset {
-        let last = self.finished.within(0..Offset::MAX).last();
-        last.map_or(0, |range| range.end)
+        self.finished.end()
     }
 }

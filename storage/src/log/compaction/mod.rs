@@ -8,9 +8,10 @@
 //!
 //! A rewritten segment keeps its end offset, with an empty batch if necessary, so that a lost tail
 //! is still detected. It may have offset gaps between its batches, and is then called *sparse*.
-//! [`finished`] rewrites the segments of queues in the same way.
+//! [`finished`] rewrites the segments of queues in the same way, and [`erase`] those with erased records.
 
 pub mod crash_point;
+mod erase;
 mod filter;
 mod finished;
 mod offset_map;
@@ -25,6 +26,7 @@ mod state;
 mod swap;
 mod transactions;
 
+pub use erase::EraseError;
 pub use offsets::OffsetSet;
 pub use segment_rewrite::SegmentRewrite;
 pub use splice::SegmentRefresh;

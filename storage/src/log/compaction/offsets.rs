@@ -39,6 +39,15 @@ impl OffsetSet {
         OffsetSet(parts.collect())
     }
 
+    /// One past the highest offset, or 0.
+    pub fn end(&self) -> Offset {
+        self.0.last().map_or(0, |range| range.end)
+    }
+
+    pub fn contains(&self, offset: Offset) -> bool {
+        self.covers(offset..offset.saturating_add(1))
+    }
+
     /// Whether the set has all offsets of `range`, which must not be empty.
     pub fn covers(&self, range: Range<Offset>) -> bool {
         self.within(range.clone()).next() == Some(range)

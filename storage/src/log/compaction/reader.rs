@@ -63,6 +63,26 @@ impl<'a> BatchReader<'a> {
         Ok(Some((header, &self.buffer[at..at + size])))
     }
 
+    /// Continues with the batch that holds `offset`, or with the first one after it. `offset` must lie
+    /// in the segment, and must not have been read.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Corrupt`] if that batch cannot be found.
+    pub fn skip_to(&mut self, offset: Offset) -> Result<(), StorageError> {
+        if offset == self.next_offset {
+            return Ok(());
+        }
+        let found = self.segment.position_of(offset).and_then(|position| {
+            let position = position.unwrap_or(self.end);
+            Ok((position, self.segment.header_at(position)?.base_offset))
+        });
+        let (position, base) = self.log.reporting(offset, found)?;
+        let skipped = position.saturating_sub(self.position) as usize;
+        self.at = self.buffer.len().min(self.at + skipped);
+        (self.position, self.next_offset) = (position, base);
+        Ok(())
+    }
+
     fn verify_next(&mut self) -> Result<BatchHeader, StorageError> {
         self.fill(HEADER_BYTES)?;
         let header = self

@@ -160,6 +160,7 @@ impl PartitionLog {
         let base = segments[0].0.base_offset;
         let mut cleaned =
             CleanedSegment::create(&self.dir, base, CLEANED, config.index_interval_bytes)?;
+        cleaned.is_sparse = filter.drops_batches() || segments.iter().any(|it| it.0.is_sparse());
         let path = cleaned.path.clone();
         let mut group = SegmentGroup {
             segments,

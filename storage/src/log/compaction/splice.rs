@@ -105,7 +105,7 @@ impl PartitionLog {
         self.update_compaction_state(|state| state.gone_below = state.gone_below.max(gone_below))
     }
 
-    fn closed_segment(&self, base: Offset, before: Offset) -> Option<ClosedSegment> {
+    pub(super) fn closed_segment(&self, base: Offset, before: Offset) -> Option<ClosedSegment> {
         let segments = self.segments.read();
         let at = segments.iter().position(|s| s.base_offset == base)?;
         let end = segments.get(at + 1)?.base_offset;

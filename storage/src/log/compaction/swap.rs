@@ -241,6 +241,14 @@ pub fn remove_temp_files(dir: &Path) -> Result<(), StorageError> {
     remove_all(dir, &[CLEANED, REPAIRED, SPLICED, SWAP, TXN_SWAP])
 }
 
+/// Whether a repair or a refresh is writing a segment from the batches of another replica.
+///
+/// # Errors
+/// Returns an I/O error.
+pub fn has_foreign_rewrite(dir: &Path) -> Result<bool, StorageError> {
+    Ok(!named_by_offset(dir, REPAIRED)?.is_empty() || !named_by_offset(dir, SPLICED)?.is_empty())
+}
+
 fn remove_all(dir: &Path, suffixes: &[&str]) -> Result<(), StorageError> {
     for suffix in suffixes {
         for (_, path) in named_by_offset(dir, suffix)? {

@@ -17,6 +17,12 @@ pub struct Throttle {
     paid_until: Mutex<Instant>,
 }
 
+impl Default for Throttle {
+    fn default() -> Throttle {
+        Throttle::new(0)
+    }
+}
+
 impl Throttle {
     /// A limit of 0 means unlimited.
     pub fn new(bytes_per_second: u64) -> Throttle {

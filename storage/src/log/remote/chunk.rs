@@ -123,7 +123,11 @@ impl RemoteChunk {
         self.has_failed.load(Ordering::Relaxed)
     }
 
-    fn all(&self) -> Result<Bytes, StorageError> {
+    /// All batches of the chunk.
+    ///
+    /// # Errors
+    /// Fails if the chunk's file cannot be read.
+    pub fn all(&self) -> Result<Bytes, StorageError> {
         self.bytes(0..self.info.bytes as usize)
     }
 

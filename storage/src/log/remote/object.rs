@@ -118,6 +118,15 @@ impl Footer {
         Ok(footer)
     }
 
+    fn with_trailer(&self) -> Bytes {
+        let mut bytes = self.encode_to_vec();
+        let (length, crc) = (bytes.len() as u32, crc32fast::hash(&bytes));
+        bytes.extend(length.to_le_bytes());
+        bytes.extend(crc.to_le_bytes());
+        bytes.extend(MAGIC);
+        bytes.into()
+    }
+
     /// Adds the timestamps to a range that was parsed from the object's name.
     pub fn describe(&self, range: RemoteRange) -> RemoteRange {
         let timestamps = self.chunks.iter().map(|chunk| chunk.max_timestamp);
@@ -276,11 +285,7 @@ impl ObjectWriter {
         self.footer.log_start_offset = log_start_offset;
         let newest = self.footer.chunks.iter().map(|c| c.max_timestamp).max();
         self.footer.retention_timestamp = newest.filter(|ms| *ms >= 0).unwrap_or(now_ms);
-        let mut bytes = self.footer.encode_to_vec();
-        let (length, crc) = (bytes.len() as u32, crc32fast::hash(&bytes));
-        bytes.extend(length.to_le_bytes());
-        bytes.extend(crc.to_le_bytes());
-        bytes.extend(MAGIC);
+        let bytes = self.footer.with_trailer();
         let range = self.footer.describe(RemoteRange {
             base,
             end: last.end,
@@ -290,6 +295,29 @@ impl ObjectWriter {
             footer_bytes: bytes.len() as u64,
             ..RemoteRange::default()
         });
-        Ok((range, bytes.into()))
+        Ok((range, bytes))
+    }
+
+    /// Like [`ObjectWriter::finish`], for an object with the same batches as the one that `old`
+    /// describes, but fewer records. `range` has its name.
+    ///
+    /// # Errors
+    /// Fails if the batches have other offsets than `range`.
+    pub fn finish_as(
+        self,
+        old: &Footer,
+        range: RemoteRange,
+    ) -> Result<(RemoteRange, Bytes), ObjectError> {
+        let footer = Footer {
+            chunks: self.footer.chunks,
+            ..old.clone()
+        };
+        let bytes = footer.with_trailer();
+        let range = footer.describe(RemoteRange {
+            bytes: footer.chunks.iter().map(|chunk| chunk.bytes).sum(),
+            footer_bytes: bytes.len() as u64,
+            ..range
+        });
+        Footer::parse(&bytes, &range).map(|_| (range, bytes))
     }
 }

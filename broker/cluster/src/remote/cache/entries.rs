@@ -259,6 +259,15 @@ impl<K: Ord + Copy, T: Clone> Entries<K, T> {
         true
     }
 
+    /// Removes the entries whose keys match, and returns false if one of them is still loading.
+    pub fn remove_all(&mut self, matches: impl Fn(&K) -> bool) -> bool {
+        let found = self.entries.iter().filter(|(key, _)| matches(key));
+        let found = Vec::from_iter(found.map(|(key, entry)| (*key, entry.is_loading)));
+        let loaded = found.iter().filter(|(_, is_loading)| !is_loading);
+        loaded.for_each(|(key, _)| self.remove(key));
+        found.iter().all(|(_, is_loading)| !is_loading)
+    }
+
     pub fn remove(&mut self, key: &K) {
         if let Some(entry) = self.entries.remove(key) {
             self.bytes -= entry.bytes;

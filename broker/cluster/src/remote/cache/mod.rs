@@ -17,6 +17,7 @@ use super::status::{Activity, Status};
 use entries::{Entries, Lookup};
 use parking_lot::Mutex;
 use state::{ChunkKey, Location, State};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -254,6 +255,16 @@ impl ChunkCache {
         }
         self.admit_waiting();
         self.release_evicted();
+    }
+
+    /// Evicts the chunks of the partition's objects that are not among the `listed` ones. Returns false
+    /// if one of them is still being downloaded.
+    pub fn evict_unlisted(&self, partition: PartitionKey, listed: &[RemoteRange]) -> bool {
+        let nonces = BTreeSet::from_iter(listed.iter().map(|range| range.nonce));
+        let is_unlisted = |((of, nonce), _): &ChunkKey| *of == partition && !nonces.contains(nonce);
+        let evicted = (self.state.lock().pools.each_mut()).map(|pool| pool.remove_all(is_unlisted));
+        self.release_evicted();
+        !evicted.contains(&false)
     }
 
     /// Ends all downloads and waits.

@@ -1,6 +1,7 @@
 //! A shard of the keyed store, which holds the entries of one partition.
 
 pub mod copies;
+pub mod erase;
 mod listing;
 
 use super::deletions::Deletions;
@@ -502,7 +503,9 @@ impl KeyedShard {
             },
             KeyedCall::Update(call) => self.update(turn, key, call, output),
             KeyedCall::Read(call) => self.read(turn, key, call),
-            KeyedCall::Import(_) | KeyedCall::List(_) => KeyedReply::default(),
+            KeyedCall::Import(_) | KeyedCall::List(_) | KeyedCall::Erase(_) => {
+                KeyedReply::default()
+            }
         }
     }
 
@@ -584,6 +587,7 @@ impl Shard for KeyedShard {
     ) {
         let reply = match (call, turn.image.passive_reason()) {
             (KeyedCall::Import(call), _) => self.import(turn, call, output),
+            (KeyedCall::Erase(call), _) => self.erase(turn, &key, call, output),
             (KeyedCall::List(call), _) => self.list(turn, &key, &call),
             (call, None) => self.counting(&key, |shard| shard.serve(turn, &key, call, output)),
             (_, passive_reason) => KeyedReply {

@@ -15,6 +15,7 @@ mod cluster_check;
 mod dead_letters;
 mod definitions;
 mod deleted_entries;
+mod erasure;
 mod execution;
 mod force_recover;
 mod identity;
@@ -106,6 +107,7 @@ extensions! {
     Describe, tidelog_proto_inspection::plans::TAG, plans, None, None;
     Describe, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Describe, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);
+    Describe, link::erasure::TAG, erasure, None, Some(erasure::REQUEST_BYTES_MAX);
     Describe, link::TAG, links, Some(Operation::Describe), None;
     Describe, recovery::scrub::TAG, scrub, Some(Operation::Describe), Some(scrub::REQUEST_BYTES_MAX);
 
@@ -117,6 +119,7 @@ extensions! {
     Alter, rotation::TAG, password, None, Some(rotation::REQUEST_BYTES_MAX);
     Alter, kafka::dead_letters::TAG, dead_letters, None, Some(dead_letters::REQUEST_BYTES_MAX);
     Alter, link::deleted_entries::TAG, deleted_entries, None, Some(deleted_entries::REQUEST_BYTES_MAX);
+    Alter, link::erasure::TAG, erasure, None, Some(erasure::REQUEST_BYTES_MAX);
     Alter, link::restored_progress::TAG, restored_progress, Some(Operation::Alter), Some(link::restored_progress::REQUEST_BYTES_MAX);
     // A link can copy ACLs, so it needs the permission that changes them.
     Alter, link::TAG, links, Some(Operation::Alter), None;

@@ -75,6 +75,7 @@ protobuf_encoded!(
     tidelog_proto_inspection::validation::DefinitionsResponse,
     tidelog_proto_inspection::validation::ExecutionResponse,
     tidelog_proto_link::deleted_entries::Partitions,
+    tidelog_proto_link::erasure::ErasureResponse,
     tidelog_proto_link::restored_progress::Response,
     tidelog_proto_recovery::RecoveryResponse,
     tidelog_proto_recovery::release::ReleaseResponse,

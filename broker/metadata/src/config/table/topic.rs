@@ -54,6 +54,9 @@ settings! {
     delete_retention_ms: i64 = 86400000, NOT_NEGATIVE,
         "delete.retention.ms", "log.cleaner.delete.retention.ms";
 
+    /// allows [`tidelog topic erase`](../guides/erase.md) to remove records from this topic
+    erase_enable: bool = true, Kind::Bool, "erase.enable";
+
     /// allows share groups to use this topic as their dead-letter topic
     errors_deadletterqueue_group_enable: bool = false, Kind::Bool,
         "errors.deadletterqueue.group.enable";

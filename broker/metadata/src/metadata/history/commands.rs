@@ -2,13 +2,14 @@
 
 use crate::metadata::catalog::commands::CatalogChange;
 use crate::metadata::command::{Command, CreatePartitions, TopicRecord};
-use crate::metadata::version::FIRST_WITH_GROUPS;
+use crate::metadata::version::{FIRST_WITH_ERASURES, FIRST_WITH_GROUPS};
 
 impl Command {
     /// The first `metadata.version` with this command.
     pub fn version(&self) -> u32 {
         match self {
             Command::AlterAccessState(_) => FIRST_WITH_GROUPS,
+            Command::AlterErasures(_) => FIRST_WITH_ERASURES,
             Command::AlterAcls(alter) if alter.add.iter().any(|acl| acl.is_confirmed) => {
                 FIRST_WITH_GROUPS
             }

@@ -9,6 +9,7 @@ use super::command::{
 };
 use super::deleted::Deleted;
 use super::downtimes;
+use super::erasures;
 use super::features;
 use super::history::{self, Rule, migration};
 use super::image::{MetadataImage, PartitionMeta, Topic};
@@ -198,6 +199,7 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::ReleaseCluster(c)) => releases::release(image, &c),
         Some(Command::FinishMatch(c)) => releases::finish_match(image, &c),
         Some(Command::RecordDowntimes(c)) => downtimes::record(image, &c),
+        Some(Command::AlterErasures(c)) => erasures::alter(image, *c),
         Some(Command::Migrate(c)) => migration::migrate(image, &c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {

@@ -8,6 +8,7 @@ mod clocks;
 mod conflicts;
 mod damage;
 mod dead_letters;
+mod erasures;
 pub(super) mod network;
 mod principals;
 mod queue_settings;
@@ -43,6 +44,7 @@ pub async fn run(
     }));
     findings.extend(blocking(|| dead_letters::check(&image, is_visible)));
     findings.extend(blocking(|| principals::check(&image)));
+    findings.extend(erasures::check(&image, is_visible));
     findings.extend(principals::check_unconfirmed(&image));
     findings.extend(reserved_names::check(cluster, &image, is_visible));
     let of_recovery = recovery::check(cluster, is_visible);
