@@ -5,7 +5,7 @@
 # variant. client-limits runs careless clients against every listener, or against those whose names contain LISTENER.
 # returning reopens a partition whose only replica was in a lost journal. queues runs every `queue` command and console
 # page against a share group and the queues of three protocols.
-CLUSTER_SHARDS=(slow largest-requests large-group returning balancing years queues client-limits)
+CLUSTER_SHARDS=(slow largest-requests large-group returning balancing years queues client-limits erasures)
 UPSTREAM_SHARDS=(requests clients admin tools security streams streams-stores quotas connect mirror-maker)
 
 RELEASE_CHECKS=(workflow links alerts features portable macos readme "${CLUSTER_SHARDS[@]/#/cluster:}" model mutants

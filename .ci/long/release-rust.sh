@@ -49,8 +49,21 @@ part_cluster() {
       release_build
       TIDELOG_BIN=$TIDELOG step "$name" "${tests[@]}" -- --nocapture
       ;;
+    erasures)
+      step "$name" "${tests[@]}"
+      local kind
+      for kind in segments journal objects cache retained; do
+        step "an erasure that skips the $kind is caught" catches_skipped_copy "$kind" "${tests[@]}"
+      done
+      ;;
     *) step "$name" "${tests[@]}" ;;
   esac
+}
+
+# catches_skipped_copy KIND COMMAND...: with the defect, the workload must find erased bytes in a file.
+catches_skipped_copy() {
+  local log=$LOGS/erase-skips-$1.txt
+  ! TIDELOG_DEFECT=erase-skips-$1 "${@:2}" > "$log" 2>&1 && grep -m 1 'erased record [0-9]* is in' "$log"
 }
 
 part_upgrades() {

@@ -1,6 +1,6 @@
 //! Injectable defects, which prove that the cluster tests would detect such bugs.
 //!
-//! They exist only in builds with the `defects` feature, which no production build has. The
+//! They exist only in debug builds and with the `defects` feature, which no production build has. The
 //! environment variable `TIDELOG_DEFECT` selects one; see `docs/internals/testing.md`.
 
 /// A deliberate bug.
@@ -27,11 +27,21 @@ pub enum Defect {
     /// `last-stable-offset`: the last stable offset is one past the first record of an open
     /// transaction.
     LastStableOffset,
+    /// `erase-skips-segments`: an erasure leaves the segments as they are.
+    EraseSkipsSegments,
+    /// `erase-skips-journal`: an erasure leaves the journal as it is.
+    EraseSkipsJournal,
+    /// `erase-skips-objects`: an erasure leaves the objects in remote storage as they are.
+    EraseSkipsObjects,
+    /// `erase-skips-cache`: an erasure leaves the cache of those objects as it is.
+    EraseSkipsCache,
+    /// `erase-skips-retained`: an erasure leaves MQTT's retained messages as they are.
+    EraseSkipsRetained,
 }
 
 impl Defect {
     /// Whether this defect is enabled.
-    #[cfg(feature = "defects")]
+    #[cfg(any(feature = "defects", debug_assertions))]
     pub fn is_on(self) -> bool {
         use std::sync::OnceLock;
         static ON: OnceLock<String> = OnceLock::new();
@@ -46,12 +56,17 @@ impl Defect {
             Defect::ApplyBeforeCommit => "apply-before-commit",
             Defect::NoDedupe => "no-dedupe",
             Defect::LastStableOffset => "last-stable-offset",
+            Defect::EraseSkipsSegments => "erase-skips-segments",
+            Defect::EraseSkipsJournal => "erase-skips-journal",
+            Defect::EraseSkipsObjects => "erase-skips-objects",
+            Defect::EraseSkipsCache => "erase-skips-cache",
+            Defect::EraseSkipsRetained => "erase-skips-retained",
         };
         on == name
     }
 
-    /// Always false without the `defects` feature.
-    #[cfg(not(feature = "defects"))]
+    /// Always false in a production build.
+    #[cfg(not(any(feature = "defects", debug_assertions)))]
     pub const fn is_on(self) -> bool {
         false
     }

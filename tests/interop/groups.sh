@@ -26,6 +26,14 @@ group_of_library() {
     "$WORK/restarted.pids" "$1=$(member_of "$1")"
 }
 
+erased_batches() {
+  local library members=()
+  for library in confluent-kafka kafka-python franz-go sarama kafkajs kafka-clients; do
+    members+=("$library=$(member_of "$library")")
+  done
+  program erased "$PYTHON" "$HERE/python/erased.py" "$TIDELOG_BIN" "$BOOTSTRAP" "${members[@]}"
+}
+
 next_groups() { program next-groups "${QUICK_JAVA[@]}" -cp "$JAVA_CLASSES" tidelog.interop.NextGroups "$BOOTSTRAP"; }
 
 consumer_groups() {

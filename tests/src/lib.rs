@@ -15,6 +15,7 @@
 //! - [`topics`]: creates topics and looks up leaders.
 //! - [`produce`]: sends one Produce request to one broker, without retries.
 //! - [`segments`]: reads the segment files of a partition, batch by batch.
+//! - [`files`]: finds the files that contain a text.
 //! - [`small_disk`]: a file system that can be filled completely.
 //! - [`faulty_disk`]: a file system that fails, rots, hangs or fills on request.
 //! - [`txn`]: a transactional producer and a `read_committed` reader built on raw requests.
@@ -32,6 +33,7 @@ pub mod bulk;
 pub mod client_suite;
 pub mod cluster;
 pub mod dev;
+pub mod files;
 pub mod group;
 pub mod keyed;
 pub mod load;

@@ -127,6 +127,7 @@ pub trait Messaging:
     + Forwarders
     + Connections
     + Documents
+    + KeyedStore
     + Administration
     + Users
     + Supervisor
@@ -145,6 +146,7 @@ impl<
         + Forwarders
         + Connections
         + Documents
+        + KeyedStore
         + Administration
         + Users
         + Supervisor,

@@ -8,7 +8,7 @@ use tidelog_tests::browser::Browser;
 use tidelog_tests::{Cluster, dev, wait};
 
 /// The findings, without those about the disk of the machine that runs the test.
-fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
+pub fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
     let bootstrap = cluster.bootstrap();
     let check = [
         "cluster",

@@ -1,31 +1,14 @@
 //! What has been deleted from the segments leaves every other file of a quiet broker too.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-
 use anyhow::{Result, ensure};
-use tidelog_tests::{Cluster, ClusterOptions, wait};
+use tidelog_tests::{Cluster, ClusterOptions, files, wait};
 
 use super::RECOVERY_TIMEOUT;
-
-/// The files below `dir` that contain `text`.
-fn files_with(dir: &Path, text: &str) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.extend(files_with(&path, text)?);
-        } else if String::from_utf8_lossy(&fs::read(&path)?).contains(text) {
-            found.push(path);
-        }
-    }
-    Ok(found)
-}
 
 async fn wait_until_gone(cluster: &Cluster, text: &str) -> Result<()> {
     for broker in &cluster.brokers {
         wait::until("no file has the value", RECOVERY_TIMEOUT, async || {
-            let found = files_with(&broker.data_dir, text)?;
+            let found = files::with_text(&broker.data_dir, text)?;
             ensure!(found.is_empty(), "{text} is in {found:?}");
             Ok(Some(()))
         })
@@ -74,6 +57,6 @@ async fn deleted_values_leave_the_journal_also_of_a_broker_that_was_killed() -> 
     }
     cluster.start_all().await?;
     ensure!(run(&cluster, "consume people")?.contains("the-latest-value"));
-    ensure!(!files_with(&cluster.broker(1).data_dir, "the-latest-value")?.is_empty());
+    ensure!(!files::with_text(&cluster.broker(1).data_dir, "the-latest-value")?.is_empty());
     Ok(())
 }

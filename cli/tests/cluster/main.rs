@@ -64,6 +64,9 @@ mod defaults;
 mod deploy;
 mod dev;
 mod disk;
+mod erase;
+#[cfg(feature = "mqtt")]
+mod erase_faults;
 mod faults;
 mod features;
 mod from_kafka;

@@ -65,7 +65,7 @@ fn spawn(cluster: &Cluster, line: &str) -> Result<Child> {
     Ok(command.stdout(Stdio::null()).kill_on_drop(true).spawn()?)
 }
 
-async fn write(cluster: &Cluster, records: impl IntoIterator<Item = Record>) -> Result<()> {
+pub async fn write(cluster: &Cluster, records: impl IntoIterator<Item = Record>) -> Result<()> {
     let producer = Producer::new(
         ClientConfig::new(&cluster.bootstrap()),
         ProducerConfig::default(),
@@ -78,7 +78,7 @@ async fn write(cluster: &Cluster, records: impl IntoIterator<Item = Record>) -> 
 }
 
 /// The committed records, by partition and offset.
-async fn read(cluster: &Cluster, topic: &str) -> Result<Vec<ConsumerRecord>> {
+pub async fn read(cluster: &Cluster, topic: &str) -> Result<Vec<ConsumerRecord>> {
     let client = ClientConfig::new(&cluster.bootstrap());
     let admin = Admin::new(client.clone()).await?;
     let count = admin.describe_topic(topic).await?.partitions.len() as i32;

@@ -156,10 +156,10 @@ impl RaftGroup {
         0
     }
 
-    /// Purges the entries of a partition up to `applied`. A follower that lacks one gets a snapshot.
-    pub(crate) fn purge_through(&self, applied: LogId) {
+    /// Purges the entries of a partition up to the index `applied`. A follower that lacks one gets a snapshot.
+    pub(crate) fn purge_through(&self, applied: u64) {
         if let Some(state) = self.engine.core() {
-            state.lock().purge_before(&self.log, applied.index + 1);
+            state.lock().purge_before(&self.log, applied + 1);
         }
     }
 

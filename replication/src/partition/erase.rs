@@ -17,7 +17,7 @@ impl Partition {
         let applied = self.group.machine.settled_log_id();
         let report = (self.log).erase(run, || checkpoint_for_rewrite(&self.group, &self.log))?;
         // A replica that is added later would otherwise get the records as entries.
-        applied.inspect(|applied| self.group.purge_through(*applied));
+        applied.inspect(|applied| self.group.purge_through(applied.index));
         Ok(report)
     }
 }

@@ -24,14 +24,6 @@ pub struct Erasure {
 }
 
 impl Erasure {
-    pub fn of_offsets(offsets: OffsetSet) -> Erasure {
-        Erasure {
-            offsets,
-            keys: Box::new(|_, _| false),
-            keys_end: 0,
-        }
-    }
-
     /// All erased records lie below this offset.
     pub fn end(&self) -> Offset {
         self.offsets.end().max(self.keys_end)

@@ -29,9 +29,15 @@ async function main() {
     eachBatch: async ({ batch, resolveOffset, heartbeat, isRunning, isStale }) => {
       for (let start = 0; start < batch.messages.length && isRunning() && !isStale(); start += 500) {
         const chunk = batch.messages.slice(start, start + 500)
-        const first = Number(chunk[0].offset)
-        const next = Number(chunk[chunk.length - 1].offset) + 1
-        if (next - first !== chunk.length) throw new Error('a gap in what was read')
+        let first = Number(chunk[0].offset)
+        let next = first
+        for (const offset of chunk.map(message => Number(message.offset))) {
+          if (offset !== next) {
+            say('R', batch.partition, first, next)
+            first = offset
+          }
+          next = offset + 1
+        }
         say('R', batch.partition, first, next)
         resolveOffset(chunk[chunk.length - 1].offset)
         await consumer.commitOffsets([{ topic, partition: batch.partition, offset: String(next) }])

@@ -13,6 +13,7 @@ use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
 use tidelog_messaging::catalog::QueueKind;
 use tidelog_proto_link::erasure::Part;
 use tidelog_replication::Partition;
+use tidelog_storage::defect::Defect;
 use tidelog_storage::log::{DeletedRange, Deletion, ShareChange};
 
 const CONCURRENT_PARTITIONS: usize = 2;
@@ -54,7 +55,7 @@ async fn erase_part(
     if queue.is_some_and(|it| matches!(it.definition.kind, QueueKind::Stream { .. })) {
         delete_entries(partition, part).await?;
     }
-    if !topic.owns_objects() {
+    if !topic.owns_objects() || Defect::EraseSkipsObjects.is_on() {
         return Ok(());
     }
     let replica = forced::tiered(cluster, topic, partition);

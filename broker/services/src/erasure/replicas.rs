@@ -10,6 +10,7 @@ use tidelog_broker_metadata::metadata::MetadataImage;
 use tidelog_broker_metadata::metadata::erasures::Pending;
 use tidelog_proto_link::erasure::Part;
 use tidelog_replication::{GroupId, Partition, Role};
+use tidelog_storage::defect::Defect;
 use tidelog_storage::log::CompactionRun;
 use tidelog_values::clock::now_ms;
 
@@ -52,6 +53,7 @@ impl Cleaned {
             ));
         }
         if results.iter().any(|(_, result)| result.is_ok())
+            && !Defect::EraseSkipsJournal.is_on()
             && let Err(reason) = broker.cluster.node.purge_journal().await
         {
             let completed = results.iter_mut().filter(|(_, result)| result.is_ok());
@@ -126,7 +128,7 @@ impl Cleaned {
                 return Err(obstacle(&"the replica is still catching up"));
             }
         }
-        match remote.cache.evict_unlisted(objects, &listed) {
+        match Defect::EraseSkipsCache.is_on() || remote.cache.evict_unlisted(objects, &listed) {
             true => Ok(()),
             false => Err(obstacle(&"a reader is downloading its objects")),
         }
@@ -138,6 +140,9 @@ fn is_current(replica: &Partition) -> bool {
 }
 
 async fn clean(broker: &Arc<Broker>, replica: &Arc<Partition>) -> Result<(), Obstacle> {
+    if Defect::EraseSkipsSegments.is_on() {
+        return Ok(());
+    }
     // The rewrite ends with this future, when the broker stops.
     let awaited = Arc::new(());
     let (is_awaited, replica) = (Arc::downgrade(&awaited), replica.clone());

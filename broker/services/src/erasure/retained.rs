@@ -11,6 +11,7 @@ use tidelog_broker_metadata::metadata::erasures::Pending;
 use tidelog_broker_metadata::topic_name::KEYED_STATE;
 use tidelog_messaging::MQTT_RETAINED;
 use tidelog_proto_link::erasure::Part;
+use tidelog_storage::defect::Defect;
 
 /// Returns `None` unless this broker leads the shard. Otherwise it returns the records of the shard that
 /// the brokers must erase, if the order does not have them yet.
@@ -30,7 +31,7 @@ pub async fn erase(
     let Some(erased) = visit(broker, &key, pending, false).await? else {
         return Ok(Some(None));
     };
-    if erased == 0 && pending.confirmations.keyed.is_some() {
+    if erased == 0 && pending.confirmations.keyed.is_some() || Defect::EraseSkipsRetained.is_on() {
         return Ok(Some(None));
     }
     // This is after the tombstones, whose keys repeat those of the erased records.

@@ -21,7 +21,7 @@ use tidelog_storage::log::{Adoption, RemoteRange};
 const PART_BYTES: u64 = 2 * PART_BYTES_MIN as u64;
 
 /// `None` unless the topic may have objects.
-pub(super) fn tiered(
+pub(crate) fn tiered(
     cluster: &Arc<Cluster>,
     topic: &Arc<Topic>,
     partition: &Arc<Partition>,

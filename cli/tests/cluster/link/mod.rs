@@ -21,7 +21,7 @@ use tidelog_tests::cluster::ClusterOptions;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, dev, produce, read, topics, wait};
 
-fn brokers(brokers: i32) -> ClusterOptions {
+pub fn brokers(brokers: i32) -> ClusterOptions {
     let settings = [
         "offsets.topic.num.partitions",
         "transaction.state.log.num.partitions",
@@ -36,15 +36,15 @@ fn brokers(brokers: i32) -> ClusterOptions {
     }
 }
 
-async fn admin(cluster: &Cluster) -> Result<Admin> {
+pub async fn admin(cluster: &Cluster) -> Result<Admin> {
     Ok(Admin::new(ClientConfig::new(&cluster.bootstrap())).await?)
 }
 
-fn run(cluster: &Cluster, command: &str) -> Result<String> {
+pub fn run(cluster: &Cluster, command: &str) -> Result<String> {
     cluster.command(&Vec::from_iter(command.split(' ')))
 }
 
-fn assert_fails(cluster: &Cluster, command: &str, expected: &str) -> Result<()> {
+pub fn assert_fails(cluster: &Cluster, command: &str, expected: &str) -> Result<()> {
     let error = cluster.failing_command(&Vec::from_iter(command.split(' ')))?;
     ensure!(error.contains(expected), "{command}: {error}");
     Ok(())
@@ -82,7 +82,7 @@ async fn wait_for_link(
 }
 
 /// Waits until a failover of the link `l` would have all that its source has now.
-async fn wait_until_complete(cluster: &Cluster) -> Result<Value> {
+pub async fn wait_until_complete(cluster: &Cluster) -> Result<Value> {
     wait::until("a complete copy", RECOVERY_TIMEOUT, async || {
         let (is_complete, check) = report(cluster, "link check l")?;
         ensure!(is_complete && check["complete"] == true, "{check}");
@@ -101,7 +101,7 @@ async fn leader(cluster: &Cluster, topic: &str) -> Result<Wire> {
 }
 
 /// Writes to partition 0. Returns the offset, or the message of POLICY_VIOLATION.
-async fn write(cluster: &Cluster, topic: &str, batch: Batch) -> Result<Result<i64, String>> {
+pub async fn write(cluster: &Cluster, topic: &str, batch: Batch) -> Result<Result<i64, String>> {
     let request = produce::request(topic, 0, batch.encode());
     wait::until("a final produce response", RECOVERY_TIMEOUT, async || {
         let response = leader(cluster, topic)
@@ -189,18 +189,18 @@ async fn wait_for_warning(cluster: &Cluster, text: &str) -> Result<()> {
     .await
 }
 
-async fn committed(admin: &Admin, group: &str, topic: &str) -> Result<Option<i64>> {
+pub async fn committed(admin: &Admin, group: &str, topic: &str) -> Result<Option<i64>> {
     let offsets = admin.group_offsets(group).await?;
     Ok(offsets
         .get(&TopicPartition::new(topic, 0))
         .map(|commit| commit.offset))
 }
 
-fn at<T>(topic: &str, value: T) -> std::collections::BTreeMap<TopicPartition, T> {
+pub fn at<T>(topic: &str, value: T) -> std::collections::BTreeMap<TopicPartition, T> {
     [(TopicPartition::new(topic, 0), value)].into()
 }
 
-async fn crash(cluster: &mut Cluster) -> Result<()> {
+pub async fn crash(cluster: &mut Cluster) -> Result<()> {
     for broker in cluster
         .brokers
         .iter_mut()

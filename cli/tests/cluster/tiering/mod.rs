@@ -11,7 +11,7 @@ mod queues;
 mod reads;
 mod rehearsal;
 mod relay;
-mod store;
+pub mod store;
 
 use std::fs;
 use std::ops::Range;
@@ -40,11 +40,11 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
+pub const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// For a cluster that takes a store over from one that was killed.
-const SHORT_TAKEOVER_WAIT: (&str, &str) = ("remote.storage.takeover.wait.ms", "100");
+pub const SHORT_TAKEOVER_WAIT: (&str, &str) = ("remote.storage.takeover.wait.ms", "100");
 
 /// A segment holds ten records of [`Tiered::write`].
 const RECORD_BYTES: usize = 100_000;
@@ -61,9 +61,9 @@ fn timestamp_of(offset: i64) -> i64 {
 }
 
 /// A cluster and its store. The helpers use partition 0. Fields drop in order: the brokers first.
-struct Tiered {
-    cluster: Cluster,
-    store: Store,
+pub struct Tiered {
+    pub cluster: Cluster,
+    pub store: Store,
 }
 
 impl Tiered {
@@ -76,7 +76,7 @@ impl Tiered {
         Tiered::start_on(Store::new().await?, brokers, settings).await
     }
 
-    async fn start_on(store: Store, brokers: i32, settings: &[(&str, &str)]) -> Result<Tiered> {
+    pub async fn start_on(store: Store, brokers: i32, settings: &[(&str, &str)]) -> Result<Tiered> {
         let cluster = Cluster::start_with(Tiered::options(&store, brokers, settings)).await?;
         Ok(Tiered { cluster, store })
     }
@@ -99,7 +99,7 @@ impl Tiered {
     }
 
     /// Kills the cluster.
-    fn into_store(self) -> Store {
+    pub fn into_store(self) -> Store {
         self.store
     }
 
@@ -109,14 +109,14 @@ impl Tiered {
     }
 
     /// The keys of the complete objects with records, by topic, partition and offset.
-    async fn objects(&self) -> Result<Vec<String>> {
+    pub async fn objects(&self) -> Result<Vec<String>> {
         let mut keys = self.store.keys().await?;
         keys.retain(|key| key.ends_with(".seg"));
         Ok(keys)
     }
 
     /// Creates a topic of one partition that keeps its records forever, and no uploaded segment.
-    async fn create(&self, topic: &str, replicas: i16) -> Result<()> {
+    pub async fn create(&self, topic: &str, replicas: i16) -> Result<()> {
         topics::create(&self.cluster, topic, 1, replicas).await?;
         let settings = [
             ("remote.storage.enable", "true"),
@@ -156,7 +156,7 @@ impl Tiered {
     }
 
     /// Appends one batch for each of `offsets`, which must continue the log.
-    async fn write(&self, topic: &str, offsets: Range<i64>) -> Result<()> {
+    pub async fn write(&self, topic: &str, offsets: Range<i64>) -> Result<()> {
         for offset in offsets {
             let batch = Batch {
                 base_timestamp: timestamp_of(offset),
@@ -201,7 +201,7 @@ impl Tiered {
     }
 
     /// Waits until ListOffsets returns at least `offset` for `timestamp`.
-    async fn wait_for_offset(&self, topic: &str, timestamp: i64, offset: i64) -> Result<()> {
+    pub async fn wait_for_offset(&self, topic: &str, timestamp: i64, offset: i64) -> Result<()> {
         let what = format!("offset {offset} for timestamp {timestamp}");
         wait::until(&what, RECOVERY_TIMEOUT, async || {
             let found = self.list_offset(topic, timestamp).await?;
@@ -212,7 +212,7 @@ impl Tiered {
     }
 
     /// Waits until no running broker has a segment with records below `offset`.
-    async fn wait_until_dropped(&self, topic: &str, offset: i64) -> Result<()> {
+    pub async fn wait_until_dropped(&self, topic: &str, offset: i64) -> Result<()> {
         self.wait_for_offset(topic, EARLIEST_LOCAL, offset).await?;
         for broker in self.cluster.brokers.iter().filter(|b| b.is_started()) {
             wait::until("the segments are dropped", RECOVERY_TIMEOUT, async || {

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 const LOOPBACK: &str = "127.0.0.1";
 
-pub(super) struct Store {
+pub struct Store {
     /// Has room for other files of the test too.
     pub dir: TempDir,
     /// The settings of a broker, with values in TOML.

@@ -539,7 +539,7 @@ mod tests {
         let outcome = |bytes: usize, is_full: bool| {
             let mut all = latest(&layout, (&topic, 0), vec![retained("a", bytes)], is_full);
             let last = all.remove("a").unwrap();
-            let envelope = last.envelope_of(stored);
+            let envelope = envelope_of(last.stored);
             assert_eq!(
                 (envelope.key.as_str(), envelope.is_retained),
                 ("a", last.has_value)

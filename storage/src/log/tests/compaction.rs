@@ -28,7 +28,7 @@ pub(super) fn open_compacted(dir: &Path, checkpoint: Option<&[u8]>) -> Partition
 pub(super) type Contents = (i64, Vec<u8>, Option<Vec<u8>>);
 
 /// All records of a log by offset.
-fn records(log: &PartitionLog) -> BTreeMap<Offset, Contents> {
+pub(super) fn records(log: &PartitionLog) -> BTreeMap<Offset, Contents> {
     let mut found = BTreeMap::new();
     let bytes = bytes_from(log, log.log_start_offset());
     let mut rest = &bytes[..];

@@ -10,6 +10,7 @@ mod compaction_transactions;
 mod crash;
 mod direct;
 mod disk_full;
+mod erase;
 mod failed_writes;
 mod finished;
 mod flush;

@@ -47,8 +47,11 @@ func franz(ctx context.Context, bootstrap []string, group, topic string) error {
 				return
 			}
 			first, end := p.Records[0], p.Records[len(p.Records)-1]
-			if end.Offset-first.Offset != int64(len(p.Records)-1) {
-				panic("a gap in what was read")
+			for i, record := range p.Records[1:] {
+				if before := p.Records[i]; record.Offset != before.Offset+1 {
+					say("R", int64(p.Partition), first.Offset, before.Offset+1)
+					first = record
+				}
 			}
 			say("R", int64(p.Partition), first.Offset, end.Offset+1)
 			last = append(last, end)
@@ -89,7 +92,7 @@ func (handler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.Co
 				return nil
 			}
 			if first >= 0 && message.Offset != next {
-				panic("a gap in what was read")
+				flush()
 			}
 			if first < 0 {
 				first = message.Offset

@@ -74,8 +74,12 @@ public final class Member {
                     var list = records.records(partition);
                     long first = list.get(0).offset();
                     long end = list.get(list.size() - 1).offset() + 1;
-                    if (end - first != list.size()) {
-                        throw new IllegalStateException("a gap in what was read");
+                    for (int i = 1; i < list.size(); i++) {
+                        long expected = list.get(i - 1).offset() + 1;
+                        if (list.get(i).offset() != expected) {
+                            say("R", partition.partition(), first, expected);
+                            first = list.get(i).offset();
+                        }
                     }
                     say("R", partition.partition(), first, end);
                     next.put(partition, new OffsetAndMetadata(end));
