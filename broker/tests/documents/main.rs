@@ -81,7 +81,8 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "DescribeConfigs",
         1,
         4,
-        "topics, brokers, their loggers, groups and client metrics",
+        "topics, brokers, their loggers, groups and client metrics; Read and Delete Topic only to \
+         plan an erasure",
     ),
     (
         33,
@@ -117,7 +118,8 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "IncrementalAlterConfigs",
         0,
         1,
-        "topics, brokers, their loggers, groups and client metrics; Alter Cluster only to restore \
+        "topics, brokers, their loggers, groups and client metrics; Delete Topic only to erase \
+         records, and Alter Cluster only to restore \
          the catalog from a backup",
     ),
     (45, "AlterPartitionReassignments", 0, 1, ""),
