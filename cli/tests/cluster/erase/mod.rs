@@ -208,10 +208,21 @@ fn assert_has(output: &str, expected: &str) {
 #[slow("run by .ci/run slow")]
 #[tokio::test(flavor = "multi_thread")]
 async fn three_brokers_erase_exactly_the_selected_records() -> Result<()> {
-    let mut cluster = Cluster::start_with(options(3, &[])).await?;
+    let settings = [("group.initial.rebalance.delay.ms", "0")];
+    let cluster = Cluster::start_with(options(3, &settings)).await?;
     records::write_people(&cluster).await?;
     refusals::plans_and_refusals_change_nothing(&cluster).await?;
-    records::each_option_selects(&cluster).await?;
+    records::each_option_selects(&cluster).await
+}
+
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_and_consumers_continue_after_an_erasure_and_a_crash() -> Result<()> {
+    let mut cluster = Cluster::start_with(options(3, &[])).await?;
+    run(
+        &cluster,
+        "topic create payments packed large numbers -p 1 -c segment.bytes=1048576",
+    )?;
     records::transactions_continue(&cluster).await?;
     records::compressed_batches_keep_their_other_records(&cluster).await?;
     records::only_affected_segments_are_rewritten(&cluster).await?;

@@ -21,13 +21,9 @@ const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
 /// The id of the idempotent producer.
 const PRODUCER: i64 = 1 << 40;
 
-/// Creates the topics. In both partitions of `people`, records with markers are between others.
+/// Creates the topic `people`. In both of its partitions, records with markers are between others.
 pub async fn write_people(cluster: &Cluster) -> Result<()> {
     topics::create(cluster, "people", 2, 3).await?;
-    run(
-        cluster,
-        "topic create payments packed large numbers -p 1 -c segment.bytes=1048576",
-    )?;
     let person = |key: &'static str, name: &str| {
         Record::new("people", json!({"customer": {"name": name}}).to_string()).with_key(key)
     };
@@ -225,7 +221,7 @@ pub async fn clients_pass_an_erased_last_batch(cluster: &Cluster) -> Result<()> 
 
 pub async fn a_crash_changes_nothing(cluster: &mut Cluster) -> Result<()> {
     let mut before = Vec::new();
-    for topic in ["people", "payments", "large", "numbers"] {
+    for topic in ["payments", "large", "numbers"] {
         before.push((topic, rows(cluster, topic).await?));
     }
     // The decoder that reads single replicas has no codecs.
@@ -235,7 +231,12 @@ pub async fn a_crash_changes_nothing(cluster: &mut Cluster) -> Result<()> {
     for (topic, expected) in before {
         assert_rows(cluster, topic, &expected).await?;
     }
+    assert_gone(cluster, "secret-")?;
+
+    // A retry adds no record, but the brokers journal its bytes before they recognize it.
     write_number(cluster, 3, "secret-end").await?;
     write_number(cluster, 4, "kept").await?;
-    assert_gone(cluster, "secret-")
+    erase(cluster, "numbers", "--offsets 3 --remnants", "secret-end")
+        .await
+        .map(drop)
 }
