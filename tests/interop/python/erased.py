@@ -26,7 +26,8 @@ def tidelog(line):
 
 
 def write(topic, keys, batch_records):
-    settings = {"bootstrap.servers": bootstrap, "enable.idempotence": True}
+    # An idempotent producer has only five batches in flight.
+    settings = {"bootstrap.servers": bootstrap, "enable.idempotence": len(keys) < 10}
     producer = Producer(settings | {"batch.num.messages": batch_records})
     producer.list_topics(topic)
     for key in keys:

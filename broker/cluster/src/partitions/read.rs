@@ -18,8 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
 use tidelog_replication::{BrokerId, Partition};
+use tidelog_storage::batch::{BatchHeader, HEADER_BYTES};
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{Outgoing, PartitionLog};
+use tidelog_storage::log::{LogRead, Outgoing, PartitionLog};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -43,6 +44,9 @@ const MAX_COLD_DELAY: Duration = Duration::from_millis(500);
 /// reads slowly, and the request must not time out.
 const PASS_TIME_MAX: Duration = Duration::from_millis(500);
 
+/// How long a pass may skip batches without records, of which it skips millions in a second.
+const SKIP_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// The parameters of a fetch that apply to all its partitions.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchParams<'a> {
@@ -61,6 +65,9 @@ pub struct FetchParams<'a> {
     pub reader: ReaderKind,
     /// Whether every slice must consist of whole batches, which rules out reads from memory.
     pub needs_whole_batches: bool,
+    /// Whether the consumer may advance only past records, as KafkaJS does. It would fetch the same
+    /// erased batches for ever, so those are skipped, and at the end of the log they end no wait.
+    pub needs_records: bool,
 }
 
 /// The part of a fetch for one partition.
@@ -430,7 +437,7 @@ impl Pass<'_> {
         let may_download = self.downloads < DOWNLOADS_MAX && (first || bytes_max > 0);
         let kind = may_download.then_some(self.params.reader);
         let reader = LogReader::new(self.cluster, &found.partition, kind);
-        let range = ReadRange {
+        let mut range = ReadRange {
             from: requested.offset,
             upper,
             bytes_max,
@@ -440,16 +447,23 @@ impl Pass<'_> {
         let tries_memory = !self.params.needs_whole_batches && self.slices < RECENT_SLICES_MAX;
         let recent = tries_memory.then(|| reader.read_recent(range)).flatten();
         read.recent_bytes = recent.as_ref().map_or(0, |records| records.batches.bytes);
+        let mut is_useless = false;
         let records = match recent {
             Some(records) => Ok(records.into_outgoing()),
-            None if log.is_remote(range.from) => reader.read(range).map(Records::into_outgoing),
-            None => match segments::fetch(self.cluster.node.host(), log, range).await {
-                // The segments were dropped a moment ago.
-                Some(Err(StorageError::Remote { .. })) => {
-                    reader.read(range).map(Records::into_outgoing)
+            None => loop {
+                let Some(records) = self.read_stored(reader, log, range).await else {
+                    return self.failed(PartitionError::NotLeaderOrFollower.into());
+                };
+                let batches = records.as_ref().ok().map(|it| &it.batches);
+                let empty = batches.filter(|it| self.params.needs_records && are_empty(it));
+                is_useless = empty.is_some();
+                match empty.map(|it| it.next_offset) {
+                    Some(next) if next < upper && self.began.elapsed() < SKIP_TIME_MAX => {
+                        range.from = next;
+                        tokio::task::yield_now().await;
+                    }
+                    _ => break records,
                 }
-                Some(result) => result.map_err(ReadFailure::from),
-                None => return self.failed(PartitionError::NotLeaderOrFollower.into()),
             },
         };
         match records {
@@ -466,7 +480,7 @@ impl Pass<'_> {
                 }
                 self.slices += batches.slices.len();
                 // The read may be empty, because compaction leaves gaps.
-                if self.bytes > 0 {
+                if self.bytes > 0 && !is_useless {
                     let is_cut = batches.next_offset < upper;
                     self.available += batches.bytes.max(if is_cut { bytes_max } else { 0 });
                     self.respond_now |= batches.is_behind;
@@ -508,6 +522,23 @@ impl Pass<'_> {
         read
     }
 
+    /// Reads from the segments or from remote storage. Returns `None` if the disk hangs.
+    async fn read_stored(
+        &self,
+        reader: LogReader<'_>,
+        log: &Arc<PartitionLog>,
+        range: ReadRange,
+    ) -> Option<Result<Records<Outgoing>, ReadFailure>> {
+        if !log.is_remote(range.from) {
+            match segments::fetch(self.cluster.node.host(), log, range).await? {
+                // The segments were dropped a moment ago.
+                Err(StorageError::Remote { .. }) => {}
+                result => return Some(result.map_err(ReadFailure::from)),
+            }
+        }
+        Some(reader.read(range).map(Records::into_outgoing))
+    }
+
     /// Reports offsets that no object holds. The cache reports failed downloads itself, and a
     /// follower may only be behind.
     fn report_gap(&self, found: &LocalReplica, error: &RemoteError) {
@@ -547,6 +578,20 @@ impl Pass<'_> {
         let known = self.cluster.redirect_target(partition)?;
         Some((known.leader, known.epoch))
     }
+}
+
+/// Whether there are batches, and none of them has a record.
+fn are_empty(batches: &LogRead<Outgoing>) -> bool {
+    let is_empty = |header: &[u8]| BatchHeader::parse(header).is_ok_and(|it| it.record_count == 0);
+    let has_only_headers = |slice: &Outgoing| {
+        let mut first = [0; HEADER_BYTES];
+        slice.len().is_multiple_of(HEADER_BYTES)
+            && slice
+                .copy_to(0, &mut first)
+                .is_ok_and(|()| is_empty(&first))
+            && (slice.to_bytes()).is_ok_and(|all| all.chunks(HEADER_BYTES).all(is_empty))
+    };
+    batches.bytes > 0 && batches.slices.iter().all(has_only_headers)
 }
 
 fn ends(log: &PartitionLog) -> LogOffsets {

@@ -116,6 +116,8 @@ async fn serve(
         },
         // A trace parses the batches.
         needs_whole_batches: context.trace.is_some(),
+        // Links, which copy empty batches too, use later versions.
+        needs_records: head.version < FIRST_WITH_LAST_EPOCH,
     };
     // Preallocate, because a filter has no size hint and a session may have thousands of
     // partitions.
