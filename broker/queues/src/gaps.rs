@@ -1,4 +1,4 @@
-//! Finds the offsets of a stream that are no entries: transaction markers and aborted records.
+//! Finds the offsets of a stream that are no entries: transaction markers, and aborted and erased records.
 //!
 //! A client may trim by length after each entry, so the leader reads the entries that a trim keeps only
 //! once, and afterwards only the part of the log in which further transactions have ended.
@@ -41,11 +41,13 @@ impl Gaps {
 
     /// Returns the offset from which the log has `kept` entries before `end`, or else its start.
     /// `start_without_gaps` returns the same for a number of entries, as if gaps were entries too.
+    /// `counted` returns how many offsets of a gap it has taken for entries; an erased one is deleted too.
     pub fn start_keeping(
         &mut self,
         source: &mut (dyn Source + Send),
         (kept, end): (i64, i64),
         start_without_gaps: impl Fn(i64) -> i64,
+        counted: impl Fn(Range<i64>) -> i64,
     ) -> Result<i64, Unreadable> {
         let (log_start, mut skipped) = (source.bounds().0, 0);
         if self.known.end <= log_start {
@@ -64,7 +66,7 @@ impl Gaps {
                 .ranges
                 .iter()
                 .filter(|gap| gap.end > start && gap.start < end);
-            let found = within.map(|gap| gap.end.min(end) - gap.start).sum();
+            let found = within.map(|gap| counted(gap.start..gap.end.min(end))).sum();
             if found == skipped {
                 return Ok(start);
             }
@@ -149,7 +151,7 @@ mod tests {
                 let end = log.offsets.end - ignored;
                 let mut entries = log.records.iter().rev().map(|r| r.offset).filter(|at| *at < end);
                 let expected = entries.nth(kept as usize - 1).unwrap_or(0).max(log.offsets.start);
-                let start = gaps.start_keeping(&mut log, (kept, end), |count| end - count);
+                let start = gaps.start_keeping(&mut log, (kept, end), |count| end - count, |gap| gap.end - gap.start);
                 prop_assert_eq!(start.ok(), Some(expected));
                 log.offsets.start = expected;
             }

@@ -5,6 +5,7 @@ use crate::serve::{offset_at, produce_in_epoch};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use std::ops::Range;
 use tidelog_broker_cluster::rpc::{QueueReply, QueueStatus};
 use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_queues::{Source as _, gaps};
@@ -102,6 +103,9 @@ impl Log {
         let ((start, end), key) = (source.bounds(), (self.topic.id, self.partition));
         let log = replica.partition.log();
         let (streams, mut has_gaps) = (&self.broker.queues.streams, source.markers_end() > start);
+        let counted = |gap: Range<i64>| {
+            gap.end - gap.start - log.with_deleted(|deleted| deleted.count_within(gap))
+        };
         if trim.kept > 0 {
             // The records of an open transaction may never become entries.
             let end = trim.before.saturating_add(trim.kept).min(end);
@@ -117,7 +121,7 @@ impl Log {
             let mut gaps = gaps.lock().await;
             let undeleted = |count| log.with_deleted(|deleted| deleted.start_keeping(count, end));
             trim.before = gaps
-                .start_keeping(&mut source, (trim.kept, end), undeleted)
+                .start_keeping(&mut source, (trim.kept, end), undeleted, counted)
                 .ok()?;
             has_gaps |= !gaps.is_empty();
         }
@@ -145,7 +149,7 @@ impl Log {
         let mut absent = log.with_deleted(|deleted| deleted.count_within(removed.clone()));
         if has_gaps && removed.end - removed.start <= COUNTED_MAX {
             let gaps = blocking(|| gaps::find(&mut source, removed.clone())).unwrap_or_default();
-            absent += gaps.iter().map(|gap| gap.end - gap.start).sum::<i64>();
+            absent += gaps.into_iter().map(counted).sum::<i64>();
         }
         let _turn = self
             .broker

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use tidelog_broker_cluster::cluster::Cluster;
 use tidelog_broker_cluster::partitions::find::find_leader;
 use tidelog_broker_cluster::remote::RemoteError;
+use tidelog_broker_metadata::blocking::blocking;
 use tidelog_broker_metadata::metadata::erasures::Pending;
 use tidelog_broker_metadata::metadata::{MetadataImage, Topic};
 use tidelog_messaging::catalog::QueueKind;
 use tidelog_proto_link::erasure::Part;
 use tidelog_replication::Partition;
 use tidelog_storage::defect::Defect;
-use tidelog_storage::log::{DeletedRange, Deletion, ShareChange};
+use tidelog_storage::log::{DeletedRange, Deletion, LastDeleted, ShareChange};
 
 const CONCURRENT_PARTITIONS: usize = 2;
 
@@ -75,7 +76,15 @@ async fn delete_entries(partition: &Partition, part: &Part) -> Result<(), Obstac
     if ranges.is_empty() || partition.log().mirror_status().rejection().is_some() {
         return Ok(());
     }
+    let last = ranges
+        .last()
+        .map(|it| it.end - 1)
+        .map(|offset| LastDeleted {
+            offset,
+            timestamp_ms: blocking(|| partition.append_time_at(offset)).unwrap_or(0),
+        });
     let change = ShareChange::DeleteRecords(Deletion {
+        last,
         log_start: partition.log().log_start_offset(),
         ranges,
         ..Deletion::default()

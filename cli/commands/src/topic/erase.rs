@@ -30,7 +30,7 @@ pub struct EraseCommand {
     /// Erase the matching records, and succeed, although a condition cannot decode others
     #[arg(long)]
     skip_undecodable: bool,
-    /// Proceed if no record matches, to remove from all files the records that are deleted already
+    /// Proceed without a selection or a match, to remove from all files the records that are deleted already
     #[arg(long)]
     remnants: bool,
     /// Erase the records instead of only showing the plan. This cannot be undone
@@ -68,15 +68,11 @@ impl EraseCommand {
             let report = self
                 .await_end(admin, self.wait.unwrap_or(0), is_json)
                 .await?;
-            return self.print_result(
-                &report,
-                &format!("topic {name} has no unfinished erasure"),
-                is_json,
-            );
+            return self.print_result(&report, None, is_json);
         }
         let criteria = self.selection.criteria()?;
         ensure!(
-            !criteria.takes_all() || criteria.offsets.is_some(),
+            criteria.names_records() || self.remnants,
             "the selection is empty; add --key, --header, --where, --since, --until or --offsets, or use \
              `tidelog topic delete-records` for all records"
         );
@@ -105,11 +101,7 @@ impl EraseCommand {
             .await_end(admin, self.wait.unwrap_or(60), is_json)
             .await?;
         let records = found.records.values().sum::<u64>() + found.earlier_values;
-        let summary = format!(
-            "erased {}; no file of this cluster has their bytes",
-            counted(records, "record")
-        );
-        self.print_result(&report, &summary, is_json)
+        self.print_result(&report, Some(records), is_json)
     }
 
     /// Refuses a selection whose erasure would be reported as more than it is.
@@ -223,7 +215,8 @@ impl EraseCommand {
         )
     }
 
-    fn print_result(&self, report: &Report, summary: &str, is_json: bool) -> Result<()> {
+    /// `erased` is the number of records, if this run has ordered an erasure.
+    fn print_result(&self, report: &Report, erased: Option<u64>, is_json: bool) -> Result<()> {
         let mut unreached = vec![
             "backups, and snapshots of the disks".to_owned(),
             "what consumers, routes, dead letters and links of single topics have copied elsewhere"
@@ -241,9 +234,22 @@ impl EraseCommand {
         }
         let mut out = stdout().lock();
         if is_json {
-            let line = json!({"done": "erased", "topic": self.name, "not_reached": unreached});
+            let mut line = json!({"topic": self.name, "waiting": [], "not_reached": unreached});
+            if let Some(records) = erased {
+                (line["done"], line["records"]) = (json!("erased"), json!(records));
+            }
             return Ok(writeln!(out, "{}", plain_json(line.to_string()))?);
         }
+        let summary = match erased {
+            None => format!("topic {} has no unfinished erasure", self.name),
+            Some(0) => {
+                "no file of this cluster has the records that were deleted before".to_owned()
+            }
+            Some(records) => format!(
+                "erased {}; no file of this cluster has the bytes",
+                counted(records, "record")
+            ),
+        };
         writeln!(out, "{summary}\nan erasure does not reach:")?;
         Ok(unreached
             .iter()
@@ -270,7 +276,7 @@ fn reasons(orders: &[Progress], report: &Report) -> BTreeSet<String> {
     for order in orders {
         let absent = order.brokers.iter().filter(|id| !report.contains_key(id));
         reasons.extend(absent.map(|id| {
-            format!("broker {id} does not respond; start it, or remove it with `tidelog broker decommission {id}`")
+            format!("broker {id} does not respond; start it, or replace or remove it if it is lost")
         }));
         reasons.extend(order.standbys.iter().map(|id| {
             format!("standby {id} has not confirmed; if it no longer exists, use --status --forget-standby {id}")

@@ -72,6 +72,18 @@ async fn only_a_committed_value_takes_the_earlier_values_of_its_key_with_it() ->
     )
     .await?;
     assert_eq!(run(&cluster, "consume people --format %k,")?, "c1,c8,");
+
+    let open = Batch::keyed(&[(Some(b"c2"), b"{}")]);
+    assert_eq!(
+        producer.produce_batch(&cluster, "people", 0, open).await?.0,
+        0
+    );
+    write(&cluster, &[("c1", "secret-behind")]).await?;
+    let line = "topic erase people --where state=secret-behind --execute";
+    assert_fails(&cluster, line, "a transaction is open in partition 0")?;
+    assert_eq!(producer.end(&cluster, true).await?, 0);
+    run(&cluster, line)?;
+    assert_eq!(run(&cluster, "consume people --format %k,")?, "c8,c2,");
     Ok(())
 }
 

@@ -88,6 +88,18 @@ async fn retained_messages_are_erased_with_their_records_and_after_them() -> Res
     link::crash(&mut cluster).await?;
     assert_retained(&cluster, &["kept", "newer", "secret-deleted"]).await?;
 
+    // The store has not read this record when it is erased.
+    device = mqtt::connect(&cluster, 1, mqtt::clean("device")).await?;
+    device.publish(mqtt::retained("home/fay", "older")).await?;
+    run(
+        &cluster,
+        "produce mqtt -k home/fay secret-unread -H tl.mqtt=qos=1,retain",
+    )?;
+    let unread = rows(&cluster, "mqtt").await?.pop().context("a record")?;
+    let selection = format!("--offsets {}", unread.offset);
+    erase_bytes(&cluster, "mqtt", &selection, "secret-unread").await?;
+    assert_retained(&cluster, &["kept", "newer", "secret-deleted"]).await?;
+
     run(&cluster, "topic delete-records mqtt --before end")?;
     assert_retained(&cluster, &["kept", "newer", "secret-deleted"]).await?;
     erase_bytes(&cluster, "mqtt", "--key home/cy", "secret-deleted").await?;
@@ -190,6 +202,20 @@ async fn a_stream_gets_shorter(cluster: &Cluster) -> Result<()> {
         pending[0][1][0] == entries[0] && !pending.to_string().contains("secret-"),
         "{pending}"
     );
+    a_trim_counts_erased_entries_once(cluster).await
+}
+
+async fn a_trim_counts_erased_entries_once(cluster: &Cluster) -> Result<()> {
+    let (mut client, mut last) = (redis::connect(cluster, 2).await?, Value::Null);
+    for index in 0..20 {
+        let body = if index < 12 { "kept" } else { "secret-trim" };
+        last = client.call(&format!("XADD capped * body {body}")).await?;
+    }
+    erase(cluster, "capped", "--offsets 12-", "secret-trim").await?;
+    let info = client.call("XINFO STREAM capped").await?.to_string();
+    assert_has(&info, &format!(r#""last-generated-id",{last}"#));
+    assert_eq!(client.call("XTRIM capped MAXLEN 5").await?, 7);
+    assert_eq!(client.call("XLEN capped").await?, 5);
     Ok(())
 }
 

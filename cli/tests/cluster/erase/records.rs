@@ -236,7 +236,7 @@ pub async fn a_crash_changes_nothing(cluster: &mut Cluster) -> Result<()> {
     // A retry adds no record, but the brokers journal its bytes before they recognize it.
     write_number(cluster, 3, "secret-end").await?;
     write_number(cluster, 4, "kept").await?;
-    erase(cluster, "numbers", "--offsets 3 --remnants", "secret-end")
+    erase(cluster, "numbers", "--remnants", "secret-end")
         .await
         .map(drop)
 }

@@ -3,19 +3,23 @@
 use super::{ErasureResponse, call, request};
 use crate::copy::{Error, Result};
 use crate::position::{Position, find_committed, find_uncommitted};
+use crate::search::selection::Fields as _;
 use crate::search::selection::{Comparison, Selection};
 use crate::search::{Criteria, Schemas};
 use crate::walk::{Walk, between, partitions_of};
 use prost::Message as _;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
+use std::time::Duration;
 use tidelog_client::{
     Admin, ClientConfig, ConsumerRecord, Header, Isolation, StartPosition, TopicInfo,
 };
 use tidelog_proto_link::erasure::{
     ErasureRequest, KeyBound, ORDER_BYTES_MAX, Order, Part, Runs, Step, key_digest,
 };
+use tokio::time::{Instant, sleep};
 
 /// The most separate ranges of offsets that one order selects.
 const RUNS_MAX: usize = 500_000;
@@ -23,6 +27,8 @@ const RUNS_MAX: usize = 500_000;
 const KEYS_MAX: usize = 50_000;
 /// The most ranges of offsets without a record that one order names.
 const GAPS_MAX: usize = 100_000;
+/// How long a search of a compacted topic waits for the transactions before a selected record.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(5);
 
 /// The result of a search.
 #[derive(Default)]
@@ -56,6 +62,10 @@ struct Draft {
     remnants: Vec<Range<i64>>,
     /// By the digest of a key, the offset below which it is erased. 0 until a committed record is selected.
     keys: HashMap<u128, i64>,
+    /// The offsets of the retained MQTT messages that are not selected, by the digests of their names.
+    retained: HashMap<u128, i64>,
+    /// Those of them that a selected record replaces, which the store learns only when it reads that record.
+    replaced: Vec<i64>,
 }
 
 /// Adds offsets that follow the earlier ones, and returns the number of new ranges.
@@ -69,6 +79,12 @@ fn push(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) -> usize {
         }
     }
     0
+}
+
+/// The MQTT topic name, if the record is marked as retained.
+fn retained_name(record: &ConsumerRecord) -> Option<&[u8]> {
+    let flags = std::str::from_utf8(record.header("tl.mqtt")?).ok()?;
+    record.key.as_deref().filter(|_| flags.contains(",retain"))
 }
 
 fn too_large() -> Error {
@@ -91,7 +107,7 @@ pub struct Selector<'a> {
 }
 
 impl<'a> Selector<'a> {
-    /// `facts` must be from before this call.
+    /// `facts` must be from before this call. Empty criteria select no record.
     pub fn new(
         (admin, client): (&'a Admin, &'a ClientConfig),
         (topic, facts): (&'a TopicInfo, &'a ErasureResponse),
@@ -99,7 +115,7 @@ impl<'a> Selector<'a> {
     ) -> Selector<'a> {
         Selector {
             selection: Selection::new(criteria, schemas),
-            drafts: Vec::new(),
+            drafts: Vec::from_iter(topic.partitions.iter().map(|_| Draft::default())),
             found: Found::default(),
             runs: 0,
             admin,
@@ -126,16 +142,18 @@ impl<'a> Selector<'a> {
         let (partitions, at) = (partitions_of(self.topic), Position::At);
         let starts = find_uncommitted(self.admin, &partitions, at(StartPosition::Earliest)).await?;
         let ends = find_uncommitted(self.admin, &partitions, at(StartPosition::Latest)).await?;
-        for stored in between(&starts, &ends) {
-            self.drafts.push(Draft {
-                remnants: Vec::from_iter(std::iter::once(0..stored.start)),
-                stored,
-                ..Draft::default()
-            });
+        for (draft, stored) in self.drafts.iter_mut().zip(between(&starts, &ends)) {
+            draft.remnants.push(0..stored.start);
+            draft.stored = stored;
         }
         Box::pin(self.select_records(on_progress)).await?;
-        if self.facts.is_compacted {
+        // A whole key has no other values.
+        if self.facts.is_compacted && self.selection.criteria.only_key().is_none() {
             Box::pin(self.select_earlier_values()).await?;
+        }
+        for draft in &mut self.drafts {
+            self.found.retained_messages += draft.replaced.len() as u64;
+            (draft.selected).extend(draft.replaced.iter().map(|at| *at..at + 1));
         }
         for (partition, offset) in retained {
             let draft = usize::try_from(partition)
@@ -149,6 +167,9 @@ impl<'a> Selector<'a> {
     }
 
     async fn is_selected(&mut self, record: &ConsumerRecord) -> bool {
+        if !self.selection.criteria.names_records() {
+            return false;
+        }
         loop {
             match self.selection.compare(record) {
                 Comparison::Plain(is_match) | Comparison::Decoded(is_match) => return is_match,
@@ -196,6 +217,9 @@ impl<'a> Selector<'a> {
                     && self.is_selected(&record).await
                 {
                     selected.push((copy.partition, copy.offset));
+                } else if let Some(draft) = self.drafts.get_mut(copy.partition as usize) {
+                    let name = record.key.map(|key| key_digest(&key));
+                    draft.retained.extend(name.map(|name| (name, copy.offset)));
                 }
             }
             next = page.next;
@@ -245,6 +269,12 @@ impl<'a> Selector<'a> {
                 if let Some(key) = record.key.as_ref().filter(|_| self.facts.is_compacted) {
                     keys += usize::from(draft.keys.insert(key_digest(key), 0).is_none());
                 }
+                if let Some(name) = retained_name(record)
+                    && let Entry::Occupied(older) = draft.retained.entry(key_digest(name))
+                    && *older.get() < offset
+                {
+                    draft.replaced.push(older.remove());
+                }
                 if self.runs > RUNS_MAX || keys > KEYS_MAX {
                     return Err(too_large());
                 }
@@ -258,17 +288,11 @@ impl<'a> Selector<'a> {
     /// Selects the values that a selected record has superseded, which would otherwise become current
     /// again. Only a committed record supersedes others.
     async fn select_earlier_values(&mut self) -> Result<()> {
-        let (partitions, latest) = (
-            partitions_of(self.topic),
-            Position::At(StartPosition::Latest),
-        );
-        let stable = find_committed(self.admin, &partitions, latest).await?;
-        let ranges = Vec::from_iter(self.drafts.iter().zip(stable.into_values()).map(
-            |(draft, stable)| {
-                let last = draft.selected.last().filter(|_| !draft.keys.is_empty());
-                draft.stored.start..last.map_or(0, |it| it.end.min(stable))
-            },
-        ));
+        let ranges = Vec::from_iter(self.drafts.iter().map(|draft| {
+            let last = draft.selected.last().filter(|_| !draft.keys.is_empty());
+            draft.stored.start..last.map_or(0, |it| it.end)
+        }));
+        self.await_outcomes(&ranges).await?;
         let mut walk = Walk::new(
             self.client,
             &self.topic.name,
@@ -304,6 +328,27 @@ impl<'a> Selector<'a> {
         Ok(())
     }
 
+    /// Waits until no transaction is open below the end of any partition's range.
+    async fn await_outcomes(&self, ranges: &[Range<i64>]) -> Result<()> {
+        let (partitions, began) = (partitions_of(self.topic), Instant::now());
+        loop {
+            let latest = Position::At(StartPosition::Latest);
+            let stable = find_committed(self.admin, &partitions, latest).await?;
+            let mut each = stable.into_values().zip(ranges);
+            let Some(partition) = each.position(|(stable, range)| stable < range.end) else {
+                return Ok(());
+            };
+            if began.elapsed() >= TRANSACTION_WAIT {
+                return Err(Error::Refused(format!(
+                    "a transaction is open in partition {partition}, so an earlier value of a selected key could \
+                     return; repeat the command when `tidelog txn list` shows that it has ended, or select only \
+                     by --key"
+                )));
+            }
+            sleep(TRANSACTION_WAIT / 50).await;
+        }
+    }
+
     fn finish(mut self) -> Result<Found> {
         let criteria = &self.selection.criteria;
         // Another replica may have values of this key although the leader has none.
@@ -317,7 +362,11 @@ impl<'a> Selector<'a> {
             if !criteria.has_partition(partition) || end == 0 {
                 continue;
             }
-            draft.keys.extend(whole_key.map(|digest| (digest, end)));
+            if let Some(digest) = whole_key {
+                // The key may also have matched in other encodings.
+                draft.keys.insert(digest, end);
+                draft.keys.values_mut().for_each(|below| *below = end);
+            }
             let keys = draft.keys.into_iter().filter(|(_, below)| *below > 0);
             parts.push(Part {
                 partition,

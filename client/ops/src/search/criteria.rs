@@ -61,13 +61,18 @@ impl Criteria {
         !has_times && !self.has_contents()
     }
 
+    /// Whether anything but partitions limits the records.
+    pub fn names_records(&self) -> bool {
+        !self.takes_all() || self.offsets.is_some()
+    }
+
     /// The key, if all its records in the selected partitions match.
     pub fn only_key(&self) -> Option<&[u8]> {
         let others = Criteria {
             key: None,
             ..self.clone()
         };
-        (self.key.as_deref()).filter(|_| others.takes_all() && self.offsets.is_none())
+        (self.key.as_deref()).filter(|_| !others.names_records())
     }
 
     /// Whether a key, a header or a value is sought.
