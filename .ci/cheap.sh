@@ -77,7 +77,18 @@ documents() {
   return $status
 }
 
+# One person must be able to read the manual. A page that grows pays with a cut elsewhere.
+WORDS_MAX=135000
+
+few_words() {
+  local words
+  words=$(git ls-files -z '*.md' | xargs -0 cat | LC_ALL=C.UTF-8 wc -w)
+  echo "The Markdown files have $words words, and may have $WORDS_MAX."
+  [ "$words" -le "$WORDS_MAX" ]
+}
+
 part_documents() {
+  step "the number of words in all Markdown files" few_words
   built_step "generated tables, documents and code" documents
 }
 
