@@ -23,8 +23,10 @@ pub enum EraseError {
     Behind,
     #[error("a compaction or a repair is rewriting its segments")]
     Busy,
-    #[error("the rewrite of a segment was interrupted, for example by a damaged batch or a full disk; \
-         the broker's log has the cause")]
+    #[error(
+        "the rewrite of a segment was interrupted, for example by a damaged batch or a full disk; \
+         the broker's log has the cause"
+    )]
     Interrupted,
     #[error(transparent)]
     Storage(#[from] StorageError),
