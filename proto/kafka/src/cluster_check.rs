@@ -12,7 +12,7 @@ pub const TAG: i32 = 10_004;
 pub const RECOVERY_ONLY: &[u8] = b"recovery";
 
 /// The name of each check, and the runbook that says what to do about its findings.
-pub const CHECKS: [(&str, &str); 40] = [
+pub const CHECKS: [(&str, &str); 41] = [
     (
         "replicas",
         "docs/runbooks/risks.md#one-failure-would-stop-writes",
@@ -68,6 +68,7 @@ pub const CHECKS: [(&str, &str); 40] = [
         "moves-paused",
         "docs/runbooks/risks.md#maintenance-was-not-finished",
     ),
+    ("erasures", "docs/guides/erase.md#2-erase-them"),
     (
         "features",
         "docs/runbooks/risks.md#maintenance-was-not-finished",

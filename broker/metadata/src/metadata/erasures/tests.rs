@@ -3,8 +3,10 @@ use crate::metadata::command::{
     Command, DeleteTopic, Envelope, RegisterBroker, Rejection, Replicas, Reply, Snapshot,
     TopicRecord,
 };
+use crate::metadata::image::MetadataImage;
 use crate::metadata::state_machine::apply;
 use crate::metadata::version::{FLOOR, METADATA_VERSION, NEWEST};
+use crate::topic_name::KEYED_STATE;
 use proptest::prelude::*;
 
 const TOPIC: Uuid = Uuid::from_u128(7);

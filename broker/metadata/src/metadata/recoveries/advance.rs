@@ -37,7 +37,7 @@ pub fn advance(image: &mut MetadataImage, command: AdvanceRecovery) -> Reply {
     latest.stage += 1;
     if stage == Stage::Inspecting {
         lost_tails::record(image);
-        crate::metadata::erasures::follow_cuts(image);
+        crate::metadata::erasures::apply::follow_cuts(image);
     }
     Reply::default()
 }

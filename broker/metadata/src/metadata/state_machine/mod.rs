@@ -199,7 +199,7 @@ fn dispatch(image: &mut MetadataImage, envelope: Envelope) -> Reply {
         Some(Command::ReleaseCluster(c)) => releases::release(image, &c),
         Some(Command::FinishMatch(c)) => releases::finish_match(image, &c),
         Some(Command::RecordDowntimes(c)) => downtimes::record(image, &c),
-        Some(Command::AlterErasures(c)) => erasures::alter(image, *c),
+        Some(Command::AlterErasures(c)) => erasures::apply::alter(image, *c),
         Some(Command::Migrate(c)) => migration::migrate(image, &c),
         Some(Command::FinishSpread(c)) => finish_spread(image, &c),
         Some(Command::UpdateFeatures(c)) => match features::update(image, &c) {
