@@ -3,11 +3,13 @@
 import os
 import queue
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 from brokers import TIMEOUT_SECONDS
 from google.api_core.exceptions import InvalidArgument
 from google.auth.credentials import AnonymousCredentials
 from google.cloud import pubsub_v1
+from google.cloud.pubsub_v1.subscriber.scheduler import ThreadScheduler
 from google.pubsub_v1 import PublisherClient
 from report import expect
 
@@ -73,6 +75,9 @@ stream = subscriber.subscribe(
     NAME,
     lambda message: received.put((int(message.data), message.ack_with_response())),
     flow_control=pubsub_v1.types.FlowControl(max_messages=10),
+    # If the extension of a lease fails after its acknowledgement, as during an election, the client releases two
+    # messages of the key at once. Several threads could then swap them.
+    scheduler=ThreadScheduler(ThreadPoolExecutor(max_workers=1)),
 )
 for number in range(60):
     if number % 30 == 0:
