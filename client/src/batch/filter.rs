@@ -1,6 +1,6 @@
 //! Selects records while they are still in their batch, so that the others cost no allocation.
 
-use super::{ATTRIBUTE_CONTROL, CorruptBatch, FetchedBatch, MAGIC, get_varint};
+use super::{ATTRIBUTE_CONTROL, CorruptBatch, FetchedBatch, MAGIC, field, get_varint};
 use crate::TopicPartition;
 use crate::record::ConsumerRecord;
 use bytes::Bytes;
@@ -37,17 +37,6 @@ impl<'a> RecordHead<'a> {
     }
 }
 
-/// Takes a field with a length prefix. The outer `None` means malformed; the inner one means null.
-fn field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    let length = get_varint(bytes)?;
-    if length == -1 {
-        return Some(None);
-    }
-    let (taken, rest) = bytes.split_at_checked(usize::try_from(length).ok()?)?;
-    *bytes = rest;
-    Some(Some(taken))
-}
-
 impl FetchedBatch {
     /// Appends copies of the records that the filter keeps, which do not hold the batch in memory.
     pub(crate) fn read_filtered(
@@ -75,8 +64,8 @@ impl FetchedBatch {
         for _ in 0..self.count {
             let before = rest;
             if filter.keeps(&self.head(&mut rest).ok_or_else(truncated)?) {
-                let mut copy = Bytes::copy_from_slice(&before[..before.len() - rest.len()]);
-                let record = self.read_record(&mut copy, topic_partition);
+                let copy = Bytes::copy_from_slice(&before[..before.len() - rest.len()]);
+                let record = self.read_record((&copy, &mut &copy[..]), topic_partition);
                 out.push(record.ok_or_else(truncated)?);
             }
         }

@@ -378,7 +378,7 @@ impl FetchedBatch {
     /// where type 0 is abort.
     fn is_abort_marker(&self) -> bool {
         let topic_partition = TopicPartition::new("", 0);
-        let record = self.read_record(&mut self.records.clone(), &topic_partition);
+        let record = self.read_record((&self.records, &mut &self.records[..]), &topic_partition);
         let key = record.and_then(|record| record.key);
         key.is_some_and(|key| key.get(2..4) == Some(&[0, 0]))
     }
@@ -401,9 +401,10 @@ impl FetchedBatch {
         if self.attributes & ATTRIBUTE_CONTROL != 0 || self.skip {
             return Ok(());
         }
-        let mut bytes = self.decompressed(max)?;
+        let bytes = self.decompressed(max)?;
+        let mut rest = &bytes[..];
         for _ in 0..self.count {
-            let record = self.read_record(&mut bytes, topic_partition);
+            let record = self.read_record((&bytes, &mut rest), topic_partition);
             let record = record.ok_or_else(|| self.corrupt("truncated record"))?;
             if record.offset >= from {
                 out.push(record);
@@ -430,22 +431,20 @@ impl FetchedBatch {
         }
     }
 
+    /// Takes the first record of `rest`, which is a part of `all`. Each clone of that is an atomic operation.
     fn read_record(
         &self,
-        bytes: &mut Bytes,
+        (all, rest): (&Bytes, &mut &[u8]),
         topic_partition: &TopicPartition,
     ) -> Option<ConsumerRecord> {
-        let length = usize::try_from(get_varint(bytes)?).ok()?;
-        if length > bytes.len() {
-            return None;
-        }
-        let mut record = bytes.split_to(length);
+        let mut record = field(rest)??;
         // Attributes: none are defined.
         record.try_get_u8().ok()?;
         let timestamp_delta = get_varint(&mut record)?;
         let offset_delta = get_varint(&mut record)?;
-        let key = get_bytes(&mut record)?;
-        let value = get_bytes(&mut record)?;
+        let shared = |part: Option<&[u8]>| part.map(|part| all.slice_ref(part));
+        let key = shared(field(&mut record)?);
+        let value = shared(field(&mut record)?);
         let header_count = usize::try_from(get_varint(&mut record)?).ok()?;
         // Each header takes at least two bytes. This check keeps a bogus count from causing a large
         // allocation.
@@ -454,10 +453,10 @@ impl FetchedBatch {
         }
         let mut headers = Vec::with_capacity(header_count);
         for _ in 0..header_count {
-            let key = get_bytes(&mut record)??;
+            let key = field(&mut record)??;
             headers.push(Header {
                 key: String::from_utf8(key.into()).ok()?,
-                value: get_bytes(&mut record)?,
+                value: shared(field(&mut record)?),
             });
         }
         let log_append_time = self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0;
@@ -477,19 +476,19 @@ impl FetchedBatch {
     }
 }
 
-/// The outer `None` means malformed; the inner one means null.
+/// Takes a field with a length prefix. The outer `None` means malformed; the inner one means null.
 #[expect(
     clippy::option_option,
     reason = "malformed and null are distinct results"
 )]
-fn get_bytes(bytes: &mut Bytes) -> Option<Option<Bytes>> {
-    match get_varint(bytes)? {
-        -1 => Some(None),
-        length => {
-            let length = usize::try_from(length).ok()?;
-            (length <= bytes.len()).then(|| Some(bytes.split_to(length)))
-        }
+fn field<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    let length = get_varint(bytes)?;
+    if length == -1 {
+        return Some(None);
     }
+    let (taken, rest) = bytes.split_at_checked(usize::try_from(length).ok()?)?;
+    *bytes = rest;
+    Some(Some(taken))
 }
 
 #[cfg(test)]
