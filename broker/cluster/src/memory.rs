@@ -63,16 +63,19 @@ pub(crate) fn process_limit_bytes() -> Option<usize> {
 fn control_group_limit(root: &Path, groups: &str) -> Option<usize> {
     let mut limits = Vec::new();
     for line in groups.lines() {
-        let (hierarchy, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("", "memory.max", group),
+        let (hierarchy, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            // Above `memory.high`, the kernel throttles the process.
+            [_, "", group] => ("", &["memory.max", "memory.high"][..], group),
             [_, controllers, group] if controllers.split(',').any(|name| name == "memory") => {
-                ("memory", "memory.limit_in_bytes", group)
+                ("memory", &["memory.limit_in_bytes"][..], group)
             }
             _ => continue,
         };
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            let text = fs::read_to_string(root.join(hierarchy).join(group).join(file));
-            limits.extend(text.ok().and_then(|text| text.trim().parse::<usize>().ok()));
+            for file in files {
+                let text = fs::read_to_string(root.join(hierarchy).join(group).join(file));
+                limits.extend(text.ok().and_then(|text| text.trim().parse::<usize>().ok()));
+            }
         }
     }
     limits.into_iter().min()
@@ -104,6 +107,7 @@ mod tests {
         for (group, file, limit) in [
             ("pods/one", "memory.max", "max\n"),
             ("pods", "memory.max", "2048\n"),
+            ("pods/throttled", "memory.high", "1024\n"),
             ("memory", "memory.limit_in_bytes", "4096\n"),
         ] {
             fs::create_dir_all(root.path().join(group))?;
@@ -112,6 +116,7 @@ mod tests {
         let limit = |groups| control_group_limit(root.path(), groups);
         assert_eq!(limit("0::/pods/one\n"), Some(2048));
         assert_eq!(limit("5:cpu:/x\n4:memory:/docker/x\n"), Some(4096));
+        assert_eq!(limit("0::/pods/throttled\n"), Some(1024));
         assert_eq!(limit("0::/other\n"), None);
         Ok(())
     }
