@@ -32,7 +32,7 @@ impl Connected {
             return connector.connect(address).await.map(Connected::Other);
         }
         let addresses = tidelog_resolver::resolve(address).await?;
-        let stream = TcpStream::connect(&addresses[..]).await?;
+        let stream = tidelog_resolver::connect(&addresses).await?;
         stream.set_nodelay(true)?;
         Ok(Connected::Tcp(stream))
     }

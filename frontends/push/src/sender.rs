@@ -9,15 +9,11 @@ use hyper::body::Incoming;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 use tidelog_http_client::{Stream, TlsClient, TrustRoots, Url, retry_after, with_cause};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 const URL_BYTES_MAX: usize = 2048;
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// How long the sender waits for an address while the host has another one.
-const FALLBACK_DELAY: Duration = Duration::from_secs(3);
 
 /// Calls allowed receivers. Clones share their connections.
 #[derive(Clone)]
@@ -157,7 +153,7 @@ impl Sender {
     }
 
     async fn connect(&self, url: &Url, checked: &[SocketAddr]) -> io::Result<Connection> {
-        let stream = connect_to_any(checked).await?;
+        let stream = tidelog_resolver::connect(checked).await?;
         stream.set_nodelay(true)?;
         let address = stream.peer_addr()?;
         let stream: Box<dyn Stream> = match url.is_encrypted() {
@@ -172,16 +168,4 @@ impl Sender {
 
 fn connection_error(url: &Url, reason: impl std::fmt::Display) -> PushError {
     PushError::Connection(format!("{}: {reason}", url.authority()))
-}
-
-async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let Some((last, others)) = addresses.split_last() else {
-        return Err(io::Error::other("the name has no address"));
-    };
-    for address in others {
-        if let Ok(Ok(stream)) = timeout(FALLBACK_DELAY, TcpStream::connect(address)).await {
-            return Ok(stream);
-        }
-    }
-    TcpStream::connect(last).await
 }

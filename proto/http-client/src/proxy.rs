@@ -48,7 +48,7 @@ impl Route<'_> {
         let Some(proxy) = &self.proxy else {
             let addresses = tidelog_resolver::resolve_host(self.url.host(), self.url.port()).await;
             let addresses = addresses.map_err(|error| FetchError::connection(self.url, error))?;
-            let stream = TcpStream::connect(&addresses[..]).await;
+            let stream = tidelog_resolver::connect(&addresses).await;
             return stream.map_err(|error| FetchError::connection(self.url, error));
         };
         let stream = self.connect_through(proxy).await;

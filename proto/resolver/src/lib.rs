@@ -1,4 +1,4 @@
-//! Resolves host names for all outgoing connections.
+//! Resolves host names for all outgoing connections, and [connects](connect) to one of their addresses.
 //!
 //! If the first name server is silent, the C library waits five seconds before it asks the second one,
 //! at every lookup. A [`Resolver`] therefore uses the previous addresses while a lookup is slow, and
@@ -6,9 +6,11 @@
 //!
 //! This crate may depend on no other crate of the workspace.
 
+mod connect;
 mod deadline;
 mod lookups;
 
+pub use connect::connect;
 pub use deadline::timeout;
 pub use lookups::{Completion, Resolver};
 
