@@ -3,6 +3,7 @@
 use crate::connector::Connector;
 use crate::durations::cap_all;
 use crate::error::{Error, Result};
+use crate::metrics::MetricsHook;
 use crate::retry::RetryPolicy;
 use crate::security::Sasl;
 use crate::waits::WaitHook;
@@ -55,6 +56,8 @@ pub struct ClientConfig {
     pub connector: Option<Arc<dyn Connector>>,
     /// An optional hook that is notified of the reason when a call is slow.
     pub wait_hook: Option<Arc<dyn WaitHook>>,
+    /// An optional hook that receives latencies, retries and the sizes of queues.
+    pub metrics_hook: Option<Arc<dyn MetricsHook>>,
 }
 
 impl ClientConfig {
@@ -80,6 +83,7 @@ impl ClientConfig {
             sasl: None,
             connector: None,
             wait_hook: None,
+            metrics_hook: None,
         }
     }
 
@@ -137,6 +141,13 @@ impl ClientConfig {
     #[must_use]
     pub fn with_wait_hook(mut self, hook: Arc<dyn WaitHook>) -> ClientConfig {
         self.wait_hook = Some(hook);
+        self
+    }
+
+    /// Sets [`ClientConfig::metrics_hook`].
+    #[must_use]
+    pub fn with_metrics_hook(mut self, hook: Arc<dyn MetricsHook>) -> ClientConfig {
+        self.metrics_hook = Some(hook);
         self
     }
 

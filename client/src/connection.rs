@@ -11,6 +11,7 @@ use crate::count_check;
 use crate::error::{Error, ErrorCode, Result, api_name};
 use crate::error_kind::{ErrorKind, Failure};
 use crate::frames::{Frame, Outgoing, Waiting, read_frames, write_frames};
+use crate::metrics::Measurement;
 use crate::reauthentication::{self, Session};
 #[cfg(feature = "tls")]
 use crate::security;
@@ -512,7 +513,16 @@ impl PendingFrame {
             overdue_cause(api, is_arriving).at(connection.inner.address.clone())
         };
         let waits = &connection.inner.waits;
-        waits.watch(self.frame_within(limit), cause).await
+        let frame = waits.watch(self.frame_within(limit), cause).await;
+        if let Some(hook) = &waits.metrics {
+            hook.record(&Measurement::Request {
+                address: connection.address(),
+                api_key: api,
+                latency: began.elapsed(),
+                response_bytes: frame.as_ref().map(Bytes::len),
+            });
+        }
+        frame
     }
 
     async fn frame_within(mut self, limit: Duration) -> Result<Bytes> {

@@ -2,8 +2,9 @@
 //!
 //! The entry points are [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`].
 //! [`ClientConfig`] specifies how to reach the cluster, a [`Connector`] can replace TCP as the
-//! transport, [`RetryPolicy`] controls retries, and a [`WaitHook`] is notified of the reason for
-//! each wait. The feature `schemas` adds a module with a schema registry client and serializers.
+//! transport, [`RetryPolicy`] controls retries, a [`WaitHook`] is notified of the reason for
+//! each wait, and a [`MetricsHook`] receives measurements.
+//! The feature `schemas` adds a module with a schema registry client and serializers.
 //!
 //! A call is *cancelled* when its future is dropped, for example by `select!` or a timeout. Every
 //! async method has a section "Cancel safety". No cancelled call skips a record, commits one that
@@ -42,6 +43,7 @@ mod error_kind_tests;
 mod frames;
 mod group;
 mod metadata;
+mod metrics;
 #[cfg(test)]
 mod mock;
 #[cfg(test)]
@@ -49,6 +51,7 @@ mod mock_topics;
 mod offsets;
 mod partitioner;
 mod producer;
+mod rdkafka_partitioner;
 mod reauthentication;
 mod record;
 mod record_limit;
@@ -97,13 +100,15 @@ pub use consumer::{
 pub use dead_letters::{DeadLetters, Handled};
 pub use error::{Error, ErrorCode, Result};
 pub use error_kind::ErrorKind;
-pub use group::{Assignor, CommittedOffset};
+pub use group::{Assign, Assignment, Assignor, CommittedOffset, MemberView};
 pub use metadata::{BrokerInfo, PartitionInfo, TopicInfo};
+pub use metrics::{Measurement, MetricsHook};
 pub use offsets::StartPosition;
 pub use partitioner::{Partitioner, partition_of_key};
 pub use producer::{
     Acks, Deliveries, Delivery, Producer, ProducerConfig, Progress, RecordPosition, Transaction,
 };
+pub use rdkafka_partitioner::RdkafkaPartitioner;
 pub use record::{ConsumerRecord, Header, Record};
 pub use record_limit::RecordLimit;
 pub use retry::{Pauses, RetryPolicy};

@@ -44,6 +44,8 @@ const PIPE_BYTES: usize = 1 << 20;
 
 /// A request received by a mock broker.
 pub(crate) struct MockRequest {
+    /// The ID of the broker.
+    pub broker: i32,
     header: RequestHeader,
     body: Bytes,
 }
@@ -124,11 +126,13 @@ impl fmt::Debug for Mock {
 }
 
 impl Connector for Mock {
-    fn connect(&self, _address: &str) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
+    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
+        let port = address.rsplit(':').next().and_then(|it| it.parse().ok());
+        let broker = port.unwrap_or(PORT) - PORT;
         let handler = self.0.clone();
         async move {
             let (client, server) = tokio::io::duplex(PIPE_BYTES);
-            tokio::spawn(serve(server, handler));
+            tokio::spawn(serve(server, broker, handler));
             Ok(Box::new(client) as Box<dyn ByteStream>)
         }
         .boxed()
@@ -138,7 +142,7 @@ impl Connector for Mock {
 /// The port of broker 0.
 const PORT: i32 = 9000;
 
-async fn serve(mut stream: DuplexStream, handler: Arc<Handler>) {
+async fn serve(mut stream: DuplexStream, broker: i32, handler: Arc<Handler>) {
     while let Ok(length) = stream.read_u32().await {
         let mut frame = vec![0; length as usize];
         if stream.read_exact(&mut frame).await.is_err() {
@@ -149,7 +153,11 @@ async fn serve(mut stream: DuplexStream, handler: Arc<Handler>) {
         let header_version = key.request_header_version((&body[2..4]).get_i16());
         let header =
             RequestHeader::decode(&mut body, header_version).expect("the request header decodes");
-        let incoming = MockRequest { header, body };
+        let incoming = MockRequest {
+            broker,
+            header,
+            body,
+        };
         if [FetchRequest::KEY, ShareFetchRequest::KEY].contains(&incoming.header.request_api_key) {
             tokio::time::sleep(POLL).await;
         }

@@ -2,6 +2,7 @@
 //! one partition for a batch's worth of bytes (KIP-794).
 
 use crate::metadata::PartitionInfo;
+use crate::rdkafka_partitioner::RdkafkaPartitioner;
 use crate::record::Record;
 use crate::retry::{next_random, random_seed};
 use std::fmt;
@@ -31,6 +32,8 @@ pub enum Partitioner {
     /// Rotates through the partitions, which yields smaller batches. Ignores keys, and avoids
     /// leaderless partitions as long as any partition has a leader.
     RoundRobin,
+    /// Hashes the key like librdkafka, and the clients that are built on it, such as rdkafka.
+    Rdkafka(RdkafkaPartitioner),
     /// A custom function of the record and the partition count. It is called under a lock that
     /// every send of the producer needs, so it should do nothing else. A result outside the range
     /// fails the send with [`Error::UnknownPartition`](crate::Error::UnknownPartition).
@@ -50,6 +53,7 @@ impl fmt::Debug for Partitioner {
             Partitioner::ByKey => "ByKey",
             Partitioner::Sticky => "Sticky",
             Partitioner::RoundRobin => "RoundRobin",
+            Partitioner::Rdkafka(kind) => return write!(f, "Rdkafka({kind:?})"),
             Partitioner::Own(_) => "Own",
         })
     }
@@ -96,6 +100,9 @@ impl Chooser {
                 self.cursor = chosen + 1;
                 chosen as i32
             }
+            (Partitioner::Rdkafka(kind), key) => kind
+                .partition_of(key.as_deref(), partitions.len())
+                .unwrap_or_else(|| self.sticky.choose(partitions, bytes, batch_bytes)),
             (Partitioner::Own(choose), _) => choose(record, partitions.len()),
         }
     }

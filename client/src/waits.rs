@@ -2,6 +2,7 @@
 
 use crate::config::ClientConfig;
 use crate::error::Error;
+use crate::metrics::{Measurement, MetricsHook};
 use std::fmt::{self, Debug, Display};
 use std::future::Future;
 use std::pin::pin;
@@ -23,18 +24,32 @@ pub trait WaitHook: Debug + Send + Sync {
     fn waits(&self, waited: Duration, cause: &Error);
 }
 
-/// The client's wait hook, if any.
+/// The client's hooks, if any.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct WaitReporter(Option<Arc<dyn WaitHook>>);
+pub(crate) struct WaitReporter {
+    waits: Option<Arc<dyn WaitHook>>,
+    pub metrics: Option<Arc<dyn MetricsHook>>,
+}
 
 impl WaitReporter {
     pub(crate) fn new(config: &ClientConfig) -> WaitReporter {
-        WaitReporter(config.wait_hook.clone())
+        WaitReporter {
+            waits: config.wait_hook.clone(),
+            metrics: config.metrics_hook.clone(),
+        }
+    }
+
+    /// Like [`WaitReporter::report`], and counts the failure as a retry.
+    pub(crate) fn report_retry(&self, since: Instant, cause: &Error) {
+        if let Some(hook) = &self.metrics {
+            hook.record(&Measurement::Retry { cause });
+        }
+        self.report(since, cause);
     }
 
     /// Reports a failure of an operation that started at `since`, if it has taken long enough.
     pub(crate) fn report(&self, since: Instant, cause: &Error) {
-        if let Some(hook) = &self.0 {
+        if let Some(hook) = &self.waits {
             let waited = since.elapsed();
             if waited >= hook.patience() {
                 hook.waits(waited, cause);
@@ -48,7 +63,7 @@ impl WaitReporter {
         done: impl Future<Output = T>,
         cause: impl FnOnce() -> Error,
     ) -> T {
-        let Some(hook) = &self.0 else {
+        let Some(hook) = &self.waits else {
             return done.await;
         };
         let patience = hook.patience();
@@ -77,7 +92,7 @@ impl FailureHistory {
     /// Records a failed attempt.
     pub(crate) fn record(&mut self, error: &Error, waits: &WaitReporter) {
         let since = *self.since.get_or_insert_with(Instant::now);
-        waits.report(since, error);
+        waits.report_retry(since, error);
         if !error.is_plain_timeout() {
             self.last_informative = Some(error.clone());
         }
@@ -169,7 +184,10 @@ pub(crate) mod tests {
     async fn only_slow_operations_are_reported() {
         let patience = Duration::from_millis(20);
         let hook = RecordingHook::after(patience);
-        let waits = WaitReporter(Some(hook.clone()));
+        let waits = WaitReporter {
+            waits: Some(hook.clone()),
+            metrics: None,
+        };
         waits.watch(async {}, no_leader).await;
         assert_eq!(hook.causes.lock().len(), 0);
         waits

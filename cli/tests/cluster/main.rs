@@ -35,6 +35,7 @@ mod client;
 mod client_limits;
 mod client_metrics;
 mod client_promises;
+mod client_rack;
 mod cluster_check;
 mod command_line;
 mod command_tree;

@@ -136,10 +136,13 @@ impl BatchBuilder {
     }
 
     /// Compresses the records. The batch must then be sealed with its [`ProducerStamp`].
-    pub(crate) fn close(self, codec: Compression) -> std::io::Result<ClosedBatch> {
+    pub(crate) fn close(self, codec: impl Into<Codec>) -> std::io::Result<ClosedBatch> {
+        let Codec(codec, level) = codec.into();
         let bytes = match codec {
             Compression::None => self.bytes,
-            codec => codec.compress(&self.bytes[HEADER_BYTES..], vec![0; HEADER_BYTES])?,
+            codec => {
+                codec.compress_at(level, &self.bytes[HEADER_BYTES..], vec![0; HEADER_BYTES])?
+            }
         };
         Ok(ClosedBatch {
             bytes,
@@ -148,6 +151,16 @@ impl BatchBuilder {
             base_timestamp_ms: self.base_timestamp_ms,
             max_timestamp_ms: self.max_timestamp_ms,
         })
+    }
+}
+
+/// A compression codec, and its level unless that is the default.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Codec(pub Compression, pub Option<i32>);
+
+impl From<Compression> for Codec {
+    fn from(compression: Compression) -> Codec {
+        Codec(compression, None)
     }
 }
 

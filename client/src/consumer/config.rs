@@ -199,6 +199,10 @@ pub struct ConsumerConfig {
     pub offset_reset: OffsetReset,
     /// The isolation level.
     pub isolation: Isolation,
+    /// The consumer's rack or zone, which is Kafka's `client.rack`. The consumer reads from a replica in
+    /// it, and from the leader while that replica fails. A replica can report the end of a partition
+    /// before it has the last records. Apache Kafka needs `replica.selector.class` for this.
+    pub rack: Option<String>,
     /// The consumer group, required for [`Consumer::subscribe`](crate::Consumer::subscribe) and for
     /// committing.
     pub group: Option<GroupConfig>,
@@ -215,6 +219,7 @@ impl Default for ConsumerConfig {
             decompressed_batch_bytes_max: 256 << 20,
             offset_reset: OffsetReset::default(),
             isolation: Isolation::default(),
+            rack: None,
             group: None,
         }
     }
@@ -244,6 +249,13 @@ impl ConsumerConfig {
     #[must_use]
     pub fn with_isolation(mut self, isolation: Isolation) -> ConsumerConfig {
         self.isolation = isolation;
+        self
+    }
+
+    /// Sets [`ConsumerConfig::rack`].
+    #[must_use]
+    pub fn with_rack(mut self, rack: impl Into<String>) -> ConsumerConfig {
+        self.rack = Some(rack.into());
         self
     }
 

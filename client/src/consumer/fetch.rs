@@ -1,4 +1,4 @@
-//! Sends one Fetch request to a leader and splits the response by partition.
+//! Sends one Fetch request to a broker and splits the response by partition.
 
 use super::{ConsumerConfig, Isolation};
 use crate::attempt::FETCH;
@@ -17,6 +17,8 @@ use uuid::Uuid;
 const FIRST_VERSION_BY_ID: i16 = 13;
 /// The first version whose request carries the leader epoch.
 const FIRST_VERSION_WITH_EPOCH: i16 = 9;
+/// The first version whose request carries the rack.
+const FIRST_VERSION_WITH_RACK: i16 = 11;
 
 /// One partition to fetch.
 #[derive(Debug)]
@@ -41,6 +43,8 @@ pub(crate) struct PartitionResponse {
     pub high_watermark: i64,
     /// The end offset for `read_committed` consumers.
     pub last_stable_offset: i64,
+    /// The replica from which the leader wants the consumer to read instead.
+    pub preferred_replica: Option<i32>,
 }
 
 impl PartitionResponse {
@@ -128,7 +132,12 @@ async fn try_fetch(
         }
         topics[at].partitions.push(partition);
     }
+    let rack = config
+        .rack
+        .clone()
+        .filter(|_| version >= FIRST_VERSION_WITH_RACK);
     let request = FetchRequest::default()
+        .with_rack_id(StrBytes::from_string(rack.unwrap_or_default()))
         .with_max_wait_ms(to_i32(config.wait_max.as_millis() as usize))
         .with_min_bytes(to_i32(config.bytes_min))
         .with_max_bytes(to_i32(bytes_max))
@@ -219,5 +228,6 @@ fn read_partition(
         batches: in_range.collect(),
         high_watermark: data.high_watermark,
         last_stable_offset: data.last_stable_offset,
+        preferred_replica: Some(data.preferred_read_replica.0).filter(|id| *id >= 0),
     })
 }

@@ -43,7 +43,7 @@ impl PartitionFailure {
         error: &Error,
         config: &ClientConfig,
     ) -> Result<()> {
-        WaitReporter::new(config).report(self.since, error);
+        WaitReporter::new(config).report_retry(self.since, error);
         let waited = self.since.elapsed();
         if unread && error.is_unknown_topic() && waited > config.unknown_topic_timeout {
             self.since = Instant::now();

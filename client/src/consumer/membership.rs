@@ -6,7 +6,7 @@ use super::{Committer, Consumer, GroupConfig, RebalanceHook};
 use crate::TopicPartition;
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::group::{ChangeKind, CommittedOffset, Group, Membership};
+use crate::group::{ChangeKind, CommittedOffset, Group, Membership, Topics};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 
@@ -84,7 +84,6 @@ impl Consumer {
         &mut self,
         topics: impl IntoIterator<Item = T>,
     ) -> Result<()> {
-        let config = self.group_config()?.clone();
         let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect();
         if topics.is_empty() {
             return Err(Error::Config {
@@ -92,10 +91,30 @@ impl Consumer {
                 reason: "requires at least one topic".to_owned(),
             });
         }
+        self.join(Topics::named(topics.into_iter().collect())).await
+    }
+
+    /// Like [`Consumer::subscribe`], for the topics whose whole names match a regular expression, such as
+    /// `orders\..*`. Internal topics, and those that the user may not describe, never match.
+    ///
+    /// The consumer looks for new topics every 30 seconds, or after
+    /// [`ClientConfig::metadata_age_max`](crate::ClientConfig::metadata_age_max) if that is less. With
+    /// [`OffsetReset::Latest`](crate::OffsetReset::Latest), it skips the records that a topic has by then.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the pattern is invalid, and as [`Consumer::subscribe`].
+    ///
+    /// # Cancel safety
+    /// As [`Consumer::subscribe`].
+    pub async fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
+        self.join(Topics::matching(pattern)?).await
+    }
+
+    async fn join(&mut self, topics: Topics) -> Result<()> {
+        let config = self.group_config()?.clone();
         self.unsubscribe().await?;
         let instance = config.instance_id.as_deref();
         let group = Group::new(self.cluster.clone(), &config.group_id, instance);
-        let topics = topics.into_iter().collect();
         let membership = Membership::join(group.clone(), config.clone(), topics);
         self.member = Some(self.new_member(group, &config, Some(membership)));
         Ok(())

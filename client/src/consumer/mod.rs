@@ -1,8 +1,8 @@
 //! The consumer. It reads partitions in offset order by long-polling their leaders. Partitions are
 //! assigned either by the caller ([`Consumer::assign`]) or by a group ([`Consumer::subscribe`]).
 //!
-//! `fetcher` prefetches records for each `partition`. `fetch` and `epoch_ends` send its requests, and
-//! `fetch_errors` decides when to report a failure. `membership` handles group membership, and `hook`
+//! `fetcher` prefetches records for each `partition`. `fetch` and `epoch_ends` send its requests, `nearest`
+//! chooses their replica, and `fetch_errors` decides when to report a failure. `membership` handles group membership, and `hook`
 //! notifies the caller of rebalances. `committer` commits offsets with what `history` knows about
 //! them, and `commit_queue` orders the consumer's own commits.
 
@@ -16,6 +16,7 @@ mod fetcher;
 mod history;
 mod hook;
 mod membership;
+mod nearest;
 mod partition;
 
 pub use committer::Committer;
@@ -568,6 +569,8 @@ mod assignment_tests;
 mod group_tests;
 #[cfg(test)]
 pub(crate) mod mock_cluster;
+#[cfg(test)]
+mod nearest_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The state of one assigned partition: where it is read, and what the caller has received.
 
 use super::fetch_errors::PartitionFailure;
+use super::nearest::Source;
 use crate::TopicPartition;
 use crate::batch::NO_EPOCH;
 use crate::group::Group;
@@ -61,6 +62,7 @@ pub(super) struct Partition {
     pub validated_epoch: i32,
     /// Set while fetches of this partition fail.
     pub failure: Option<PartitionFailure>,
+    pub source: Source,
     pub paused: bool,
     pub end_reported: bool,
     /// The end offset as last reported by the leader.
@@ -91,6 +93,7 @@ impl Partition {
             fetch_from: None,
             validated_epoch: NO_EPOCH,
             failure: None,
+            source: Source::Leader,
             paused: false,
             end_reported: false,
             end: None,

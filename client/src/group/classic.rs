@@ -5,6 +5,7 @@ use super::assign::{Assignor, MemberView};
 use super::membership::{ChangeKind, Notifier, NotifyOutcome};
 use super::offsets::Group;
 use super::subscription;
+use super::topics::Topics;
 use crate::TopicPartition;
 use crate::cluster::Lane;
 use crate::consumer::GroupConfig;
@@ -33,7 +34,7 @@ pub(super) struct ClassicMember {
     group: Group,
     config: GroupConfig,
     assignors: Vec<Assignor>,
-    topics: Vec<String>,
+    topics: Topics,
     notifier: Notifier,
     owned: BTreeSet<TopicPartition>,
     /// The partitions owned before the last eager revocation, and their generation.
@@ -75,7 +76,7 @@ impl ClassicMember {
         group: Group,
         config: GroupConfig,
         assignors: Vec<Assignor>,
-        topics: Vec<String>,
+        topics: Topics,
         notifier: Notifier,
     ) -> ClassicMember {
         let backoff = Backoff::new(group.coordinator.cluster.config());
@@ -199,6 +200,7 @@ impl ClassicMember {
 
     /// Joins the group and applies the new assignment.
     async fn rebalance(&mut self) -> Result<(), Interruption> {
+        self.topics.refresh(&self.group.coordinator.cluster).await?;
         if !self.is_cooperative() && !self.owned.is_empty() {
             let owned = self.owned.clone();
             self.notify(ChangeKind::Revoked(owned.clone())).await?;
@@ -245,7 +247,7 @@ impl ClassicMember {
             let protocols = self.assignors.iter().map(|&assignor| {
                 let metadata = subscription::encode_subscription(
                     assignor,
-                    &self.topics,
+                    &self.topics.names,
                     &self.owned,
                     kept.0,
                     kept.1,
@@ -335,7 +337,8 @@ impl ClassicMember {
         joined: &JoinGroupResponse,
     ) -> Result<Vec<SyncGroupRequestAssignment>, Interruption> {
         let name = joined.protocol_name.as_deref().unwrap_or_default();
-        let assignor = Assignor::from_name(name).ok_or_else(|| Error::Config {
+        let assignor = self.assignors.iter().copied().find(|it| it.name() == name);
+        let assignor = assignor.ok_or_else(|| Error::Config {
             setting: "assignors",
             reason: format!(
                 "the group uses {name:?}, which is not one of the configured assignors"
@@ -352,7 +355,7 @@ impl ClassicMember {
         let members: Vec<MemberView> = members.collect();
         self.all_topics = members.iter().flat_map(|m| m.topics.clone()).collect();
         let topics = self.partition_counts().await?;
-        let assignment = assignor.assign(&members, &topics);
+        let assignment = assignor.assign(&members, &topics)?;
         tracing::debug!(
             "group {}: {assignor} assigned {assignment:?}",
             self.group.coordinator.name()
@@ -414,6 +417,9 @@ impl ClassicMember {
                         Instant::now() + self.backoff.next().min(self.config.heartbeat_interval);
                 }
                 Err(error) => return error.into(),
+            }
+            if let Ok(true) = self.topics.refresh(&self.group.coordinator.cluster).await {
+                return Interruption::Rejoin;
             }
             if let (Some(assigned), true) = (&self.assigned_topics, check_at <= Instant::now()) {
                 check_at = Instant::now() + PARTITION_CHECK_INTERVAL;

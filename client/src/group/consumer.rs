@@ -3,6 +3,7 @@
 
 use super::membership::{ChangeKind, Notifier, NotifyOutcome};
 use super::offsets::Group;
+use super::topics::Topics;
 use crate::TopicPartition;
 use crate::cluster::Lane;
 use crate::consumer::GroupConfig;
@@ -30,7 +31,7 @@ pub(super) struct ConsumerGroupMember {
     group: Group,
     config: GroupConfig,
     assignor: Option<String>,
-    topics: Vec<String>,
+    topics: Topics,
     notifier: Notifier,
     owned: Partitions,
     /// The target assignment, by topic ID.
@@ -50,7 +51,7 @@ impl ConsumerGroupMember {
         group: Group,
         config: GroupConfig,
         assignor: Option<String>,
-        topics: Vec<String>,
+        topics: Topics,
         notifier: Notifier,
     ) -> ConsumerGroupMember {
         let backoff = Backoff::new(group.coordinator.cluster.config());
@@ -74,6 +75,9 @@ impl ConsumerGroupMember {
     pub(super) async fn run(mut self) {
         self.reset();
         loop {
+            // If the search fails, the next round repeats it.
+            let searched = self.topics.refresh(&self.group.coordinator.cluster).await;
+            self.send_full_heartbeat |= searched.unwrap_or(false);
             let result = self.send_heartbeat(&self.owned.clone()).await;
             let delay = match result {
                 Ok(()) => {
@@ -188,7 +192,7 @@ impl ConsumerGroupMember {
         if self.send_full_heartbeat || epoch == 0 {
             let limit = self.config.max_poll_interval.as_millis();
             request.rebalance_timeout_ms = limit.try_into().unwrap_or(i32::MAX);
-            let names = self.topics.iter().cloned().map(StrBytes::from_string);
+            let names = self.topics.names.iter().cloned().map(StrBytes::from_string);
             request.subscribed_topic_names = Some(names.map(TopicName).collect());
             request.server_assignor = self.assignor.clone().map(StrBytes::from_string);
         }
@@ -225,7 +229,11 @@ impl ConsumerGroupMember {
         };
         let unknown = target.iter().any(|(id, _)| !self.names.contains_key(id));
         if unknown {
-            let topics = self.group.coordinator.cluster.existing_topics(&self.topics);
+            let topics = self
+                .group
+                .coordinator
+                .cluster
+                .existing_topics(&self.topics.names);
             for topic in topics.await? {
                 self.names.insert(topic.uuid(), topic.name.clone());
             }

@@ -4,6 +4,7 @@
 use super::classic::ClassicMember;
 use super::consumer::ConsumerGroupMember;
 use super::offsets::Group;
+use super::topics::Topics;
 use crate::TopicPartition;
 use crate::consumer::{GroupConfig, GroupProtocol};
 use crate::error::{Error, Result};
@@ -66,7 +67,7 @@ impl Drop for Membership {
 
 impl Membership {
     /// Starts joining the group in the background.
-    pub(crate) fn join(group: Group, config: GroupConfig, topics: Vec<String>) -> Membership {
+    pub(crate) fn join(group: Group, config: GroupConfig, topics: Topics) -> Membership {
         let (sender, changes) = mpsc::channel(1);
         let last_poll = Arc::new(LastPoll {
             at: Mutex::new(Some(Instant::now())),

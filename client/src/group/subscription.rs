@@ -66,7 +66,7 @@ fn user_data(
 ) -> Option<Bytes> {
     let mut out = BytesMut::new();
     match assignor {
-        Assignor::Range | Assignor::RoundRobin => return None,
+        Assignor::Range | Assignor::RoundRobin | Assignor::Own(_) => return None,
         Assignor::CooperativeSticky => {}
         Assignor::Sticky => {
             if last.is_empty() {
@@ -134,7 +134,7 @@ fn read_user_data(
         _ => BTreeSet::new(),
     };
     let user_generation = match assignor {
-        Assignor::Range | Assignor::RoundRobin => None,
+        Assignor::Range | Assignor::RoundRobin | Assignor::Own(_) => None,
         // The oldest version of the sticky assignor has no generation.
         Assignor::Sticky | Assignor::CooperativeSticky => data.try_get_i32().ok(),
     };

@@ -1,5 +1,6 @@
 //! Producer settings.
 
+use crate::batch::Codec;
 use crate::error::{Error, Result};
 use crate::partitioner::Partitioner;
 use std::time::Duration;
@@ -38,6 +39,8 @@ pub struct ProducerConfig {
     pub idempotent: bool,
     /// The compression codec for batches.
     pub compression: Compression,
+    /// One of the codec's [levels](Compression::levels). `None` uses its default.
+    pub compression_level: Option<i32>,
     /// Chooses the partition for records that do not specify one.
     pub partitioner: Partitioner,
     /// A batch is sent once the next record would take it beyond this uncompressed size, or after
@@ -79,6 +82,7 @@ impl Default for ProducerConfig {
             acks: Acks::All,
             idempotent: true,
             compression: Compression::None,
+            compression_level: None,
             partitioner: Partitioner::default(),
             batch_bytes: 512 << 10,
             linger: Duration::from_millis(5),
@@ -115,6 +119,13 @@ impl ProducerConfig {
     #[must_use]
     pub fn with_compression(mut self, compression: Compression) -> ProducerConfig {
         self.compression = compression;
+        self
+    }
+
+    /// Sets [`ProducerConfig::compression_level`].
+    #[must_use]
+    pub fn with_compression_level(mut self, level: i32) -> ProducerConfig {
+        self.compression_level = Some(level);
         self
     }
 
@@ -181,7 +192,11 @@ impl ProducerConfig {
         self
     }
 
-    pub(super) fn check(&self) -> Result<()> {
+    pub(super) fn codec(&self) -> Codec {
+        Codec(self.compression, self.compression_level)
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
         let bad = |setting, reason: String| Err(Error::Config { setting, reason });
         if self.idempotent && self.acks != Acks::All {
             return bad("idempotent", "needs acks=all".to_owned());
@@ -195,6 +210,15 @@ impl ProducerConfig {
         if !(1..=5).contains(&self.in_flight_max) {
             let reason = format!("{} is not between 1 and 5", self.in_flight_max);
             return bad("in_flight_max", reason);
+        }
+        match (self.compression_level, self.compression.levels()) {
+            (Some(_), None) => return bad("compression_level", "needs gzip or zstd".to_owned()),
+            (Some(level), Some(levels)) if !levels.contains(&level) => {
+                let (lowest, highest) = levels.into_inner();
+                let reason = format!("{level} is not between {lowest} and {highest}");
+                return bad("compression_level", reason);
+            }
+            _ => {}
         }
         let range = 1024..=1 << 30;
         for (setting, bytes) in [
@@ -230,6 +254,16 @@ mod tests {
             setting(config().with_transactional_id("")),
             "transactional_id"
         );
+        for (codec, level) in [
+            (Compression::Lz4, 1),
+            (Compression::Gzip, 10),
+            (Compression::Zstd, 23),
+        ] {
+            let config = config()
+                .with_compression(codec)
+                .with_compression_level(level);
+            assert_eq!(setting(config), "compression_level");
+        }
         assert_eq!(setting(config().with_batch_bytes(1)), "batch_bytes");
         assert_eq!(setting(config().with_buffer_bytes(1 << 31)), "buffer_bytes");
     }

@@ -285,7 +285,7 @@ impl Engine {
             // Other requests keep succeeding, so the queue would only appear to be empty.
             if error.is_storage_error() {
                 let since = *self.unreadable_since.get_or_insert(now);
-                WaitReporter::new(self.cluster.config()).report(since, &error);
+                WaitReporter::new(self.cluster.config()).report_retry(since, &error);
             }
             self.failed_partitions.insert(key);
             self.on_error(error);

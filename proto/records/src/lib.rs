@@ -13,6 +13,7 @@ pub use decoder::{Decoder, Framing};
 
 use std::fmt;
 use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// The compression codec of a record batch, with Kafka's IDs.
@@ -67,6 +68,30 @@ impl Compression {
     /// # Errors
     /// Fails if the codec reports an error, which is not expected when writing to memory.
     pub fn compress(self, bytes: &[u8], out: Vec<u8>) -> io::Result<Vec<u8>> {
+        self.compress_at(None, bytes, out)
+    }
+
+    /// The codec's levels, from the fastest to the one with the smallest result, if it has any.
+    pub fn levels(self) -> Option<RangeInclusive<i32>> {
+        match self {
+            Compression::Gzip => Some(0..=9),
+            Compression::Zstd => Some(zstd::compression_level_range()),
+            Compression::None | Compression::Snappy | Compression::Lz4 => None,
+        }
+    }
+
+    /// Like [`Compression::compress`], at the nearest of the codec's [levels](Compression::levels).
+    ///
+    /// # Errors
+    /// As [`Compression::compress`].
+    pub fn compress_at(
+        self,
+        level: Option<i32>,
+        bytes: &[u8],
+        out: Vec<u8>,
+    ) -> io::Result<Vec<u8>> {
+        let level = level.zip(self.levels());
+        let level = level.map(|(level, levels)| level.clamp(*levels.start(), *levels.end()));
         match self {
             Compression::None => {
                 let mut out = out;
@@ -74,8 +99,8 @@ impl Compression {
                 Ok(out)
             }
             Compression::Gzip => {
-                let mut encoder =
-                    flate2::write::GzEncoder::new(out, flate2::Compression::default());
+                let level = level.map(|it| flate2::Compression::new(it.unsigned_abs()));
+                let mut encoder = flate2::write::GzEncoder::new(out, level.unwrap_or_default());
                 encoder.write_all(bytes)?;
                 encoder.finish()
             }
@@ -91,7 +116,7 @@ impl Compression {
                 encoder.finish().map_err(io::Error::other)
             }
             Compression::Zstd => {
-                let mut encoder = zstd::stream::write::Encoder::new(out, 0)?;
+                let mut encoder = zstd::stream::write::Encoder::new(out, level.unwrap_or(0))?;
                 encoder.write_all(bytes)?;
                 encoder.finish()
             }

@@ -6,6 +6,7 @@
 //! - [`groups`]: consumer groups in both protocols.
 //! - [`transactions`]: transactions and reading committed records.
 //! - [`interruptions`]: cancelled calls, rebalances during a transaction, and recreated topics.
+//! - [`options`]: patterns, assignors, partitioners, levels of compression and metrics.
 //! - [`security`]: TLS and SASL.
 //! - [`shares`]: share groups.
 //! - [`examples`]: the client's examples.
@@ -18,6 +19,7 @@ pub mod examples;
 pub mod ground;
 pub mod groups;
 pub mod interruptions;
+pub mod options;
 #[allow(warnings, reason = "released code does not follow later lints")]
 #[path = "../../released/programs/examples.rs"]
 pub mod released;
@@ -94,6 +96,17 @@ checks! {
         seeking_by_offset_and_time,
         a_new_topic_is_found,
         committed_offsets_are_deleted,
+    }
+    "groups": options {
+        a_pattern_follows_the_topics_that_match,
+        an_own_assignor_divides_the_partitions,
+    }
+    "nextgen": options {
+        the_broker_assigns_the_topics_of_a_pattern,
+    }
+    "core": options {
+        a_key_goes_where_librdkafka_sends_it,
+        a_higher_level_compresses_more_as_the_metrics_show,
     }
     "transactions": transactions {
         a_transaction_is_visible_atomically,

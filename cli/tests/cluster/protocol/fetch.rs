@@ -419,7 +419,7 @@ async fn a_diverged_client_receives_the_diverging_epoch() -> Result<()> {
 }
 
 /// Puts each broker in its own rack.
-async fn assign_racks(cluster: &mut Cluster) -> Result<()> {
+pub async fn assign_racks(cluster: &mut Cluster) -> Result<()> {
     let seeds: Vec<_> = cluster
         .brokers
         .iter()

@@ -4,7 +4,7 @@
 mod calls;
 mod configs;
 mod consumer_groups;
-mod fetch;
+pub mod fetch;
 mod groups;
 mod log_dirs;
 mod operators;

@@ -1,6 +1,6 @@
-//! Prefetches records from partition leaders.
+//! Prefetches records from partition leaders, or from the replicas in the consumer's rack.
 //!
-//! At most one fetch per leader is in flight while earlier responses are consumed, and together
+//! At most one fetch per broker is in flight while earlier responses are consumed, and together
 //! they stay within `prefetch_bytes_max`. Each assigned partition gets an ID that is never reused,
 //! so a response for a partition that has since been removed is recognized and dropped.
 //!
@@ -18,18 +18,20 @@ use super::epoch_ends::{EpochEnd, EpochQuery};
 use super::fetch::{self, FetchDone, PartitionResponse, Target};
 use super::fetch_errors::{Outage, PartitionFailure};
 use super::history::ReadHistory;
+use super::nearest::Source;
 use super::partition::{Partition, Position, Start};
 use super::{ConsumerConfig, Fetched};
 use crate::TopicPartition;
 use crate::batch::FetchedBatch;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode, Result};
+use crate::metrics::Measurement;
 use crate::offsets::StartPosition;
 use crate::retry::Backoff;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use starts::CommittedStarts;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
@@ -67,6 +69,8 @@ struct InFlightFetch {
     /// When to check whether the broker still leads the fetched partitions.
     overdue_at: Instant,
     is_overdue: bool,
+    /// The partitions that the broker does not lead.
+    followed: HashSet<u64>,
 }
 
 /// The completion of a background operation.
@@ -91,7 +95,7 @@ pub(super) struct Prefetched {
     pub fetched: Fetched,
 }
 
-/// The requests that the partitions need next. The maps are keyed by leader.
+/// The requests that the partitions need next. The maps are keyed by broker.
 #[derive(Default)]
 struct Plan {
     committed: Vec<u64>,
@@ -279,11 +283,11 @@ impl Fetcher {
     fn check_overdue(&mut self) {
         let now = Instant::now();
         let next = self.overdue_at();
-        for in_flight_fetch in self
-            .in_flight
-            .values_mut()
-            .filter(|in_flight_fetch| in_flight_fetch.overdue_at <= now)
-        {
+        let in_flight = self.in_flight.iter_mut();
+        for (&broker, in_flight_fetch) in in_flight.filter(|it| it.1.overdue_at <= now) {
+            for partition in self.partitions.values_mut() {
+                partition.source.leave(broker);
+            }
             in_flight_fetch.overdue_at = next;
             in_flight_fetch.is_overdue = true;
             self.refresh_at = Some(now);
@@ -422,21 +426,29 @@ impl Fetcher {
     }
 
     fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>) {
-        for (leader, targets) in targets {
+        for (broker, targets) in targets {
             let bytes_max = self.config.bytes_max.min(self.free_bytes());
             if bytes_max == 0 {
                 return;
             }
             self.reserved_bytes += bytes_max;
             let overdue_at = self.overdue_at();
+            let source = |id: &u64| self.partitions[id].source;
+            let ids = || targets.iter().map(|target| target.id);
             let in_flight_fetch = InFlightFetch {
+                followed: ids()
+                    .filter(|id| matches!(source(id), Source::Replica { .. }))
+                    .collect(),
                 overdue_at,
                 is_overdue: false,
             };
-            self.in_flight.insert(leader, in_flight_fetch);
+            self.in_flight.insert(broker, in_flight_fetch);
             let cluster = self.cluster.clone();
-            let config = self.config.clone();
-            let fetch = fetch::fetch(cluster, config, leader, bytes_max, targets);
+            let mut config = self.config.clone();
+            config
+                .rack
+                .take_if(|_| ids().any(|id| matches!(source(&id), Source::OnlyLeader { .. })));
+            let fetch = fetch::fetch(cluster, config, broker, bytes_max, targets);
             self.events
                 .push(Box::pin(async move { Event::Fetched(fetch.await) }));
         }
@@ -453,7 +465,8 @@ impl Fetcher {
 
     /// Queues the responses of a completed fetch and advances the fetch offsets.
     fn on_fetch_done(&mut self, done: FetchDone) -> Result<()> {
-        self.in_flight.remove(&done.broker);
+        let in_flight = self.in_flight.remove(&done.broker);
+        let followed = in_flight.map(|it| it.followed).unwrap_or_default();
         self.reserved_bytes -= done.reserved_bytes;
         let mut first_error = None;
         for (id, from, response) in done.responses {
@@ -469,13 +482,30 @@ impl Fetcher {
             match response {
                 // The partition has started over in a new topic since the request was sent.
                 Ok(response) if partition.is_other_topic(response.topic_id) => {}
+                Ok(PartitionResponse {
+                    preferred_replica: Some(broker),
+                    leader_epoch,
+                    ..
+                }) if broker != done.broker => {
+                    let until = Instant::now() + self.cluster.config().metadata_age_max;
+                    partition.source = Source::Replica {
+                        broker,
+                        leader_epoch,
+                        until,
+                    };
+                }
                 Ok(response) => {
                     self.failing = None;
                     // A download that keeps failing may alternate errors with empty responses.
                     if !response.is_deferred(from, self.config.isolation) {
                         partition.failure = None;
                     }
-                    self.buffer_response(id, position, response);
+                    self.buffer_response(id, position, done.broker, response);
+                }
+                // Only the leader's errors count, because a replica may lag or be damaged.
+                Err(error) if followed.contains(&id) => {
+                    tracing::debug!("consumer: {}: {error}", partition.topic_partition);
+                    partition.source.leave(done.broker);
                 }
                 Err(error) if error.code() == Some(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                     first_error = self.reset_position(id, error).err().or(first_error);
@@ -489,7 +519,13 @@ impl Fetcher {
         first_error.map_or(Ok(()), Err)
     }
 
-    fn buffer_response(&mut self, id: u64, from: Position, response: PartitionResponse) {
+    fn buffer_response(
+        &mut self,
+        id: u64,
+        from: Position,
+        broker: i32,
+        response: PartitionResponse,
+    ) {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
@@ -503,12 +539,19 @@ impl Fetcher {
         let at_end = next.offset >= end;
         let has_update = !response.batches.is_empty() || (at_end && !partition.end_reported);
         partition.end_reported = at_end;
+        let bytes: usize = response.batches.iter().map(FetchedBatch::len).sum();
+        self.ready_bytes += bytes;
+        if let Some(hook) = &self.cluster.config().metrics_hook {
+            hook.record(&Measurement::Fetch {
+                topic: &partition.topic_partition.topic,
+                partition: partition.topic_partition.partition,
+                broker,
+                bytes,
+                lag: (end - partition.position.unwrap_or(from).offset).max(0),
+                prefetched_bytes: self.ready_bytes,
+            });
+        }
         if has_update {
-            self.ready_bytes += response
-                .batches
-                .iter()
-                .map(FetchedBatch::len)
-                .sum::<usize>();
             self.ready.push_back(Ready {
                 id,
                 topic_id: response.topic_id,
@@ -562,6 +605,7 @@ impl Plan {
             partition.topic_id = info.uuid();
         }
         let leader_epoch = partition_info.leader_epoch;
+        let source = partition.source.replica(&partition_info).unwrap_or(leader);
         match partition.fetch_from {
             None => self.lookups.entry(leader).or_default().push(id),
             Some(from) if partition.needs_validation(leader_epoch) => {
@@ -575,8 +619,8 @@ impl Plan {
                         epoch: from.epoch,
                     });
             }
-            Some(from) if !in_flight.contains_key(&leader) => {
-                self.fetches.entry(leader).or_default().push(Target {
+            Some(from) if !in_flight.contains_key(&source) => {
+                self.fetches.entry(source).or_default().push(Target {
                     id,
                     topic: topic_partition.topic.clone(),
                     topic_id: info.uuid(),

@@ -1,16 +1,20 @@
 //! The partition assignors that the group leader runs: pure functions of the members and their
 //! subscriptions.
 
+mod own;
 mod range;
 mod round_robin;
 mod sticky;
 
+pub use own::Assign;
+
 use crate::TopicPartition;
+use crate::error::Result;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A partition assignor for classic groups. Each is compatible with the assignor of the same name
-/// in Kafka's Java client.
+/// A partition assignor for classic groups. Each built-in one is compatible with the assignor of the
+/// same name in Kafka's Java client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Assignor {
@@ -24,10 +28,12 @@ pub enum Assignor {
     /// Like [`Assignor::Sticky`], but members keep consuming the partitions that they retain during
     /// a rebalance.
     CooperativeSticky,
+    /// An application's own assignor.
+    Own(&'static dyn Assign),
 }
 
 impl Assignor {
-    /// All assignors.
+    /// The built-in assignors.
     pub const ALL: [Assignor; 4] = [
         Assignor::Range,
         Assignor::RoundRobin,
@@ -42,16 +48,16 @@ impl Assignor {
             Assignor::RoundRobin => "roundrobin",
             Assignor::Sticky => "sticky",
             Assignor::CooperativeSticky => "cooperative-sticky",
+            Assignor::Own(own) => own.name(),
         }
-    }
-
-    pub(super) fn from_name(name: &str) -> Option<Assignor> {
-        Assignor::ALL.into_iter().find(|a| a.name() == name)
     }
 
     /// Whether members keep their partitions while rejoining.
     pub(super) fn is_cooperative(self) -> bool {
-        self == Assignor::CooperativeSticky
+        match self {
+            Assignor::Own(own) => own.is_cooperative(),
+            other => other == Assignor::CooperativeSticky,
+        }
     }
 
     /// Computes the assignment by member ID. `topics` maps each topic to its partition count.
@@ -59,17 +65,17 @@ impl Assignor {
         self,
         members: &[MemberView],
         topics: &BTreeMap<String, i32>,
-    ) -> Assignment {
-        match self {
+    ) -> Result<Assignment> {
+        let mut assignment = match self {
             Assignor::Range => range::assign(members, topics),
             Assignor::RoundRobin => round_robin::assign(members, topics),
-            Assignor::Sticky => sticky::assign(members, topics),
-            Assignor::CooperativeSticky => {
-                let mut assignment = sticky::assign(members, topics);
-                sticky::withhold_owned(&mut assignment, members);
-                assignment
-            }
+            Assignor::Sticky | Assignor::CooperativeSticky => sticky::assign(members, topics),
+            Assignor::Own(assignor) => own::assign(assignor, members, topics)?,
+        };
+        if self.is_cooperative() {
+            sticky::withhold_owned(&mut assignment, members);
         }
+        Ok(assignment)
     }
 }
 
@@ -79,13 +85,18 @@ impl fmt::Display for Assignor {
     }
 }
 
-pub(super) type Assignment = BTreeMap<String, BTreeSet<TopicPartition>>;
+/// The partitions of each member, by its ID.
+pub type Assignment = BTreeMap<String, BTreeSet<TopicPartition>>;
 
 /// A member as the group leader sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MemberView {
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct MemberView {
+    /// The ID that the coordinator has given the member.
     pub member_id: String,
+    /// The ID of a static member.
     pub instance_id: Option<String>,
+    /// The topics of its subscription.
     pub topics: BTreeSet<String>,
     /// The partitions that the member owns, or owned before an eager revocation.
     pub owned: BTreeSet<TopicPartition>,

@@ -31,11 +31,11 @@ fn show(assignment: &Assignment) -> Vec<String> {
 fn range_assigns_contiguous_ranges_per_topic() {
     let mut members = [member("c1", "t0 t1"), member("c0", "t0 t1")];
     let topics = topics(&[("t0", 3), ("t1", 3), ("unwanted", 3)]);
-    let assigned = show(&Assignor::Range.assign(&members, &topics));
+    let assigned = show(&Assignor::Range.assign(&members, &topics).unwrap());
     let expected = ["c0: t0-0 t0-1 t1-0 t1-1", "c1: t0-2 t1-2"];
     assert_eq!(assigned, expected);
     members[0].instance_id = Some("first".to_owned());
-    let assigned = show(&Assignor::Range.assign(&members, &topics));
+    let assigned = show(&Assignor::Range.assign(&members, &topics).unwrap());
     assert_eq!(assigned[1], "c1: t0-0 t0-1 t1-0 t1-1");
 }
 
@@ -43,7 +43,9 @@ fn range_assigns_contiguous_ranges_per_topic() {
 #[test]
 fn round_robin_skips_members_that_are_not_subscribed() {
     let members = [member("c0", "t0 t1"), member("c1", "t0 t1")];
-    let assigned = Assignor::RoundRobin.assign(&members, &topics(&[("t0", 3), ("t1", 3)]));
+    let assigned = Assignor::RoundRobin
+        .assign(&members, &topics(&[("t0", 3), ("t1", 3)]))
+        .unwrap();
     let expected = ["c0: t0-0 t0-2 t1-1", "c1: t0-1 t1-0 t1-2"];
     assert_eq!(show(&assigned), expected);
 
@@ -53,7 +55,7 @@ fn round_robin_skips_members_that_are_not_subscribed() {
         member("c2", "t0 t1 t2"),
     ];
     let subscribed = topics(&[("t0", 1), ("t1", 2), ("t2", 3)]);
-    let assigned = show(&Assignor::RoundRobin.assign(&members, &subscribed));
+    let assigned = show(&Assignor::RoundRobin.assign(&members, &subscribed).unwrap());
     let expected = ["c0: t0-0", "c1: t1-0", "c2: t1-1 t2-0 t2-1 t2-2"];
     assert_eq!(assigned, expected);
 }
@@ -67,7 +69,7 @@ fn sticky_balances_across_different_subscriptions() {
         member("c2", "t1 t2"),
     ];
     let subscribed = topics(&[("t0", 3), ("t1", 3), ("t2", 3)]);
-    let assigned = Assignor::Sticky.assign(&members, &subscribed);
+    let assigned = Assignor::Sticky.assign(&members, &subscribed).unwrap();
     let loads: Vec<_> = assigned.values().map(BTreeSet::len).collect();
     assert_eq!(loads, [3, 3, 3], "{:?}", show(&assigned));
 }
@@ -84,17 +86,17 @@ fn rejoin(members: &mut [MemberView], assignment: &Assignment, generation: i32) 
 fn sticky_minimizes_movement_when_a_member_joins_or_leaves() {
     let subscribed = topics(&[("t", 12)]);
     let mut members: Vec<_> = (0..3).map(|i| member(&format!("c{i}"), "t")).collect();
-    let first = Assignor::Sticky.assign(&members, &subscribed);
+    let first = Assignor::Sticky.assign(&members, &subscribed).unwrap();
     rejoin(&mut members, &first, 1);
     members.push(member("c3", "t"));
-    let second = Assignor::Sticky.assign(&members, &subscribed);
+    let second = Assignor::Sticky.assign(&members, &subscribed).unwrap();
     assert!(second.values().all(|partitions| partitions.len() == 3));
     for id in ["c0", "c1", "c2"] {
         assert!(second[id].is_subset(&first[id]), "{id} gained a partition");
     }
     rejoin(&mut members, &second, 2);
     members.remove(0);
-    let third = Assignor::Sticky.assign(&members, &subscribed);
+    let third = Assignor::Sticky.assign(&members, &subscribed).unwrap();
     for id in ["c1", "c2", "c3"] {
         assert!(third[id].is_superset(&second[id]), "{id} lost a partition");
     }
@@ -110,7 +112,9 @@ fn the_newer_generation_wins_conflicting_ownership() {
     }
     // "old" has lost both partitions. Balancing gives one back, but it is withheld until "new"
     // revokes it.
-    let assigned = Assignor::CooperativeSticky.assign(&members, &subscribed);
+    let assigned = Assignor::CooperativeSticky
+        .assign(&members, &subscribed)
+        .unwrap();
     assert_eq!(assigned["new"].len(), 1);
     assert!(
         assigned["old"].is_empty(),
@@ -122,13 +126,19 @@ fn the_newer_generation_wins_conflicting_ownership() {
 fn cooperative_reassigns_only_revoked_partitions() {
     let subscribed = topics(&[("t", 4)]);
     let mut members = vec![member("a", "t")];
-    let first = Assignor::CooperativeSticky.assign(&members, &subscribed);
+    let first = Assignor::CooperativeSticky
+        .assign(&members, &subscribed)
+        .unwrap();
     rejoin(&mut members, &first, 1);
     members.push(member("b", "t"));
-    let second = Assignor::CooperativeSticky.assign(&members, &subscribed);
+    let second = Assignor::CooperativeSticky
+        .assign(&members, &subscribed)
+        .unwrap();
     assert_eq!((second["a"].len(), second["b"].len()), (2, 0));
     rejoin(&mut members, &second, 2);
-    let third = Assignor::CooperativeSticky.assign(&members, &subscribed);
+    let third = Assignor::CooperativeSticky
+        .assign(&members, &subscribed)
+        .unwrap();
     assert_eq!(third["a"], second["a"]);
     assert_eq!(third["b"].len(), 2);
 }
@@ -176,7 +186,7 @@ proptest! {
     #[test]
     fn every_subscribed_partition_is_assigned_to_one_subscriber((members, topics) in group()) {
         for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::Sticky] {
-            let assignment = assignor.assign(&members, &topics);
+            let assignment = assignor.assign(&members, &topics).unwrap();
             let mut seen = BTreeSet::new();
             for member in &members {
                 for partition in &assignment[&member.member_id] {
@@ -191,7 +201,7 @@ proptest! {
 
     #[test]
     fn no_single_move_improves_a_sticky_assignment((members, topics) in group()) {
-        let assignment = Assignor::Sticky.assign(&members, &topics);
+        let assignment = Assignor::Sticky.assign(&members, &topics).unwrap();
         for from in &members {
             for to in &members {
                 let (has, gets) = (&assignment[&from.member_id], &assignment[&to.member_id]);
@@ -203,10 +213,10 @@ proptest! {
 
     #[test]
     fn sticky_keeps_a_balanced_assignment((members, topics) in group()) {
-        let first = Assignor::Sticky.assign(&members, &topics);
+        let first = Assignor::Sticky.assign(&members, &topics).unwrap();
         let mut members = members;
         rejoin(&mut members, &first, 9);
-        prop_assert_eq!(Assignor::Sticky.assign(&members, &topics), first);
+        prop_assert_eq!(Assignor::Sticky.assign(&members, &topics).unwrap(), first);
     }
 
     #[test]
@@ -214,10 +224,10 @@ proptest! {
         let mut members = members;
         // Start from a group in which all members share a generation and each partition has one
         // owner.
-        let start = Assignor::RoundRobin.assign(&members, &topics);
+        let start = Assignor::RoundRobin.assign(&members, &topics).unwrap();
         rejoin(&mut members, &start, 1);
         members.push(MemberView { member_id: "z".to_owned(), owned: BTreeSet::new(), ..members[0].clone() });
-        let mut assignment = Assignor::CooperativeSticky.assign(&members, &topics);
+        let mut assignment = Assignor::CooperativeSticky.assign(&members, &topics).unwrap();
         for member in &members {
             for other in members.iter().filter(|o| o.member_id != member.member_id) {
                 let assigned = &assignment[&member.member_id];
@@ -226,9 +236,9 @@ proptest! {
         }
         for generation in 2..4 {
             rejoin(&mut members, &assignment, generation);
-            assignment = Assignor::CooperativeSticky.assign(&members, &topics);
+            assignment = Assignor::CooperativeSticky.assign(&members, &topics).unwrap();
         }
         rejoin(&mut members, &assignment, 4);
-        prop_assert_eq!(Assignor::CooperativeSticky.assign(&members, &topics), assignment);
+        prop_assert_eq!(Assignor::CooperativeSticky.assign(&members, &topics).unwrap(), assignment);
     }
 }

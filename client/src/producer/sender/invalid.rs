@@ -22,7 +22,7 @@ impl Sender {
         else {
             return self.abandon(batch, rejection);
         };
-        let (at, id, codec) = (batch.slot, batch.id, self.config.compression);
+        let (at, id, codec) = (batch.slot, batch.id, self.config.codec());
         self.slots[at].requeue(batch);
         // Resend only after all in-flight batches have completed.
         self.slots[at].retry_at = Some(Instant::now());

@@ -17,6 +17,7 @@ use crate::batch::{ClosedBatch, ProducerStamp};
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;
 use crate::error::{Error, ErrorCode, Result};
+use crate::metrics::Measurement;
 use crate::retry::Backoff;
 use crate::waits::{FailureHistory, WaitReporter};
 use futures_util::future::BoxFuture;
@@ -154,7 +155,7 @@ impl Sender {
             ..
         } = filled;
         let id = BatchId::whole(number);
-        let codec = self.config.compression;
+        let codec = self.config.codec();
         let mut batch = Batch {
             id,
             slot,
@@ -169,7 +170,7 @@ impl Sender {
             notifier,
             causes: FailureHistory::default(),
         };
-        if codec == Compression::None || builder.len() < PACK_INLINE_BYTES_MAX {
+        if codec.0 == Compression::None || builder.len() < PACK_INLINE_BYTES_MAX {
             match builder.close(codec) {
                 Ok(closed) => batch.payload = Payload::Packed(closed),
                 Err(error) => return self.fail(batch, cannot_compress(&error)),
@@ -237,7 +238,7 @@ impl Sender {
         if let Some(transactional) = &self.transactional {
             transactional.fail(&batch_error.error);
         }
-        self.accumulator.finish(batch, Err(batch_error));
+        self.finish(batch, Err(batch_error));
     }
 
     fn close_gaps(&mut self) {
@@ -547,6 +548,22 @@ impl Sender {
         }
     }
 
+    fn finish(&self, batch: Batch, outcome: Result<Written, BatchError>) {
+        if let Some(hook) = &self.waits.metrics {
+            let (slot, timeout) = (&self.slots[batch.slot], self.config.delivery_timeout);
+            hook.record(&Measurement::Delivery {
+                topic: &slot.topic,
+                partition: slot.partition,
+                records: batch.count as usize,
+                bytes: batch.uncompressed_bytes,
+                latency: (Instant::now() + timeout) - batch.deadline,
+                error: outcome.as_ref().err().map(|it| &it.error),
+                buffered_bytes: self.accumulator.progress().buffered_bytes,
+            });
+        }
+        self.accumulator.finish(batch, outcome);
+    }
+
     fn on_batch_result(&mut self, mut batch: Batch, result: Result<Written, BatchError>) {
         let at = batch.slot;
         self.slots[at].in_flight.remove(&batch.id);
@@ -555,7 +572,7 @@ impl Sender {
                 self.backoff.reset();
                 self.accumulator.set_last_error(None);
                 self.slots[at].accepted_producer_id = batch.stamp.map(|stamp| stamp.id);
-                return self.accumulator.finish(batch, Ok(written));
+                return self.finish(batch, Ok(written));
             }
             Err(batch_error) => batch_error,
         };

@@ -4,14 +4,13 @@
 
 use super::{Event, Sender, cannot_compress};
 use crate::TopicPartition;
-use crate::batch::{BatchBuilder, ClosedBatch, CorruptBatch, size_bound, split_batches};
+use crate::batch::{BatchBuilder, ClosedBatch, Codec, CorruptBatch, size_bound, split_batches};
 use crate::error::Error;
 use crate::producer::outcome::BatchError;
 use crate::producer::partition_state::{Batch, BatchId, Payload};
 use crate::record::Record;
 use bytes::Bytes;
 use std::io;
-use tidelog_records::Compression;
 use tokio::time::Instant;
 
 /// The upper bound on a batch's size, since its length is an `i32`.
@@ -28,7 +27,7 @@ impl Sender {
         else {
             return self.abandon(batch, error);
         };
-        let (at, id, codec) = (batch.slot, batch.id, self.config.compression);
+        let (at, id, codec) = (batch.slot, batch.id, self.config.codec());
         let slot = &mut self.slots[at];
         let bytes_max = self
             .accumulator
@@ -75,7 +74,7 @@ impl Sender {
 }
 
 /// Repacks a batch's records into batches of at most `bytes_max` uncompressed bytes.
-fn split_batch(sealed: Bytes, bytes_max: usize, codec: Compression) -> SplitResult {
+fn split_batch(sealed: Bytes, bytes_max: usize, codec: Codec) -> SplitResult {
     repack(sealed, codec, |_, bytes| bytes <= bytes_max)
 }
 
@@ -83,7 +82,7 @@ fn split_batch(sealed: Bytes, bytes_max: usize, codec: Compression) -> SplitResu
 /// given its index and a bound on the uncompressed size that the part would have.
 pub(super) fn repack(
     sealed: Bytes,
-    codec: Compression,
+    codec: Codec,
     joins: impl Fn(i32, usize) -> bool,
 ) -> SplitResult {
     let corrupt = |corrupt: CorruptBatch| io::Error::other(corrupt.reason);
@@ -156,7 +155,7 @@ mod tests {
                 codec in 0usize..5,
                 numbered in any::<bool>(),
             ) {
-                let codec = Compression::ALL[codec];
+                let codec = Codec::from(crate::Compression::ALL[codec]);
                 let mut builder: Option<BatchBuilder> = None;
                 for (size, time) in sizes.iter().zip(5..) {
                     let record = Record::new("t", vec![b'x'; *size]);
