@@ -23,7 +23,7 @@ jobs:
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: List the parts
@@ -46,7 +46,7 @@ jobs:
     env:
       PART: ${{ matrix.part }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The upgrade tests build earlier releases from the history.
           fetch-depth: 0
@@ -59,7 +59,7 @@ jobs:
         run: .ci/full "$PART"
       - name: Check that the part has skipped no step
         run: .ci/full --status "$PART"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           # The name of a shard has a colon, which the name of an artifact cannot have.
