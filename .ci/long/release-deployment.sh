@@ -102,9 +102,19 @@ image_tests() {
   install_seaweedfs && podman_tests test_image tests/with-s3
 }
 
+install_testcontainers() {
+  local source=tests/deployment/testcontainers built=$TOOLS/testcontainers
+  mkdir -p "$built" &&
+    mvn -q -B -f $source dependency:build-classpath -Dmdep.outputFile="$TOOLS/testcontainers.classpath" &&
+    go build -C $source/go -buildvcs=false -o "$built/go" &&
+    python3 -m venv "$built/venv" &&
+    "$built/venv/bin/pip" install -q --disable-pip-version-check -r $source/python/requirements.txt &&
+    cp $source/js/* "$built/" &&
+    (cd "$built" && npm ci --no-audit --no-fund --ignore-scripts)
+}
+
 dev_image_tests() {
-  mvn -q -B -f tests/deployment/testcontainers dependency:build-classpath -Dmdep.outputFile="$TOOLS/testcontainers.classpath" &&
-    podman_tests test_dev_image
+  install_testcontainers && podman_tests test_dev_image
 }
 
 part_images() {

@@ -37,7 +37,11 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 CMD ["/us
 # Stands in for Kafka's image in Testcontainers, which needs a shell and replaces the command.
 FROM base AS dev
 COPY --from=files /image/dev/ /
-EXPOSE 9092 9292
+# Testcontainers binds the controller's listener to all addresses, and never runs `tidelog cluster form`.
+ENV TIDELOG_CLUSTER_FORMATION_ENABLE=true
+# Its scripts write to the working directory.
+WORKDIR /tmp
+# No EXPOSE: on Podman, the module for Node waits until each exposed port is published.
 CMD ["/etc/kafka/docker/run"]
 
 # The default target has neither a shell nor a package manager.

@@ -1,5 +1,8 @@
 """The development image, with Testcontainers and alone. Runs under `with-podman`."""
 
+import os
+import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -8,27 +11,73 @@ from commands import TOOLS, CommandError, run, until
 from images import build
 
 READY = "Transitioning from RECOVERY to RUNNING"
+SOURCES = Path(__file__).with_name("testcontainers")
+BUILT = TOOLS / "testcontainers"
+# The modules for Node and Python read the tag as a version of Confluent's image.
+TAGGED = "tidelog-dev:8.0.0"
+# Ryuk and the startup checks need images from a registry.
+TESTCONTAINERS = {
+    "TESTCONTAINERS_RYUK_DISABLED": "true",
+    "TESTCONTAINERS_CHECKS_DISABLE": "true",
+    "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
+    "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1",
+}
 
 
 class DevelopmentImage(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         build("tidelog-dev", is_dev=True)
+        run("podman", "tag", "tidelog-dev", f"docker.io/library/{TAGGED}")
+        os.environ.update(TESTCONTAINERS)
 
-    def test_testcontainers_starts_it(self) -> None:
-        # Ryuk and the startup checks need images from a registry.
+    def check_module(self, *command: str | Path) -> None:
+        """The program prints the address of the container that it has started, and ends with its input."""
+        self.addCleanup(run, "podman", "rm", "--all", "--force", "--time=0")
+        with subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        ) as program:
+            address = program.stdout.readline().strip()
+            self.assertTrue(address, "the module has not started the container")
+            kcat = ["kcat", "-b", address, "-m60", "-Xbroker.address.family=v4"]
+            # The module for Node returns as soon as it has copied its script.
+            until("the broker responds", lambda: run(*kcat, "-L"))
+            run(*kcat, "-Ptgreetings", stdin="hello\n")
+            received = run(*kcat, "-Greaders", "-obeginning", "-qc1", "greetings")
+            self.assertEqual(received, "hello\n")
+            log = run("sh", "-c", "podman logs --latest 2>&1")
+            self.assertNotRegex(log, "Permission denied|No such file|not found")
+        self.assertEqual(program.returncode, 0)
+
+    def test_the_module_for_go_starts_it(self) -> None:
+        self.check_module(BUILT / "go", "tidelog-dev")
+
+    def test_the_module_for_python_starts_it(self) -> None:
+        program = [BUILT / "venv/bin/python3", SOURCES / "python/start.py"]
+        self.check_module(*program, "tidelog-dev")
+        self.check_module(*program, TAGGED, "--kraft")
+
+    def test_the_module_for_node_starts_it(self) -> None:
+        self.check_module("node", BUILT / "start.js", TAGGED)
+
+    def test_the_commands_of_the_module_for_dotnet_start_it(self) -> None:
+        self.check_module(sys.executable, SOURCES / "dotnet.py", "tidelog-dev")
+
+    def test_an_external_zookeeper_is_refused(self) -> None:
+        # Several such brokers would each form a cluster of their own.
+        variable = "-eKAFKA_ZOOKEEPER_CONNECT=zookeeper:2181"
+        with self.assertRaisesRegex(CommandError, "zookeeper.connect"):
+            run("podman", "run", "--rm", variable, "tidelog-dev")
+
+    def test_the_module_for_java_starts_it(self) -> None:
         output = run(
-            "env",
-            "TESTCONTAINERS_RYUK_DISABLED=true",
-            "TESTCONTAINERS_CHECKS_DISABLE=true",
-            "TESTCONTAINERS_HOST_OVERRIDE=127.0.0.1",
             *(
                 "java",
                 "-XX:TieredStopAtLevel=1",
                 f"-Duser.home={tempfile.gettempdir()}",
             ),
             *("-cp", (TOOLS / "testcontainers.classpath").read_text()),
-            Path(__file__).with_name("testcontainers") / "Containers.java",
+            SOURCES / "Containers.java",
         )
         self.assertEqual(
             output.splitlines(),
