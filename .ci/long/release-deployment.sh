@@ -50,12 +50,12 @@ part_alerts() {
   step "the tests of the alert rules" alert_tests
 }
 
-# helm_tests MODULE: uses Debian's Python, which has Debian's PyYAML.
+# helm_tests MODULE...: uses Debian's Python, which has Debian's PyYAML.
 helm_tests() {
   export PATH=$PATH:$TOOLS/helm/bin
   command -v helm > /dev/null || micromamba create -q -y -p "$TOOLS/helm" -c conda-forge kubernetes-helm=4 || return 1
   system_packages curl kcat openssl python3-yaml &&
-    cd tests/helm && TIDELOG_BIN=$TIDELOG /usr/bin/python3 -B -m unittest -v "$1"
+    cd tests/helm && TIDELOG_BIN=$TIDELOG /usr/bin/python3 -B -m unittest -v "$@"
 }
 
 # Puts its own kubectl first on the path, because kubectl must match the version of the API server.
@@ -63,7 +63,7 @@ control_plane_tests() {
   export PATH=$TOOLS/kubernetes/bin:$PATH
   [ -x "$TOOLS/kubernetes/bin/kube-apiserver" ] ||
     micromamba create -q -y -p "$TOOLS/kubernetes" -c conda-forge kubernetes-server=1.34 kubernetes-client=1.34 etcd || return 1
-  system_packages python3-confluent-kafka && helm_tests test_control_plane
+  system_packages python3-confluent-kafka && helm_tests test_scheduling test_control_plane
 }
 
 part_helm() {

@@ -11,7 +11,9 @@ from installation import SECURE, SECURE_CLIENT, Installation
 
 # The latest release, and its metadata.version.
 PREVIOUS_COMMIT, PREVIOUS_VERSION = "50c96b09", 10
-SELECTOR = "--selector=app.kubernetes.io/instance=tidelog"
+SELECTOR = (
+    "--selector=app.kubernetes.io/name=tidelog,app.kubernetes.io/instance=tidelog"
+)
 
 
 class Admission(Installation):

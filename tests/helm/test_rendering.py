@@ -1,6 +1,7 @@
 """What the chart renders and rejects. Needs only Helm."""
 
 import json
+import re
 import shutil
 import tempfile
 import threading
@@ -109,7 +110,7 @@ class Rendering(unittest.TestCase):
         (container,) = pod["containers"]
         self.assertRegex(
             " ".join(container["args"]),
-            "^apply /etc/tidelog/apply --execute .*:15672 --prune$",
+            "^apply /etc/tidelog/apply --execute .*:9292 --prune$",
         )
         self.assertEqual(container["envFrom"], [{"secretRef": {"name": "passwords"}}])
 
@@ -167,6 +168,33 @@ class Rendering(unittest.TestCase):
                 for port in service["spec"]["ports"]:
                     self.assertEqual(release.ports[port["targetPort"]], port["port"])
 
+    def test_a_chart_version_from_flux_is_a_valid_label_and_restarts_no_pod(
+        self,
+    ) -> None:
+        chart = shutil.copytree(CHART, self.directory / "chart")
+        description = yaml.safe_load((chart / "Chart.yaml").read_text())
+        for version, label in [
+            ("9.0.0+50c96b09abcd", "tidelog-9.0.0_50c96b09abcd"),
+            (f"9.0.0-{'a' * 48}+50c96b09abcd", f"tidelog-9.0.0-{'a' * 48}"),
+        ]:
+            (chart / "Chart.yaml").write_text(
+                yaml.dump(description | {"version": version})
+            )
+            release = Release({}, chart)
+            for item in release.objects.values():
+                self.assertEqual(item["metadata"]["labels"]["helm.sh/chart"], label)
+            self.assertEqual(release.template, Release({}).template)
+
+    def test_the_guide_waits_for_the_brokers_and_not_for_the_pods_of_jobs(self) -> None:
+        page = (ROOT / "docs/guides/kubernetes-operations.md").read_text()
+        (text,) = re.findall(r"wait --for=condition=Ready pods -l (\S+)", page)
+        selector = dict(label.split("=") for label in text.split(","))
+        upgraded = Release({"topics": {"a": {}}}, options=["--is-upgrade"])
+        self.assertEqual(upgraded.selected(selector), [0, 1, 2])
+        jobs = [upgraded.spec("Job", f"tidelog-{it}") for it in ("topics", "check")]
+        for pod in (Release({}).form_job(), *(job["template"] for job in jobs)):
+            self.assertFalse(selector.items() <= pod["metadata"]["labels"].items())
+
     def test_released_values_give_the_same_pods(self):
         old = released_chart(self.directory)
         # `helm upgrade --reuse-values` combines the new templates with the old defaults.
@@ -197,7 +225,10 @@ class Rendering(unittest.TestCase):
         ]:
             for chart in (CHART, reused):
                 before, after = Release(values, old), Release(values, chart)
-                after.template["metadata"]["labels"]["helm.sh/chart"] = "tidelog-0.1.0"
+                # These are the only changes that restart the brokers of that release.
+                del before.template["metadata"]["labels"]["helm.sh/chart"]
+                (spread,) = before.template["spec"]["topologySpreadConstraints"]
+                spread["nodeTaintsPolicy"] = "Honor"
                 after.objects = {
                     (kind, name): item
                     for (kind, name), item in after.objects.items()
@@ -417,6 +448,7 @@ class Rendering(unittest.TestCase):
                 },
                 "sets journal.dir",
             ),
+            ({"minNodes": 3, "spread": "ScheduleAnyway"}, "minNodes needs"),
             ({"seedBrokers": 5}, "removes broker 3"),
             ({"racks": {"names": ["a"]}}, "each of the 3 brokers"),
             ({"replicas": 1, "external": {"addresses": ["a"]}}, "pattern"),

@@ -62,7 +62,12 @@ podDisruptionBudget:
   maxUnavailable: 1
 
 # Whether brokers must be spread evenly over the nodes ("DoNotSchedule"), or only should be ("ScheduleAnyway").
+# Nodes with a taint that the brokers do not tolerate are left out. A node without capacity for a broker still counts,
+# so with "DoNotSchedule" no other node gets a second broker: exclude such a node with `nodeSelector` or `affinity`.
 spread: DoNotSchedule
+# While fewer nodes than this are available, as during a drain, a broker waits instead of sharing a node. Kubernetes
+# does not separate two brokers later. Needs "DoNotSchedule".
+minNodes: 0
 nodeSelector: {}
 tolerations: []
 affinity: {}

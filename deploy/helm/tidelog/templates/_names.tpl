@@ -19,11 +19,17 @@ app.kubernetes.io/name: {{ .Chart.Name }}-form
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
-{{- define "tidelog.labels" -}}
+{{- /* These omit the chart's version, because a changed label restarts the brokers. */}}
+{{- define "tidelog.podLabels" -}}
 {{ include "tidelog.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end }}
+
+{{- /* Flux appends +DIGEST to the version. A label has no plus sign, at most 63 characters, and an alphanumeric end. */}}
+{{- define "tidelog.labels" -}}
+{{ include "tidelog.podLabels" . }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_." }}
 {{- end }}
 
 {{- /* The pod of the Job that checks the cluster before an upgrade. */}}

@@ -17,6 +17,9 @@
 {{- fail (printf "podLabels cannot change %s, by which the StatefulSet selects its pods" $name) }}
 {{- end }}
 {{- end }}
+{{- if and (int .Values.minNodes) (ne .Values.spread "DoNotSchedule") }}
+{{- fail "minNodes needs spread=DoNotSchedule" }}
+{{- end }}
 {{- $journal := .Values.storage.journal | default dict }}
 {{- if and $journal.moveBack (not $journal.enabled) }}
 {{- fail "storage.journal.moveBack needs storage.journal.enabled, because the move reads the journal volume" }}

@@ -32,7 +32,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "tidelog.labels" . | nindent 8 }}
+        {{- include "tidelog.podLabels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- with $annotations }}
       annotations: {{- toYaml . | nindent 8 }}
@@ -51,16 +51,22 @@ spec:
       priorityClassName: {{ quote . }}
       {{- end }}
       securityContext: {{- include "tidelog.podSecurityContext" (list . (dict "fsGroupChangePolicy" "OnRootMismatch")) | nindent 8 }}
+      # By default, a node whose taint keeps the brokers away would count as empty, so no other node could have two.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: {{ .Values.spread }}
+          nodeTaintsPolicy: Honor
+          {{- with int .Values.minNodes }}
+          minDomains: {{ . }}
+          {{- end }}
           labelSelector:
             matchLabels: {{- include "tidelog.selector" . | nindent 14 }}
         {{- with (.Values.racks).topologyKey }}
         - maxSkew: 1
           topologyKey: {{ quote . }}
           whenUnsatisfiable: {{ $.Values.spread }}
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{- include "tidelog.selector" $ | nindent 14 }}
         {{- end }}
