@@ -132,7 +132,7 @@ fn the_containers_variables_are_settings() -> Result<()> {
     let image = variables(&std::fs::read_to_string(
         deploy().join("container/Dockerfile"),
     )?);
-    ensure!(image.len() == 4, "{image:?}");
+    ensure!(image.len() == 5, "{image:?}");
     let compose = std::fs::read_to_string(deploy().join("container/compose.yaml"))?;
     let (shared, services) = compose.split_once("\nservices:").context("services")?;
     let shared = variables(shared);

@@ -68,7 +68,10 @@ pub const CHECKS: [(&str, &str); 41] = [
         "moves-paused",
         "docs/runbooks/risks.md#maintenance-was-not-finished",
     ),
-    ("erasures", "docs/guides/erase.md#2-erase-them"),
+    (
+        "erasures",
+        "docs/runbooks/risks.md#an-erasure-is-not-finished",
+    ),
     (
         "features",
         "docs/runbooks/risks.md#maintenance-was-not-finished",
