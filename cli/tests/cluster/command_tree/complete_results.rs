@@ -44,7 +44,7 @@ const INDIVISIBLE: &str = "audit rule add, audit rule remove, \
 /// These need a state that only the tests of their feature set up: an object store, a second registry,
 /// dead letters, a link that has been switched, an audit topic or unconfirmed ACLs.
 const WITH_OWN_TESTS: &str = "acl confirm, audit, link failover, link resync, link reverse, \
-    queue redrive, schema copy, topic copy, topic recover";
+    queue redrive, schema copy, topic copy, topic erase, topic recover";
 
 /// An obstacle, and the commands that meet it.
 struct Scenario {

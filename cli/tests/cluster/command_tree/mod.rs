@@ -42,6 +42,8 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("search", "1 --key 1"),
     ("tenant alter", "1 --queues 1"),
     ("topic alter", "1 --partitions 2"),
+    ("topic copy", "1 2"),
+    ("topic erase", "1 --key 1"),
     ("topic move", "1 --to 1"),
     ("txn abort", "1"),
     ("webhook alter", "1 --on-failure wait"),
