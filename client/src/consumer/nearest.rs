@@ -20,7 +20,7 @@ pub(super) enum Source {
         leader_epoch: i32,
         until: Instant,
     },
-    /// The leader, which is not told the rack.
+    /// The leader. Requests omit the rack, so that it names no replica.
     OnlyLeader { until: Instant },
 }
 
