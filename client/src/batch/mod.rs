@@ -358,6 +358,11 @@ pub(crate) struct CorruptBatch {
 }
 
 impl FetchedBatch {
+    /// Copies the records out of the buffer of their response.
+    pub(crate) fn detach(&mut self) {
+        self.records = Bytes::copy_from_slice(&self.records);
+    }
+
     pub(crate) fn is_compressed(&self) -> bool {
         self.attributes & ATTRIBUTE_COMPRESSION != 0
     }

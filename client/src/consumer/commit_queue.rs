@@ -79,7 +79,7 @@ impl CommitQueue {
     }
 
     /// Starts an auto-commit if one is due and no commit is in flight.
-    pub(super) fn start_if_due(&mut self, fetcher: &Fetcher) {
+    pub(super) fn start_if_due(&mut self, fetcher: &mut Fetcher) {
         if self.timer.as_ref().is_some_and(|timer| timer.take())
             && self
                 .in_flight
@@ -92,8 +92,9 @@ impl CommitQueue {
 
     /// Starts committing the processed records. No commit may be in flight. If no caller will
     /// receive the result, `operation` names the commit in a warning.
-    pub(super) fn start(&mut self, fetcher: &Fetcher, operation: Option<&'static str>) {
-        let commits = fetcher.history.new_commits(&fetcher.processed());
+    pub(super) fn start(&mut self, fetcher: &mut Fetcher, operation: Option<&'static str>) {
+        let processed = fetcher.processed();
+        let commits = fetcher.history.new_commits(&processed);
         self.in_flight = (!commits.is_empty()).then(|| {
             let committer = self.committer.clone();
             Task(crate::tasks::spawn(async move {

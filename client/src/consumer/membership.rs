@@ -168,7 +168,8 @@ impl Consumer {
         Ok(self.member_mut()?.commits.committer.clone())
     }
 
-    /// Commits all records returned so far, including the latest ones.
+    /// Commits all records returned so far, including the latest ones. Of a
+    /// [stream](Consumer::next_stream), it commits only the processed records.
     ///
     /// # Errors
     /// As [`Committer::commit`]; [`Error::Config`] without a group.
@@ -183,7 +184,7 @@ impl Consumer {
         let commits = &mut self.member.as_mut().ok_or(Error::Closed)?.commits;
         // If the earlier commit fails, this one includes its offsets.
         let _ = commits.finish().await;
-        commits.start(&self.fetcher, None);
+        commits.start(&mut self.fetcher, None);
         commits.finish().await
     }
 
@@ -240,6 +241,9 @@ impl Consumer {
     /// removes it after the session timeout at the latest. The call can be repeated.
     #[boxed]
     pub async fn unsubscribe(&mut self) -> Result<()> {
+        let polling = self.member.as_ref().and_then(Member::polling);
+        self.fetcher.end_streams(&self.assignment()).await;
+        drop(polling);
         let automatic = self
             .member
             .as_ref()
@@ -356,6 +360,7 @@ impl Consumer {
     }
 
     async fn revoke(&mut self, partitions: &[TopicPartition]) {
+        self.fetcher.end_streams(partitions).await;
         if let Some(Member {
             commits,
             change: Some(change),
@@ -365,7 +370,7 @@ impl Consumer {
             // A failure is logged, and the next owner reads the records again.
             let _ = commits.finish().await;
             if commits.is_automatic() && !std::mem::replace(&mut change.has_committed, true) {
-                commits.start(&self.fetcher, Some("the commit before a revocation"));
+                commits.start(&mut self.fetcher, Some("the commit before a revocation"));
                 let _ = commits.finish().await;
             }
             if let Some(hook) = &mut self.hook.0 {
@@ -378,8 +383,11 @@ impl Consumer {
     /// Removes partitions that other members will read.
     fn release_partitions(&mut self, partitions: &[TopicPartition]) {
         for topic_partition in partitions {
-            let partition = self.fetcher.get(topic_partition);
-            let returned_end = partition.and_then(|partition| partition.returned_end);
+            let partition = self.fetcher.get_mut(topic_partition);
+            let returned_end = partition.and_then(|partition| {
+                partition.recall_stream();
+                partition.returned_end
+            });
             self.fetcher.history.release(topic_partition, returned_end);
         }
         self.unassign(partitions);

@@ -4,7 +4,8 @@
 //! `fetcher` prefetches records for each `partition`. `fetch` and `epoch_ends` send its requests, `nearest`
 //! chooses their replica, and `fetch_errors` decides when to report a failure. `membership` handles group membership, and `hook`
 //! notifies the caller of rebalances. `committer` commits offsets with what `history` knows about
-//! them, and `commit_queue` orders the consumer's own commits.
+//! them, and `commit_queue` orders the consumer's own commits. `stream` passes a partition's records to
+//! another task.
 
 mod commit_queue;
 mod committer;
@@ -18,10 +19,12 @@ mod hook;
 mod membership;
 mod nearest;
 mod partition;
+mod stream;
 
 pub use committer::Committer;
 pub use config::{ConsumerConfig, GroupConfig, GroupProtocol, Isolation, OffsetReset};
 pub use hook::RebalanceHook;
+pub use stream::PartitionStream;
 
 use crate::TopicPartition;
 use crate::batch::TransactionalBatch;
@@ -33,7 +36,7 @@ use crate::error::{Error, Result};
 use crate::offsets::{self, StartPosition};
 use crate::record::ConsumerRecord;
 use fetcher::{Fetcher, Prefetched};
-use futures_util::stream::{self, Stream};
+use futures_util::stream::{Stream, unfold};
 use membership::Member;
 use partition::{Position, Start};
 use std::collections::BTreeMap;
@@ -292,7 +295,7 @@ impl Consumer {
                 fetched.records = records.collect();
                 Prefetched { id, epoch, fetched }
             }
-            None => self.fetch().await?,
+            None => self.fetch_for_caller().await?,
         };
         let position = Position {
             offset: fetched.next_offset,
@@ -348,7 +351,7 @@ impl Consumer {
     fn begin_poll(&mut self) -> bool {
         self.mark_processed();
         self.member.as_mut().is_some_and(|member| {
-            member.commits.start_if_due(&self.fetcher);
+            member.commits.start_if_due(&mut self.fetcher);
             member.poll_for_change()
         })
     }
@@ -373,7 +376,7 @@ impl Consumer {
             id,
             epoch,
             mut fetched,
-        } = self.fetch().await?;
+        } = self.fetch_for_caller().await?;
         let bytes = fetched.memory_bytes();
         let records = std::mem::take(&mut fetched.records).into_iter();
         if records.len() == 0 {
@@ -395,13 +398,15 @@ impl Consumer {
     /// About the memory of the records that have arrived and have not been returned yet.
     #[must_use]
     pub fn buffered_bytes(&self) -> usize {
-        self.fetcher.ready_bytes() + self.current.as_ref().map_or(0, |current| current.bytes)
+        self.fetcher.ready_bytes()
+            + self.fetcher.streamed_bytes()
+            + self.current.as_ref().map_or(0, |current| current.bytes)
     }
 
     /// Returns the results of [`Consumer::next`] as an endless stream, which continues after an
     /// error.
     pub fn batches(&mut self) -> impl Stream<Item = Result<Fetched>> + Send + '_ {
-        stream::unfold(self, |consumer| async move {
+        unfold(self, |consumer| async move {
             let next = consumer.next().await;
             Some((next, consumer))
         })
@@ -410,10 +415,67 @@ impl Consumer {
     /// Returns the results of [`Consumer::next_record`] as an endless stream, which continues after
     /// an error.
     pub fn records(&mut self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + '_ {
-        stream::unfold(self, |consumer| async move {
+        unfold(self, |consumer| async move {
             let next = consumer.next_record().await;
             Some((next, consumer))
         })
+    }
+
+    /// Waits for an assigned partition that has no stream, and returns its stream, so that each partition
+    /// can be processed in order by a task of its own.
+    ///
+    /// The call also fills the streams, applies rebalances and commits, so call it again at once. A slow
+    /// stream delays no other, and does not count against the maximum poll interval. The streams share
+    /// [`ConsumerConfig::prefetch_bytes_max`], which each may exceed by two batches.
+    ///
+    /// Before a rebalance or [`Consumer::close`] gives up a partition, its stream ends, and the consumer
+    /// waits up to the call timeout for the record that is being processed. A seek or a pause also applies
+    /// to a stream. After the first call, the consumer's other methods that return records fail.
+    ///
+    /// ```no_run
+    /// # async fn example(mut consumer: tidelog_client::Consumer) -> tidelog_client::Result<()> {
+    /// loop {
+    ///     let mut stream = consumer.next_stream().await?;
+    ///     tokio::spawn(async move {
+    ///         while let Some(record) = stream.next_record().await {
+    ///             println!("{} {:?}", stream.partition(), record.value);
+    ///         }
+    ///     });
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Consumer::next`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe. No record is skipped, and a rebalance continues in the next call.
+    #[boxed]
+    pub async fn next_stream(&mut self) -> Result<PartitionStream> {
+        self.fetcher.stream_changed.get_or_insert_default();
+        if let Some(current) = self.current.take() {
+            self.fetcher.discard_prefetched(current.id);
+        }
+        loop {
+            if self.begin_poll() {
+                self.apply_changes().await?;
+            }
+            let prefetched = self.fetch().await?;
+            if let Some(stream) = self.fetcher.feed(prefetched) {
+                return Ok(stream);
+            }
+        }
+    }
+
+    /// Like [`Consumer::fetch`], for records that do not go to a stream.
+    async fn fetch_for_caller(&mut self) -> Result<Prefetched> {
+        if self.fetcher.stream_changed.is_some() {
+            return Err(Error::Config {
+                setting: "next_stream",
+                reason: "has been called, so read the records from its streams".to_owned(),
+            });
+        }
+        self.fetch().await
     }
 
     /// Waits for the next fetched records while handling rebalances and auto-commits.
@@ -425,7 +487,7 @@ impl Consumer {
             let Some(member) = &mut self.member else {
                 return self.fetcher.next().await;
             };
-            member.commits.start_if_due(&self.fetcher);
+            member.commits.start_if_due(&mut self.fetcher);
             tokio::select! {
                 biased;
                 () = member.next_event() => {}
@@ -476,7 +538,7 @@ impl Consumer {
     /// Returns the offset of a partition's next record, or `None` while the offset is being looked
     /// up or if the partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        Some(self.fetcher.get(partition)?.position?.offset)
+        Some(self.fetcher.get(partition)?.next_position()?.offset)
     }
 
     /// Returns the position of every partition from which records have been returned. Pass these to
@@ -491,7 +553,7 @@ impl Consumer {
     /// the leader. Omits partitions that have not been fetched yet.
     pub fn lag(&self) -> BTreeMap<TopicPartition, i64> {
         let known = self.fetcher.partitions().filter_map(|partition| {
-            let lag = partition.end? - partition.position?.offset;
+            let lag = partition.end? - partition.next_position()?.offset;
             Some((partition.topic_partition.clone(), lag.max(0)))
         });
         known.collect()
@@ -571,6 +633,8 @@ mod group_tests;
 pub(crate) mod mock_cluster;
 #[cfg(test)]
 mod nearest_tests;
+#[cfg(test)]
+mod stream_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::fetch_errors::PartitionFailure;
 use super::nearest::Source;
+use super::stream::Feeder;
 use crate::TopicPartition;
 use crate::batch::NO_EPOCH;
 use crate::group::Group;
@@ -75,6 +76,8 @@ pub(super) struct Partition {
     pub processing: Option<i64>,
     /// The offset after the last processed record, which may be committed.
     pub processed: Option<i64>,
+    /// With a stream, the four fields above lag until [`Partition::follow_stream`] is called.
+    pub stream: Option<Feeder>,
 }
 
 impl Partition {
@@ -101,6 +104,53 @@ impl Partition {
             returned_end: None,
             processing: None,
             processed: None,
+            stream: None,
+        }
+    }
+
+    /// The next record to return, also with a stream.
+    pub(super) fn next_position(&self) -> Option<Position> {
+        self.stream
+            .as_ref()
+            .and_then(Feeder::position)
+            .or(self.position)
+    }
+
+    /// Records what the stream has returned, and what the application has processed.
+    pub(super) fn follow_stream(&mut self) {
+        let Some((returned, is_busy)) = self.stream.as_ref().map(Feeder::take_report) else {
+            return;
+        };
+        if let Some(returned) = returned {
+            self.position = Some(returned.position);
+            self.processing = Some(returned.position.offset);
+            self.processed = Some(returned.processed);
+            self.returned_end = returned.last_record.map(|it| it + 1).or(self.returned_end);
+        }
+        if !is_busy {
+            self.processed = self.processing.take().or(self.processed);
+        }
+    }
+
+    /// Takes back the records that the stream has not returned, so that the position stays where it is.
+    pub(super) fn recall_stream(&mut self) {
+        if let Some(stream) = &self.stream {
+            stream.clear();
+        }
+        self.follow_stream();
+    }
+
+    /// Removes a recalled stream, and moves back to its unprocessed record unless a seek has left that.
+    pub(super) fn remove_stream(&mut self) {
+        self.stream = None;
+        if let Some(after) = self.processing.take()
+            && self
+                .position
+                .is_some_and(|position| position.offset == after)
+            && let Some(record) = self.processed
+        {
+            self.limit_progress(record);
+            self.start_at(Position::at(record));
         }
     }
 
@@ -127,6 +177,7 @@ impl Partition {
 
     /// Moves to `start`. Records that will be returned again no longer count as processed.
     pub(super) fn seek(&mut self, start: StartPosition) {
+        self.recall_stream();
         match start {
             StartPosition::Offset(offset) => self.limit_progress(offset),
             StartPosition::Earliest => self.discard_progress(),
@@ -149,6 +200,7 @@ impl Partition {
 
     /// Leaves nothing to commit.
     pub(super) fn discard_progress(&mut self) {
+        self.recall_stream();
         self.processing = None;
         self.processed = None;
         self.returned_end = None;

@@ -23,13 +23,23 @@ static DECOMPRESSIONS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
 
 impl Fetcher {
-    /// Decodes part of the oldest response. The response is dequeued only after decoding, for
+    /// Decodes part of the oldest response whose partition has room. The response is dequeued only after decoding, for
     /// cancel safety.
     pub(super) async fn read_ready(&mut self) -> Result<Option<Prefetched>> {
-        let Some(ready) = self.ready.front() else {
+        let Some(index) = self.ready.iter().position(|it| self.has_room(it.id, 0)) else {
             return Ok(None);
         };
-        let id = ready.id;
+        // A stream may gain room during the search, and its oldest response must come first.
+        let id = self.ready[index].id;
+        let index = self
+            .ready
+            .iter()
+            .position(|it| it.id == id)
+            .unwrap_or(index);
+        let ready = &self.ready[index];
+        let enough = self
+            .share_bytes()
+            .map_or(YIELD_BYTES, |share| share.min(YIELD_BYTES));
         let Some(partition) = self.partitions.get(&id) else {
             self.drop_ready(id);
             return Ok(None);
@@ -44,12 +54,12 @@ impl Fetcher {
             let permit = DECOMPRESSIONS.acquire().await;
             let reading = move || {
                 let _permit = permit;
-                read_some(&batches, &topic_partition, from, max)
+                read_some(&batches, &topic_partition, from, max, enough)
             };
             let reading = tokio::task::spawn_blocking(reading);
             reading.await.map_err(|_| Error::Closed)?
         } else {
-            read_some(&batches, &topic_partition, from, max)
+            read_some(&batches, &topic_partition, from, max, enough)
         };
         let (records, count) = match read {
             Ok(read) => read,
@@ -63,7 +73,7 @@ impl Fetcher {
                 });
             }
         };
-        let Some(mut ready) = self.ready.pop_front() else {
+        let Some(mut ready) = self.ready.remove(index) else {
             return Ok(None);
         };
         let mut next = ready.from;
@@ -94,7 +104,7 @@ impl Fetcher {
         };
         if !ready.batches.is_empty() {
             ready.from = next;
-            self.ready.push_front(ready);
+            self.ready.insert(index, ready);
         }
         Ok(Some(Prefetched {
             id,
@@ -113,6 +123,7 @@ fn read_some(
     topic_partition: &TopicPartition,
     from: i64,
     max: usize,
+    enough_bytes: usize,
 ) -> Read {
     let mut records = Vec::new();
     let mut bytes = 0;
@@ -131,7 +142,7 @@ fn read_some(
         }
         count += 1;
         bytes += records[first..].iter().map(record_bytes).sum::<usize>();
-        if bytes >= YIELD_BYTES {
+        if bytes >= enough_bytes {
             break;
         }
     }

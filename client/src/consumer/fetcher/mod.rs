@@ -6,10 +6,12 @@
 //!
 //! A failing partition does not block the others. It is skipped until the next metadata refresh,
 //! and `fetch_errors` decides when to report the failure. `starts` finds where a partition begins,
-//! `validation` checks that its position is still valid, and `decode` turns responses into records.
+//! `validation` checks that its position is still valid, `decode` turns responses into records, and
+//! `streams` passes them to the streams of partitions.
 
 mod decode;
 mod starts;
+mod streams;
 mod validation;
 
 pub use decode::record_bytes;
@@ -28,11 +30,13 @@ use crate::error::{Error, ErrorCode, Result};
 use crate::metrics::Measurement;
 use crate::offsets::StartPosition;
 use crate::retry::Backoff;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use starts::CommittedStarts;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
@@ -62,6 +66,8 @@ pub(super) struct Fetcher {
     failing: Option<Outage>,
     /// The partition ID at which the next round starts. It rotates so that no partition starves.
     round_start: u64,
+    /// Set once the application reads through streams, which notify it.
+    pub stream_changed: Option<Arc<Notify>>,
 }
 
 #[derive(Debug)]
@@ -105,6 +111,8 @@ struct Plan {
     /// Partitions whose topic has another ID in the metadata.
     other_topics: Vec<u64>,
     failed: Vec<(u64, Error)>,
+    /// Whether a partition is omitted because its stream is full.
+    omits_full_stream: bool,
 }
 
 /// A response that has not been decoded yet.
@@ -139,6 +147,7 @@ impl Fetcher {
             refreshing: false,
             failing: None,
             round_start: 0,
+            stream_changed: None,
         }
     }
 
@@ -181,8 +190,9 @@ impl Fetcher {
     }
 
     /// The offset after the last processed record of each partition that has one.
-    pub(super) fn processed(&self) -> BTreeMap<TopicPartition, i64> {
-        let known = self.partitions().filter_map(|partition| {
+    pub(super) fn processed(&mut self) -> BTreeMap<TopicPartition, i64> {
+        let known = self.partitions.values_mut().filter_map(|partition| {
+            partition.follow_stream();
             let offset = partition.processed?;
             Some((partition.topic_partition.clone(), offset))
         });
@@ -228,6 +238,7 @@ impl Fetcher {
     /// Waits for the next records or for the end of a partition. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Prefetched> {
         loop {
+            self.remove_finished_streams();
             self.check_overdue();
             self.refresh_if_due();
             self.launch()?;
@@ -237,8 +248,11 @@ impl Fetcher {
             }
             let refresh_at = self.refresh_at.filter(|_| !self.refreshing);
             let wake_at = refresh_at.unwrap_or_else(|| Instant::now() + self.config.wait_max);
+            let changed =
+                OptionFuture::from(self.stream_changed.clone().map(Notify::notified_owned));
             tokio::select! {
                 Some(event) = self.events.next(), if !self.events.is_empty() => self.handle(event)?,
+                Some(()) = changed => {}
                 () = sleep_until(wake_at) => {}
             }
         }
@@ -383,7 +397,7 @@ impl Fetcher {
         for (leader, queries) in plan.validations {
             self.validate(leader, queries);
         }
-        self.fetch(plan.fetches);
+        self.fetch(plan.fetches, plan.omits_full_stream);
         let mut result = Ok(());
         for (id, error) in plan.failed {
             result = result.and(self.on_partition_error(id, error));
@@ -404,6 +418,8 @@ impl Fetcher {
         let first = self.partitions.range(round_start + 1..).next();
         self.round_start = first.map_or(0, |(&id, _)| id);
         let has_capacity = self.free_bytes() > 0;
+        let full = self.full_partitions();
+        plan.omits_full_stream = !full.is_empty();
         for ids in [
             (Included(round_start), Unbounded),
             (Unbounded, Excluded(round_start)),
@@ -414,7 +430,7 @@ impl Fetcher {
                 {
                     partition.start_at(Position::at(offset));
                 }
-                let may_fetch = has_capacity && !partition.paused;
+                let may_fetch = has_capacity && !partition.paused && !full.contains(&id);
                 let is_waiting = partition.lookup_id.is_some()
                     || partition.failure.as_ref().is_some_and(|f| f.awaits_refresh);
                 if !is_waiting && (partition.fetch_from.is_none() || may_fetch) {
@@ -425,7 +441,7 @@ impl Fetcher {
         plan
     }
 
-    fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>) {
+    fn fetch(&mut self, targets: HashMap<i32, Vec<Target>>, omits_full_stream: bool) {
         for (broker, targets) in targets {
             let bytes_max = self.config.bytes_max.min(self.free_bytes());
             if bytes_max == 0 {
@@ -445,6 +461,7 @@ impl Fetcher {
             self.in_flight.insert(broker, in_flight_fetch);
             let cluster = self.cluster.clone();
             let mut config = self.config.clone();
+            self.limit_for_streams(&mut config, omits_full_stream);
             config
                 .rack
                 .take_if(|_| ids().any(|id| matches!(source(&id), Source::OnlyLeader { .. })));
@@ -459,7 +476,9 @@ impl Fetcher {
     }
 
     fn free_bytes(&self) -> usize {
-        let taken = self.ready_bytes + self.reserved_bytes;
+        // With streams, the share of each partition bounds its responses.
+        let ready_bytes = self.share_bytes().map_or(self.ready_bytes, |_| 0);
+        let taken = ready_bytes + self.reserved_bytes;
         self.config.prefetch_bytes_max.saturating_sub(taken)
     }
 
@@ -524,8 +543,12 @@ impl Fetcher {
         id: u64,
         from: Position,
         broker: i32,
-        response: PartitionResponse,
+        mut response: PartitionResponse,
     ) {
+        if self.stream_changed.is_some() {
+            // A slow stream must not keep the whole response in memory.
+            response.batches.iter_mut().for_each(FetchedBatch::detach);
+        }
         let Some(partition) = self.partitions.get_mut(&id) else {
             return;
         };
@@ -547,7 +570,7 @@ impl Fetcher {
                 partition: partition.topic_partition.partition,
                 broker,
                 bytes,
-                lag: (end - partition.position.unwrap_or(from).offset).max(0),
+                lag: (end - partition.next_position().unwrap_or(from).offset).max(0),
                 prefetched_bytes: self.ready_bytes,
             });
         }
@@ -564,8 +587,9 @@ impl Fetcher {
     }
 
     /// Discards a partition's prefetched data so that it is fetched again.
-    fn discard_prefetched(&mut self, id: u64) {
+    pub(super) fn discard_prefetched(&mut self, id: u64) {
         if let Some(partition) = self.partitions.get_mut(&id) {
+            partition.recall_stream();
             partition.fetch_from = partition.position;
             partition.lookup_id = partition.lookup_id.filter(|_| partition.position.is_none());
             partition.end_reported = false;
