@@ -71,7 +71,7 @@ impl ShareConfig {
         self
     }
 
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let bad = |setting, reason: &str| {
             let reason = reason.to_owned();
             Err(Error::Config { setting, reason })

@@ -5,33 +5,13 @@
 //! settings are no part of a profile.
 
 use super::Profile;
-use super::auth::{Mechanism, Pem, SaslProfile, Secret, Tls, absolute_path, read as read_file};
+use super::auth::{Pem, SaslProfile, Secret, Tls, absolute_path, read as read_file};
 use super::registry::RegistryProfile;
-use crate::color::plain;
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Error, Result};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use tidelog_tls::keystore::{Passwords, Store, StoreKind};
-use tidelog_values::cold::CollectMap as _;
-
-/// Settings that only librdkafka has.
-const LIBRDKAFKA_ONLY: &[&str] = &[
-    "metadata.broker.list",
-    "sasl.mechanisms",
-    "sasl.username",
-    "sasl.password",
-    "sasl.oauthbearer.method",
-    "ssl.ca.location",
-    "ssl.ca.pem",
-    "ssl.certificate.location",
-    "ssl.certificate.pem",
-    "ssl.key.location",
-    "ssl.key.pem",
-    "enable.ssl.certificate.verification",
-];
-
-type Settings = BTreeMap<String, String>;
+use tidelog_client::{Dialect, Properties, SaslSettings, TlsSettings};
 
 /// # Errors
 /// Fails if the file cannot be read or requires a feature that this client lacks.
@@ -41,10 +21,9 @@ pub(super) fn read(file: &Path) -> Result<Profile> {
 
 /// Reads one setting that is no part of a profile.
 pub(super) fn setting(file: &Path, name: &str) -> Result<Option<String>> {
-    let bytes = contents(file)?;
-    let text = tidelog_values::text::decode_or_latin1(&bytes)?;
-    let mut settings = properties(&text).unwrap_or_else(|_| plain_lines(&text));
-    Ok(settings.remove(name).filter(|value| !value.is_empty()))
+    Ok(properties(&contents(file)?)?
+        .remove(name)
+        .filter(|value| !value.is_empty()))
 }
 
 /// Keeps the contents of a pipe, which can be read only once.
@@ -62,13 +41,19 @@ fn contents(file: &Path) -> Result<Vec<u8>> {
 }
 
 fn parse(bytes: &[u8]) -> Result<Profile> {
+    profile(&properties(bytes)?)
+}
+
+/// A file is Java's unless it has a setting that only librdkafka has.
+fn properties(bytes: &[u8]) -> Result<Properties> {
     let text = tidelog_values::text::decode_or_latin1(bytes)?;
-    let lines = plain_lines(&text);
-    if LIBRDKAFKA_ONLY.iter().any(|name| lines.contains_key(*name)) {
-        profile(&Librdkafka(lines))
-    } else {
-        profile(&Java(properties(&text)?))
+    let parse = |dialect| Properties::parse_text(dialect, &text).map_err(Error::msg);
+    let literal = parse(Dialect::Librdkafka)?;
+    let is_own = |name: &str| name == "metadata.broker.list" || Dialect::Librdkafka.alone_has(name);
+    if literal.iter().any(|(name, _)| is_own(name)) {
+        return Ok(literal);
     }
+    parse(Dialect::Java)
 }
 
 impl Profile {
@@ -76,280 +61,105 @@ impl Profile {
     ///
     /// # Errors
     /// Fails if a keystore cannot be read, or if the settings require a feature that this client lacks.
-    pub fn of_java_settings(settings: Settings) -> Result<Profile> {
-        profile(&Java(settings))
+    pub fn of_java_settings(settings: BTreeMap<String, String>) -> Result<Profile> {
+        let mut properties = Properties::new(Dialect::Java);
+        properties.extend(settings);
+        profile(&properties)
     }
 }
 
-/// Parses `name=value` lines literally, without escapes.
-fn plain_lines(text: &str) -> Settings {
-    let lines = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'));
-    let settings = lines.filter_map(|line| {
-        let (name, value) = line.split_once('=')?;
-        Some((name.trim().to_owned(), value.trim().to_owned()))
-    });
-    settings.collect_map()
-}
-
-/// Parses Java's properties format and trims the values, as Kafka's clients do.
-fn properties(text: &str) -> Result<Settings> {
-    let all = tidelog_values::text::properties::parse(text).map_err(Error::msg)?;
-    let settings = all.into_iter().map(|p| (p.name, p.value.trim().to_owned()));
-    Ok(settings.collect_map())
-}
-
-/// The differences between Java and librdkafka settings.
-trait Dialect {
-    fn settings(&self) -> &Settings;
-
-    /// The default SASL mechanism.
-    const MECHANISM: &str = "GSSAPI";
-
-    fn tls(&self) -> Result<Tls>;
-
-    fn sasl(&self, mechanism: Mechanism) -> Result<SaslProfile>;
-
-    /// The first of these settings with a non-empty value.
-    fn get(&self, names: &[&str]) -> Option<&str> {
-        let mut found = names.iter().filter_map(|name| self.settings().get(*name));
-        found.find(|value| !value.is_empty()).map(String::as_str)
-    }
-}
-
-fn profile(of: &impl Dialect) -> Result<Profile> {
-    let protocol = of.get(&["security.protocol"]).unwrap_or("PLAINTEXT");
-    let (encrypts, authenticates) = match &*protocol.to_uppercase() {
-        "PLAINTEXT" => (false, false),
-        "SSL" => (true, false),
-        "SASL_PLAINTEXT" => (false, true),
-        "SASL_SSL" => (true, true),
-        _ => bail!(
-            "security.protocol={}: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
-            plain(protocol)
-        ),
-    };
-    let bootstrap = of.get(&["bootstrap.servers", "metadata.broker.list"]);
-    let sasl = authenticates.then(|| of.sasl(mechanism(of)?)).transpose()?;
+fn profile(of: &Properties) -> Result<Profile> {
+    let bootstrap = of
+        .get("bootstrap.servers")
+        .or(of.get("metadata.broker.list"));
+    let sasl = of
+        .sasl_settings()
+        .map_err(Error::msg)?
+        .map(sasl)
+        .transpose()?;
     Ok(Profile {
         bootstrap: bootstrap.map(str::to_owned),
-        tls: encrypts.then(|| of.tls()).transpose()?,
+        tls: of
+            .tls_settings()
+            .map_err(Error::msg)?
+            .map(tls)
+            .transpose()?,
         sasl,
         registry: registry(of)?,
         management_url: None,
     })
 }
 
+fn pem(text_or_file: Option<String>) -> Result<Option<Pem>> {
+    text_or_file
+        .map(|it| Pem::new(it).into_absolute())
+        .transpose()
+}
+
+fn tls(settings: TlsSettings) -> Result<Tls> {
+    Ok(Tls {
+        authorities: pem(settings.authorities)?,
+        certificate: pem(settings.certificate)?,
+        key: pem(settings.key)?,
+        any_host: settings.any_host,
+    })
+}
+
+fn sasl(settings: SaslSettings) -> Result<SaslProfile> {
+    let path = |file: Option<String>| file.map(|it| absolute_path(Path::new(&it))).transpose();
+    let mechanism = clap::ValueEnum::from_str(&settings.mechanism, false).map_err(Error::msg)?;
+    Ok(SaslProfile {
+        user: settings.user,
+        password: settings.password.map(Secret),
+        delegation_token: settings.is_delegation_token,
+        token_file: path(settings.token_file)?,
+        token_url: settings.token_url,
+        client: settings.client,
+        secret: settings.secret.map(Secret),
+        scope: settings.scope,
+        token_authorities: path(settings.token_authorities)?,
+        ..SaslProfile::new(mechanism)
+    })
+}
+
 /// Reads the settings of Confluent's serializers.
-fn registry(of: &impl Dialect) -> Result<Option<RegistryProfile>> {
-    const PREFIX: &str = "schema.registry.";
-    let Some(url) = of.get(&["schema.registry.url"]) else {
+fn registry(of: &Properties) -> Result<Option<RegistryProfile>> {
+    let mut own = Properties::new(Dialect::Java);
+    let settings = of.iter();
+    own.extend(
+        settings.filter_map(|(name, value)| Some((name.strip_prefix("schema.registry.")?, value))),
+    );
+    let Some(url) = own.get("url") else {
         return Ok(None);
     };
     let mut registry = RegistryProfile::new(url.to_owned().into());
-    let names = [
-        "schema.registry.basic.auth.user.info",
-        "basic.auth.user.info",
-    ];
-    if let Some(user_info) = of.get(&names) {
+    if let Some(user_info) = own
+        .get("basic.auth.user.info")
+        .or(of.get("basic.auth.user.info"))
+    {
         let parts = user_info.split_once(':');
         let (user, password) = parts.context("basic.auth.user.info: expected USER:PASSWORD")?;
         registry.user = Some(user.to_owned());
         registry.password = Some(Secret(password.to_owned()));
     }
-    let own = of.settings().iter();
-    let own =
-        own.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())));
-    let own = Java(own.collect_map());
-    registry.authorities = match own.get(&["ssl.truststore.certificates", "ssl.ca.location"]) {
-        Some(pem) => Some(Pem::new(pem).into_absolute()?),
-        None => own.store("truststore").context("schema.registry")?,
+    let authorities = match own
+        .get("ssl.truststore.certificates")
+        .or(own.get("ssl.ca.location"))
+    {
+        Some(pem) => Some(pem.to_owned()),
+        None => own
+            .store("truststore")
+            .map_err(Error::msg)
+            .context("schema.registry")?,
     };
+    registry.authorities = pem(authorities)?;
     Ok(Some(registry))
-}
-
-fn mechanism<D: Dialect>(of: &D) -> Result<Mechanism> {
-    let named = of.get(&["sasl.mechanism", "sasl.mechanisms"]);
-    let named = named.unwrap_or(D::MECHANISM);
-    clap::ValueEnum::from_str(named, true).map_err(|_| {
-        anyhow!(
-            "sasl.mechanism={}: this client supports PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and \
-             OAUTHBEARER",
-            plain(named)
-        )
-    })
-}
-
-/// Sets the token endpoint or token file.
-fn provider(of: &impl Dialect, sasl: &mut SaslProfile) -> Result<()> {
-    let url = of.get(&["sasl.oauthbearer.token.endpoint.url"]);
-    let url = url.context("sasl.oauthbearer.token.endpoint.url is not set")?;
-    match url.strip_prefix("file:") {
-        Some(path) => {
-            sasl.token_file = Some(absolute_path(Path::new(path.trim_start_matches("//")))?)
-        }
-        None => sasl.token_url = Some(url.to_owned()),
-    }
-    Ok(())
-}
-
-struct Librdkafka(Settings);
-
-impl Librdkafka {
-    fn pem(&self, names: [&str; 2]) -> Result<Option<Pem>> {
-        let pem = self.get(&names).map(Pem::new);
-        let Some(pem) = pem.map(Pem::into_absolute).transpose()? else {
-            return Ok(None);
-        };
-        // The key may share its file with the certificate, and even with the CAs.
-        let is_encrypted = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).contains("ENCRYPTED");
-        let Some(bytes) = pem.load().ok().filter(is_encrypted) else {
-            return Ok(Some(pem));
-        };
-        let passwords = Passwords {
-            store: "",
-            key: self.get(&["ssl.key.password"]),
-        };
-        let store = Store::read(StoreKind::Pem, &bytes, passwords).map_err(Error::msg);
-        let store = store.with_context(|| format!("decrypt {} with ssl.key.password", names[1]))?;
-        Ok(Some(Pem::new(store.to_pem())))
-    }
-}
-
-impl Dialect for Librdkafka {
-    fn settings(&self) -> &Settings {
-        &self.0
-    }
-
-    fn tls(&self) -> Result<Tls> {
-        if self.get(&["enable.ssl.certificate.verification"]) == Some("false") {
-            bail!(
-                "enable.ssl.certificate.verification=false would trust any certificate; set \
-                 ssl.ca.location to the brokers' CA instead"
-            );
-        }
-        if self.get(&["ssl.keystore.location"]).is_some() {
-            bail!(
-                "ssl.keystore.location (PKCS#12) is not supported in a librdkafka file; \
-                 `openssl pkcs12 -in FILE -nodes -out own.pem` creates a file for \
-                 ssl.certificate.location and ssl.key.location"
-            );
-        }
-        Ok(Tls {
-            authorities: self.pem(["ssl.ca.pem", "ssl.ca.location"])?,
-            certificate: self.pem(["ssl.certificate.pem", "ssl.certificate.location"])?,
-            key: self.pem(["ssl.key.pem", "ssl.key.location"])?,
-            any_host: self.get(&["ssl.endpoint.identification.algorithm"]) == Some("none"),
-        })
-    }
-
-    fn sasl(&self, mechanism: Mechanism) -> Result<SaslProfile> {
-        let text = |name: &str| self.get(&[name]).map(str::to_owned);
-        let mut sasl = SaslProfile::new(mechanism);
-        if mechanism == Mechanism::Bearer {
-            provider(self, &mut sasl)?;
-            sasl.client = text("sasl.oauthbearer.client.id");
-            sasl.secret = text("sasl.oauthbearer.client.secret").map(Secret);
-            sasl.scope = text("sasl.oauthbearer.scope");
-            let authorities = self.get(&["https.ca.location"]);
-            sasl.token_authorities = authorities
-                .map(|file| absolute_path(Path::new(file)))
-                .transpose()?;
-            return Ok(sasl);
-        }
-        sasl.user = text("sasl.username");
-        sasl.password = text("sasl.password").map(Secret);
-        Ok(sasl)
-    }
-}
-
-struct Java(Settings);
-
-impl Java {
-    /// Reads a keystore or truststore in any supported format.
-    fn store(&self, which: &str) -> Result<Option<Pem>> {
-        let Some(file) = self.get(&[&format!("ssl.{which}.location")]) else {
-            return Ok(None);
-        };
-        let text = self.to_pem(&read_file(Path::new(file))?, which);
-        let text = text.with_context(|| format!("ssl.{which}.location={file}"))?;
-        Ok(Some(Pem::new(text)))
-    }
-
-    /// Converts PKCS12, JKS or PEM with an optionally encrypted key to plain PEM.
-    fn to_pem(&self, bytes: &[u8], which: &str) -> Result<String> {
-        let password = |of: &str| self.get(&[&format!("ssl.{of}.password")]);
-        let bytes = &*tidelog_values::text::normalize_pem(bytes);
-        let is_pem = String::from_utf8_lossy(bytes).contains("-----BEGIN");
-        let kind = if is_pem {
-            StoreKind::Pem
-        } else {
-            StoreKind::Java
-        };
-        let passwords = Passwords {
-            store: password(which).unwrap_or_default(),
-            key: password("key"),
-        };
-        let store = Store::read(kind, bytes, passwords).map_err(Error::msg)?;
-        Ok(store.to_pem())
-    }
-}
-
-impl Dialect for Java {
-    fn settings(&self) -> &Settings {
-        &self.0
-    }
-
-    fn tls(&self) -> Result<Tls> {
-        let text = |name: &str| self.get(&[name]).map(Pem::new);
-        let or_store = |text: Option<Pem>, which| match text {
-            Some(text) => Ok(Some(text)),
-            None => self.store(which),
-        };
-        let checked = self.0.get("ssl.endpoint.identification.algorithm");
-        Ok(Tls {
-            authorities: or_store(text("ssl.truststore.certificates"), "truststore")?,
-            certificate: or_store(text("ssl.keystore.certificate.chain"), "keystore")?,
-            key: match self.get(&["ssl.keystore.key"]) {
-                Some(key) => Some(Pem::new(self.to_pem(key.as_bytes(), "keystore")?)),
-                None => None,
-            },
-            any_host: checked.is_some_and(String::is_empty),
-        })
-    }
-
-    fn sasl(&self, mechanism: Mechanism) -> Result<SaslProfile> {
-        let login = self.get(&["sasl.jaas.config"]).unwrap_or_default();
-        let options = tidelog_values::text::jaas::options(login);
-        let option = |name: &str| options.get(name).cloned();
-        let mut sasl = SaslProfile::new(mechanism);
-        if mechanism == Mechanism::Bearer {
-            provider(self, &mut sasl)?;
-            let text = |name: &str| self.get(&[name]).map(str::to_owned);
-            let client = || option("clientId");
-            let secret = || option("clientSecret");
-            let scope = || option("scope");
-            let of = "sasl.oauthbearer";
-            sasl.client = text(&format!("{of}.client.credentials.client.id")).or_else(client);
-            let own = text(&format!("{of}.client.credentials.client.secret"));
-            sasl.secret = own.or_else(secret).map(Secret);
-            sasl.scope = text(&format!("{of}.scope")).or_else(scope);
-            return Ok(sasl);
-        }
-        sasl.user = option("username");
-        sasl.password = option("password").map(Secret);
-        sasl.delegation_token = option("tokenauth").as_deref() == Some("true");
-        if sasl.user.is_none() || sasl.password.is_none() {
-            bail!("sasl.jaas.config has no username=\"…\" password=\"…\"");
-        }
-        Ok(sasl)
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::profile::auth::Mechanism;
 
     fn read_text(text: &str) -> Result<Profile> {
         let file = tempfile::NamedTempFile::new()?;
