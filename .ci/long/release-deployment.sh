@@ -144,4 +144,5 @@ part_packages() {
   system_packages llvm-22 || echo "without llvm-profdata the binary is not optimized with a profile"
   step "packages of a static binary" tests/package.py
   count_checks
+  step "the client in an application, from a git URL and from its package" tests/client-package/run
 }

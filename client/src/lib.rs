@@ -3,8 +3,9 @@
 //! The entry points are [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`].
 //! [`ClientConfig`] specifies how to reach the cluster, a [`Connector`] can replace TCP as the
 //! transport, [`RetryPolicy`] controls retries, a [`WaitHook`] is notified of the reason for
-//! each wait, and a [`MetricsHook`] receives measurements.
-//! The feature `schemas` adds a module with a schema registry client and serializers.
+//! each wait, and a [`MetricsHook`] receives measurements. [`Properties`] makes the configurations from Kafka's properties.
+//! The feature `schemas` adds a module with a schema registry client and serializers, and the feature
+//! `testing` adds one with a cluster for an application's tests.
 //!
 //! A call is *cancelled* when its future is dropped, for example by `select!` or a timeout. Every
 //! async method has a section "Cancel safety". No cancelled call skips a record, commits one that
@@ -51,6 +52,7 @@ mod mock_topics;
 mod offsets;
 mod partitioner;
 mod producer;
+mod properties;
 mod rdkafka_partitioner;
 mod reauthentication;
 mod record;
@@ -61,6 +63,8 @@ pub mod schemas;
 mod security;
 mod share;
 mod tasks;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod throttle;
 mod trace;
 mod versions;
@@ -95,7 +99,7 @@ pub use config::ClientConfig;
 pub use connector::{ByteStream, Connector};
 pub use consumer::{
     Committer, Consumer, ConsumerConfig, Fetched, GroupConfig, GroupProtocol, Isolation,
-    OffsetReset, RebalanceHook,
+    OffsetReset, PartitionStream, RebalanceHook,
 };
 pub use dead_letters::{DeadLetters, Handled};
 pub use error::{Error, ErrorCode, Result};
@@ -108,6 +112,9 @@ pub use partitioner::{Partitioner, partition_of_key};
 pub use producer::{
     Acks, Deliveries, Delivery, Producer, ProducerConfig, Progress, RecordPosition, Transaction,
 };
+pub use properties::{Dialect, Properties};
+#[doc(hidden)]
+pub use properties::{SaslSettings, TlsSettings};
 pub use rdkafka_partitioner::RdkafkaPartitioner;
 pub use record::{ConsumerRecord, Header, Record};
 pub use record_limit::RecordLimit;

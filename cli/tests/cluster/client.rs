@@ -1,6 +1,7 @@
 //! Runs the Rust client suite against three Tidelog brokers.
 
 use anyhow::{Context, Result, ensure};
+use tidelog_client::testing::TestCluster;
 use tidelog_client::{
     Admin, Consumer, ConsumerConfig, ErrorCode, NewTopic, Producer, ProducerConfig, Record,
     StartPosition,
@@ -22,6 +23,40 @@ async fn the_rust_client_passes_its_suite() -> Result<()> {
     let failed = client_suite::run(&cluster.bootstrap(), &NEEDS, &[]).await;
     ensure!(failed == 0, "{failed} checks failed; see the output above");
     Ok(())
+}
+
+/// The checks that Tidelog and Apache Kafka pass also judge the cluster that applications test with.
+#[slow("run by .ci/full slow")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_test_cluster_passes_the_clients_suite() -> Result<()> {
+    const NEED_OTHER_ADMIN_APIS: [&str; 11] = [
+        "topics_are_administered",
+        "records_are_deleted_and_replicas_described",
+        "committed_offsets_are_deleted",
+        "example_admin",
+        "released_admin",
+        "config_resources_are_listed",
+        "leader_election_reports_a_result_per_partition",
+        "partitions_are_reassigned",
+        "members_are_removed_from_a_group",
+        "a_producer_is_fenced_by_an_operator",
+        "a_hanging_transaction_is_aborted",
+    ];
+    let cluster = TestCluster::start().await?;
+    let names = client_suite::all().into_iter().map(|check| check.name);
+    let names = Vec::from_iter(
+        names
+            .filter(|name| !NEED_OTHER_ADMIN_APIS.contains(name))
+            .map(str::to_owned),
+    );
+    let needs = [&NEEDS[..], &["shares"]].concat();
+    let failed = client_suite::run(&cluster.bootstrap(), &needs, &names).await;
+    ensure!(failed == 0, "{failed} checks failed; see the output above");
+    let stop = async || {
+        cluster.stop_broker(client_suite::failover::NEAR_BROKER);
+        Ok(())
+    };
+    client_suite::failover::run(&cluster.bootstrap(), false, stop).await
 }
 
 /// The default batch size is five times the topic's limit.

@@ -178,7 +178,7 @@ class Kafka(Cluster):
             "log.cleaner.backoff.ms": 200,
             "log.cleaner.dedupe.buffer.size": 1 << 22,
             "broker.session.timeout.ms": 60000,
-        } | self.settings
+        } | {**self.settings, **self.own_settings(broker)}
 
     def command_line(self, broker):
         java = [*JAVA, "-cp", f"{BUILT}/link/lib/*"]

@@ -6,6 +6,7 @@ import signal
 import sys
 
 import faults
+import options
 import report
 import truncation
 from clusters import WORK, Kafka, Tidelog
@@ -32,6 +33,10 @@ SCENARIOS = {
     # Broker 1 is the only controller.
     "examples-on-kafka": lambda: faults.run(
         Kafka(brokers=3, settings=REPLICATED_KAFKA), [2, 3], max(1, ROUNDS // 2), SEED
+    ),
+    "options": lambda: options.run(options.TidelogInRacks()),
+    "options-on-kafka": lambda: options.run(
+        options.KafkaInRacks(brokers=3, settings=REPLICATED_KAFKA | options.RACK_AWARE)
     ),
     "truncation": truncation.run,
 }

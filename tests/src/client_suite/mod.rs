@@ -1,5 +1,5 @@
 //! Tests the Rust client's guarantees against any cluster that speaks the Kafka protocol. The same
-//! checks run against Tidelog and Apache Kafka.
+//! checks run against Tidelog, Apache Kafka and the client's `TestCluster`.
 //!
 //! - [`admin`]: admin operations other than topic management.
 //! - [`core`]: producing and consuming without a group.
@@ -7,6 +7,7 @@
 //! - [`transactions`]: transactions and reading committed records.
 //! - [`interruptions`]: cancelled calls, rebalances during a transaction, and recreated topics.
 //! - [`options`]: patterns, assignors, partitioners, levels of compression and metrics.
+//! - [`failover`]: those options, properties, racks and streams together, while a broker dies.
 //! - [`security`]: TLS and SASL.
 //! - [`shares`]: share groups.
 //! - [`examples`]: the client's examples.
@@ -16,6 +17,7 @@
 pub mod admin;
 pub mod core;
 pub mod examples;
+pub mod failover;
 pub mod ground;
 pub mod groups;
 pub mod interruptions;

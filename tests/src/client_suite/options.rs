@@ -18,6 +18,7 @@ use tidelog_client::{
 #[derive(Debug, Default, Clone)]
 pub struct Sums {
     pub requests: BTreeMap<i16, usize>,
+    pub failed_requests: usize,
     pub retries: usize,
     pub delivered_records: usize,
     /// By broker.
@@ -39,6 +40,10 @@ impl MetricsHook for Meter {
     fn record(&self, measurement: &Measurement<'_>) {
         let mut sums = self.0.lock().expect("no hook has panicked");
         match *measurement {
+            Measurement::Request {
+                response_bytes: Err(_),
+                ..
+            } => sums.failed_requests += 1,
             Measurement::Request { api_key, .. } => *sums.requests.entry(api_key).or_default() += 1,
             Measurement::Retry { .. } => sums.retries += 1,
             Measurement::Delivery {
@@ -105,7 +110,7 @@ async fn follow_pattern(bootstrap: &str, protocol: fn(GroupConfig) -> GroupConfi
 }
 
 /// Gives partition 0 to the last member, and the others to the first.
-struct Uneven;
+pub(super) struct Uneven;
 
 impl Assign for Uneven {
     fn name(&self) -> &'static str {

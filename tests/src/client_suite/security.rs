@@ -9,8 +9,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tidelog_client::{
-    Admin, ClientConfig, Consumer, ConsumerConfig, Error, NewTopic, Producer, ProducerConfig,
-    Record, Sasl, ScramHash, StartPosition, TlsConfig,
+    Admin, ClientConfig, Consumer, ConsumerConfig, Dialect, Error, NewTopic, Producer,
+    ProducerConfig, Properties, Record, Sasl, ScramHash, StartPosition, TlsConfig,
 };
 
 fn certificate_dir() -> Result<PathBuf> {
@@ -25,6 +25,20 @@ fn listener(bootstrap: &str, port_offset: u16) -> Result<ClientConfig> {
     let (host, port) = bootstrap.rsplit_once(':').context("no port")?;
     let port: u16 = port.parse()?;
     Ok(client(&format!("{host}:{}", port + port_offset)))
+}
+
+/// Like [`listener`], from properties in which `DIR` stands for the directory of the certificates.
+fn from_properties(
+    bootstrap: &str,
+    port_offset: u16,
+    dialect: Dialect,
+    text: &str,
+) -> Result<ClientConfig> {
+    let text = text.replace("DIR", &certificate_dir()?.to_string_lossy());
+    let servers = listener(bootstrap, port_offset)?.bootstrap.join(",");
+    Ok(Properties::parse(dialect, &text)?
+        .with("bootstrap.servers", servers)
+        .client()?)
 }
 
 fn trusted_tls() -> Result<TlsConfig> {
@@ -87,7 +101,15 @@ pub async fn every_sasl_mechanism_authenticates(bootstrap: &str) -> Result<()> {
             .await
             .with_context(|| format!("{sasl:?}"))?;
     }
-    Ok(())
+    let librdkafka = "security.protocol=sasl_ssl\nssl.ca.location=DIR/ca.pem\nsasl.mechanisms=SCRAM-SHA-512\n\
+                      sasl.username=ann\nsasl.password=secret";
+    write_and_read(from_properties(
+        bootstrap,
+        1,
+        Dialect::Librdkafka,
+        librdkafka,
+    )?)
+    .await
 }
 
 /// The error is immediate and not retriable.
@@ -127,6 +149,8 @@ pub async fn certificates_are_presented_and_verified(bootstrap: &str) -> Result<
     let (ca, chain, key) = (read("ca.pem")?, read("broker.crt")?, read("broker.key")?);
     let identity = TlsConfig::with_identity(&ca, &chain, &key)?;
     write_and_read(listener(bootstrap, 2)?.with_tls(identity)).await?;
+    let java = "security.protocol=SSL\nssl.truststore.location=DIR/ca.pem\nssl.keystore.location=DIR/broker.pem";
+    write_and_read(from_properties(bootstrap, 2, Dialect::Java, java)?).await?;
     // As in Java, a certificate that is itself in the truststore is trusted.
     let pinning = TlsConfig::with_identity(&chain, &chain, &key)?;
     Admin::new(listener(bootstrap, 2)?.with_tls(pinning)).await?;

@@ -61,7 +61,7 @@ impl Assignor {
     }
 
     /// Computes the assignment by member ID. `topics` maps each topic to its partition count.
-    pub(super) fn assign(
+    pub(crate) fn assign(
         self,
         members: &[MemberView],
         topics: &BTreeMap<String, i32>,
