@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_resolver::{Completion, Resolver};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 /// The real or simulated network.
@@ -37,8 +37,8 @@ impl Network {
         })
     }
 
-    /// Connects to `HOST:PORT`, with a timeout of `limit` for each of the host's addresses. Resolving
-    /// the host does not count against it.
+    /// Connects to `HOST:PORT`, at any of the host's addresses, within `limit`. Resolving the host
+    /// does not count against it.
     ///
     /// # Errors
     /// Fails if the host cannot be resolved or reached. With several addresses, returns the last
@@ -51,7 +51,8 @@ impl Network {
     ) -> io::Result<Stream> {
         match self {
             Network::System => {
-                let socket = connect_tcp(resolver.resolve(address).await?, limit).await?;
+                let addresses = resolver.resolve(address).await?;
+                let socket = timeout(limit, tidelog_resolver::connect(&addresses)).await??;
                 Ok(Stream::of_socket(socket))
             }
             Network::Simulated(network) => {
@@ -69,18 +70,6 @@ impl Network {
             }
         }
     }
-}
-
-async fn connect_tcp(addresses: Vec<SocketAddr>, limit: Duration) -> io::Result<TcpStream> {
-    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-    for address in addresses {
-        match timeout(limit, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => last_error = error,
-            Err(_) => last_error = io::ErrorKind::TimedOut.into(),
-        }
-    }
-    Err(last_error)
 }
 
 /// The address that a client really has. A listener on `[::]` sees an IPv4 client as `::ffff:A.B.C.D`.
@@ -149,6 +138,7 @@ mod tests {
     use super::*;
     use crate::SimulatedStream;
     use futures_util::future::{BoxFuture, pending};
+    use tokio::net::TcpStream;
 
     struct Silent;
 
