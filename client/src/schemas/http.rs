@@ -7,7 +7,7 @@ use super::url::RegistryUrl;
 use crate::boxed;
 use crate::error_kind::ErrorKind;
 use futures_util::future::BoxFuture;
-use tidelog_http_client::{FetchError, Fetcher, Method as HttpMethod};
+use tidelog_http_client::{FetchError, Fetcher, Method as HttpMethod, causes};
 
 /// Enough for the names of a million subjects.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -85,8 +85,7 @@ impl HttpTransport {
 
 /// Classifies the I/O error that is `cause` or one of its sources.
 fn kind_of(cause: &(dyn std::error::Error + 'static)) -> Option<ErrorKind> {
-    let mut chain = std::iter::successors(Some(cause), |error| error.source());
-    chain.find_map(|error| ErrorKind::of_io(error.downcast_ref()?))
+    causes(cause).find_map(|error| ErrorKind::of_io(error.downcast_ref()?))
 }
 
 impl RegistryConfig {

@@ -1,39 +1,32 @@
-//! An HTTP/1.1 client for small documents, such as the keys and tokens of an identity provider.
+//! The one place that configures `reqwest`, the client of all outgoing HTTP but webhooks.
 //!
-//! A [`Fetcher`] limits time and response size, so that a hanging server or an endless response
-//! does no harm, and verifies `https:` servers against its [`TrustRoots`]. It follows redirects of
-//! a GET on the same host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` unless
-//! `NO_PROXY` lists the host. [`connect`] opens a connection for other HTTP clients.
+//! A [`Fetcher`] requests small documents, such as the keys and tokens of an identity provider. It
+//! limits time and response size, so that a hanging server or an endless response does no harm, and
+//! verifies `https:` servers against its [`TrustRoots`]. It follows redirects of a GET on the same
+//! host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` unless `NO_PROXY` lists the
+//! host. A [`Route`] configures a client for other uses.
 //!
 //! This crate may depend only on other crates in `proto`.
 
 #![warn(missing_docs)]
 
-mod connection;
-mod names;
 mod proxy;
+mod route;
 mod tls;
 mod url;
 
-pub use connection::{Stream, TlsClient, connect};
-pub use hyper::Method;
-pub use names::tcp_connector;
-pub use tls::TrustRoots;
+pub use http::Method;
+pub use proxy::Proxy;
+pub use route::{Route, causes};
+pub use tls::{RELOAD_INTERVAL, Stream, TlsClient, TrustRoots};
 pub use url::Url;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper::header::HeaderValue;
-use hyper::{HeaderMap, Request, Response, StatusCode, header};
+use http::header::HeaderValue;
+use http::{HeaderMap, StatusCode, header};
 use hyper_util::client::proxy::matcher::Matcher;
-use hyper_util::rt::TokioIo;
-use proxy::Route;
 use std::error::Error;
-use std::pin::pin;
 use std::time::{Duration, SystemTime};
-use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The `User-Agent` header. Web application firewalls reject requests without one.
 pub const USER_AGENT: HeaderValue =
@@ -84,17 +77,6 @@ pub enum FetchError {
         /// The size limit in bytes.
         limit: usize,
     },
-}
-
-impl FetchError {
-    fn connection(url: &Url, cause: impl Into<Cause>) -> FetchError {
-        let cause = cause.into();
-        FetchError::Connection {
-            url: url.to_string(),
-            reason: with_cause(&*cause),
-            cause,
-        }
-    }
 }
 
 /// An HTTP response.
@@ -148,7 +130,7 @@ pub fn check(url: &str) -> Result<(), FetchError> {
 pub struct Fetcher {
     /// The CAs that server certificates are verified against.
     pub trust_roots: TrustRoots,
-    /// Timeout for the whole request, including name resolution.
+    /// Timeout for the whole request, not counting name resolution.
     pub timeout: Duration,
     /// Maximum size of a response body.
     pub max_response_bytes: usize,
@@ -161,8 +143,7 @@ impl Fetcher {
     /// Fails if no response arrives within the limits. An error status is returned as an
     /// [`HttpResponse`].
     pub async fn get(&self, url: &str) -> Result<HttpResponse, FetchError> {
-        self.request_with_redirects(&Matcher::from_env(), Method::GET, url, &[], Bytes::new())
-            .await
+        self.request(Method::GET, url, &[], Bytes::new()).await
     }
 
     /// Posts `body` to `url`, with `headers` as name-value pairs.
@@ -205,6 +186,13 @@ impl Fetcher {
         body: Bytes,
     ) -> Result<HttpResponse, FetchError> {
         let first = Url::parse(url)?;
+        // A request for the subject ".." of a schema registry must not reach another resource.
+        if first.has_dot_segment() {
+            return Err(FetchError::InvalidUrl {
+                url: first.to_string(),
+                reason: r#"a segment of the path cannot be "." or "..""#.to_owned(),
+            });
+        }
         let has_only_accept = headers
             .iter()
             .all(|(name, _)| name.eq_ignore_ascii_case("accept"));
@@ -227,12 +215,7 @@ impl Fetcher {
             }
         };
         let response = tidelog_resolver::timeout(self.timeout, in_flight).await;
-        response.unwrap_or_else(|_| {
-            Err(FetchError::Timeout {
-                url: first.to_string(),
-                limit: self.timeout,
-            })
-        })
+        response.unwrap_or_else(|_| Err(self.timed_out(&first)))
     }
 
     /// Sends one request on a new connection.
@@ -244,87 +227,70 @@ impl Fetcher {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<HttpResponse, FetchError> {
-        let route = Route::to(url, proxies);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(route.request_target())
-            .header(header::HOST, url.authority())
-            .header(header::CONNECTION, "close");
-        if let Some(credentials) = route.authorization() {
-            request = request.header(header::PROXY_AUTHORIZATION, credentials);
-        }
+        let route = Route {
+            url: url.clone(),
+            proxy: Proxy::choose(proxies, url),
+            trust_roots: self.trust_roots.clone(),
+            connect_timeout: self.timeout,
+        };
+        // `reqwest` would count a slow lookup against the timeout.
+        let peer = route.proxy.as_ref().map_or(url.clone(), Proxy::url);
+        let addresses = tidelog_resolver::resolve_host(peer.host(), 0).await;
+        let addresses = addresses.map_err(|error| FetchError::Connection {
+            url: url.to_string(),
+            reason: match route.proxy {
+                Some(_) => format!("{error}, using proxy {peer}"),
+                None => error.to_string(),
+            },
+            cause: error.into(),
+        })?;
+        let defaults = HeaderMap::from_iter([
+            (header::ACCEPT, HeaderValue::from_static("application/json")),
+            (header::CONNECTION, HeaderValue::from_static("close")),
+        ]);
+        let builder = route.builder().await?.default_headers(defaults);
+        let client = builder.resolve_to_addrs(peer.host(), &addresses).build();
+        let client = client.map_err(|error| route.error(error))?;
+        let mut request = client.request(method.clone(), url.uri().to_string());
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(Full::new(body));
-        let mut request = request.map_err(|error| FetchError::connection(url, error))?;
-        let user_agent = request.headers_mut().entry(header::USER_AGENT);
-        user_agent.or_insert(USER_AGENT);
-        let accept = request.headers_mut().entry(header::ACCEPT);
-        accept.or_insert(HeaderValue::from_static("application/json"));
-        let stream = route.connect().await?;
-        if !url.is_encrypted() {
-            return self.exchange(stream, request, url).await;
-        }
-        let connector = self.trust_roots.connector().await;
-        let connector = connector.map_err(FetchError::TrustRoots)?;
-        let stream = tls::connect(&connector, url.host(), stream).await;
-        let stream = stream.map_err(|error| FetchError::connection(url, error))?;
-        self.exchange(stream, request, url).await
-    }
-
-    /// Sends one request on `stream` and reads the response.
-    async fn exchange(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        request: Request<Full<Bytes>>,
-        url: &Url,
-    ) -> Result<HttpResponse, FetchError> {
-        let opened = http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) =
-            opened.map_err(|error| FetchError::connection(url, error))?;
-        let mut connection = pin!(connection);
-        let mut in_flight = pin!(async {
-            let response = sender.send_request(request).await;
-            self.read(
-                response.map_err(|error| FetchError::connection(url, error))?,
-                url,
-            )
-            .await
-        });
-        tokio::select! {
-            response = &mut in_flight => response,
-            // Data that the connection has read is still to be consumed; a failure is reported
-            // there too.
-            _ = &mut connection => in_flight.await,
+        match request.body(body).send().await {
+            Ok(response) => self.read(response, &route).await,
+            Err(error) if error.is_timeout() => Err(self.timed_out(url)),
+            Err(error) => Err(route.error(error)),
         }
     }
 
     async fn read(
         &self,
-        response: Response<Incoming>,
-        url: &Url,
+        mut response: reqwest::Response,
+        route: &Route,
     ) -> Result<HttpResponse, FetchError> {
-        let status = response.status().as_u16();
-        let location = response.headers().get(header::LOCATION);
-        let location = location.map(|at| String::from_utf8_lossy(at.as_bytes()).into_owned());
-        let retry_after = retry_after(response.headers());
-        let body = Limited::new(response.into_body(), self.max_response_bytes);
-        let body = body.collect().await.map_err(|error| {
-            if error.is::<LengthLimitError>() {
-                return FetchError::TooLarge {
-                    url: url.to_string(),
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| route.error(error))? {
+            if body.len() + chunk.len() > self.max_response_bytes {
+                return Err(FetchError::TooLarge {
+                    url: route.url.to_string(),
                     limit: self.max_response_bytes,
-                };
+                });
             }
-            FetchError::connection(url, error)
-        })?;
+            body.extend_from_slice(&chunk);
+        }
+        let location = response.headers().get(header::LOCATION);
         Ok(HttpResponse {
-            status,
-            location,
-            retry_after,
-            body: body.to_bytes(),
+            status: response.status().as_u16(),
+            location: location.map(|at| String::from_utf8_lossy(at.as_bytes()).into_owned()),
+            retry_after: retry_after(response.headers()),
+            body: body.into(),
         })
+    }
+
+    fn timed_out(&self, url: &Url) -> FetchError {
+        FetchError::Timeout {
+            url: url.to_string(),
+            limit: self.timeout,
+        }
     }
 }
 

@@ -1,75 +1,47 @@
-//! Opens connections, directly or through the HTTP proxy that the environment names.
+//! Chooses the HTTP proxy of a request.
 
 use crate::url::Url;
-use crate::{Cause, FetchError, tcp_connector, with_cause};
-use hyper::HeaderMap;
-use hyper::header::{self, HeaderValue};
-use hyper::http::uri::Scheme;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
+use http::Uri;
+use http::uri::Scheme;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use tokio::net::TcpStream;
-use tower::ServiceExt as _;
 
-/// The route to one server: direct or through a proxy.
-pub struct Route<'a> {
-    url: &'a Url,
-    proxy: Option<Intercept>,
-}
+/// An HTTP proxy. It forwards `http:` requests, and tunnels `https:` requests.
+#[derive(Debug, Clone)]
+pub struct Proxy(Intercept);
 
-impl Route<'_> {
+impl Proxy {
+    /// Parses `http://[USER:PASSWORD@]HOST[:PORT]`. The proxy applies whatever `NO_PROXY` says.
+    pub fn parse(text: &str) -> Option<Proxy> {
+        let matcher = Matcher::builder().all(text).build_lossy();
+        matcher
+            .intercept(&Uri::from_static("http://any"))
+            .map(Proxy)
+    }
+
+    /// The proxy that the environment names for `url`.
+    pub fn from_env(url: &Url) -> Option<Proxy> {
+        Proxy::choose(&Matcher::from_env(), url)
+    }
+
     /// A proxy cannot reach this machine's loopback interface, so that is always reached directly.
     /// SOCKS and `https:` proxies are not supported, and are ignored.
-    pub fn to<'a>(url: &'a Url, proxies: &Matcher) -> Route<'a> {
-        let proxy = proxies.intercept(url.uri()).filter(|_| !url.is_loopback());
-        let proxy = proxy.filter(|proxy| proxy.uri().scheme() == Some(&Scheme::HTTP));
-        Route { url, proxy }
+    pub(crate) fn choose(proxies: &Matcher, url: &Url) -> Option<Proxy> {
+        let proxy = proxies
+            .intercept(url.uri())
+            .filter(|_| !url.is_loopback())?;
+        (proxy.uri().scheme() == Some(&Scheme::HTTP)).then_some(Proxy(proxy))
     }
 
-    /// The proxy, if it receives the request itself. Requests with `https:` pass through a tunnel.
-    fn forwarding_proxy(&self) -> Option<&Intercept> {
-        self.proxy.as_ref().filter(|_| !self.url.is_encrypted())
+    /// The proxy's URL, without the user and the password.
+    pub(crate) fn url(&self) -> Url {
+        Url(self.0.uri().clone())
     }
 
-    /// The target in the request line (RFC 9112, section 3.2).
-    pub fn request_target(&self) -> String {
-        match self.forwarding_proxy() {
-            Some(_) => self.url.uri().to_string(),
-            None => self.url.path().to_owned(),
-        }
-    }
-
-    /// The value of the request's `Proxy-Authorization` header.
-    pub fn authorization(&self) -> Option<&HeaderValue> {
-        self.forwarding_proxy()?.basic_auth()
-    }
-
-    /// Opens the connection on which the TLS handshake or the request is sent.
-    pub async fn connect(&self) -> Result<TcpStream, FetchError> {
-        let Some(proxy) = &self.proxy else {
-            let addresses = tidelog_resolver::resolve_host(self.url.host(), self.url.port()).await;
-            let addresses = addresses.map_err(|error| FetchError::connection(self.url, error))?;
-            let stream = tidelog_resolver::connect(&addresses).await;
-            return stream.map_err(|error| FetchError::connection(self.url, error));
-        };
-        let stream = self.connect_through(proxy).await;
-        stream.map_err(|cause| FetchError::Connection {
-            url: self.url.to_string(),
-            reason: format!("proxy {}: {}", proxy.uri(), with_cause(&*cause)),
-            cause,
+    pub(crate) fn for_reqwest(&self) -> reqwest::Result<reqwest::Proxy> {
+        let proxy = reqwest::Proxy::all(self.url().to_string())?;
+        Ok(match self.0.basic_auth() {
+            Some(credentials) => proxy.custom_http_auth(credentials.clone()),
+            None => proxy,
         })
-    }
-
-    async fn connect_through(&self, proxy: &Intercept) -> Result<TcpStream, Cause> {
-        if !self.url.is_encrypted() {
-            let stream = tcp_connector().oneshot(proxy.uri().clone()).await;
-            return Ok(stream?.into_inner());
-        }
-        let mut headers = HeaderMap::from_iter([(header::USER_AGENT, crate::USER_AGENT)]);
-        if let Some(credentials) = proxy.basic_auth() {
-            headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
-        }
-        let tunnel = Tunnel::new(proxy.uri().clone(), tcp_connector()).with_headers(headers);
-        let stream = tunnel.oneshot(self.url.uri().clone()).await;
-        Ok(stream?.into_inner())
     }
 }

@@ -2,7 +2,7 @@ use super::*;
 use std::sync::Arc;
 use tidelog_test_certificates::rcgen::IsCa;
 use tidelog_test_certificates::{CertifiedKeyPem, TestCa};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
@@ -120,7 +120,10 @@ async fn a_malformed_response_is_an_error() {
     let short = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nx".to_owned();
     for response in [String::new(), "SSH-2.0\r\n\r\n".to_owned(), short] {
         let (port, _served) = serve("\r\n\r\n", response).await;
-        let error = FETCHER.get(&format!("http://127.0.0.1:{port}/k")).await;
+        let error = FETCHER
+            .get(&format!("http://127.0.0.1:{port}/k?secret"))
+            .await;
+        assert!(!format!("{error:?}").contains("secret"), "{error:?}");
         let error = error.unwrap_err().to_string();
         assert!(
             error.starts_with(&format!("http://127.0.0.1:{port}/k: ")),
@@ -197,6 +200,12 @@ async fn a_trusted_non_ca_certificate_cannot_issue_others() {
         };
         let ((), response) = tokio::join!(serve, fetcher.get(&url));
         assert_eq!(response.is_ok(), is_trusted, "{response:?}");
+        // Callers classify the error of rustls inside an I/O error.
+        if let Err(FetchError::Connection { cause, .. }) = response {
+            let inner =
+                causes(&*cause).filter_map(|e| e.downcast_ref::<std::io::Error>()?.get_ref());
+            assert!(inner.last().unwrap().is::<tokio_rustls::rustls::Error>());
+        }
     }
 }
 
@@ -350,4 +359,42 @@ async fn trust_roots_can_be_pem_text() {
         ..FETCHER
     };
     assert_eq!(fetcher.get(&url).await.unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn a_path_that_would_be_rewritten_is_refused() {
+    let (port, _served) = serve("\r\n\r\n", http("200 OK", "", "")).await;
+    let get = async |path| {
+        FETCHER
+            .get(&format!("http://127.0.0.1:{port}/{path}"))
+            .await
+    };
+    for path in ["config/.", "subjects/%2E%2e/versions"] {
+        let error = get(path).await.unwrap_err();
+        assert!(matches!(error, FetchError::InvalidUrl { .. }), "{error}");
+    }
+    assert_eq!(get("subjects/...?a=/..").await.unwrap().status, 200);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_unreachable_address_leaves_time_for_the_next() {
+    // Linux drops the requests that find the backlog full.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let unreachable = listener.local_addr().unwrap();
+    let _backlog = tokio::net::TcpStream::connect(unreachable).await.unwrap();
+    let (port, _served) = serve("\r\n\r\n", http("200 OK", "", "")).await;
+    let route = Route {
+        url: Url::parse("http://localhost").unwrap(),
+        proxy: None,
+        trust_roots: TrustRoots::System,
+        connect_timeout: Duration::from_secs(5),
+    };
+    let addresses = [unreachable, ([127, 0, 0, 1], port).into()];
+    let builder = route.builder().await.unwrap();
+    let client = builder.resolve_to_addrs("localhost", &addresses).build();
+    let response = client.unwrap().get(route.url.to_string()).send().await;
+    assert_eq!(response.unwrap().status(), 200);
 }

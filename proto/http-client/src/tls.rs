@@ -1,17 +1,22 @@
 //! Certificate verification for `https:` servers.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tidelog_tls::trust::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
-/// The CAs that sign trusted server certificates. They are reloaded for each connection, because
-/// they change and connections are rare.
+/// How long a client that opens many connections uses the CAs that it has loaded.
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The CAs that sign trusted server certificates. Clients reload them, because they change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TrustRoots {
     /// The system's trust store; `SSL_CERT_FILE` and `SSL_CERT_DIR` override it.
@@ -31,19 +36,10 @@ impl TrustRoots {
         self.read().map(drop)
     }
 
-    pub(crate) async fn connector(&self) -> Result<TlsConnector, String> {
+    pub(crate) async fn load(&self) -> Result<TrustStore, String> {
         let trust_roots = self.clone();
         let read = tokio::task::spawn_blocking(move || trust_roots.read()).await;
-        let roots = read.map_err(|error| error.to_string())??;
-        let provider = Arc::new(tidelog_tls::provider());
-        let builder = ClientConfig::builder_with_provider(provider);
-        let builder = builder.with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| error.to_string())?;
-        let config = builder
-            .dangerous()
-            .with_custom_certificate_verifier(roots.server_verifier())
-            .with_no_client_auth();
-        Ok(TlsConnector::from(Arc::new(config)))
+        read.map_err(|error| error.to_string())?
     }
 
     fn read(&self) -> Result<TrustStore, String> {
@@ -86,11 +82,56 @@ fn parse_pem(pem: &[u8], origin: &str) -> Result<TrustStore, String> {
     Ok(roots)
 }
 
-pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
-    connector: &TlsConnector,
-    host: &str,
-    stream: S,
-) -> std::io::Result<TlsStream<S>> {
-    let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
-    connector.connect(name, stream).await
+pub fn config(roots: TrustStore) -> Result<ClientConfig, String> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(tidelog_tls::provider()));
+    let builder = builder.with_safe_default_protocol_versions();
+    Ok(builder
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(roots.server_verifier())
+        .with_no_client_auth())
+}
+
+/// A TCP connection, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// Encrypts the connections of a client that speaks HTTP itself. It reloads its CAs once a minute at
+/// most.
+pub struct TlsClient {
+    trust_roots: TrustRoots,
+    loaded: Mutex<Option<(TlsConnector, Instant)>>,
+}
+
+impl TlsClient {
+    /// Creates a client, which loads `trust_roots` when it first needs them.
+    pub fn new(trust_roots: TrustRoots) -> TlsClient {
+        TlsClient {
+            trust_roots,
+            loaded: Mutex::default(),
+        }
+    }
+
+    /// Performs the TLS handshake, without a timeout.
+    ///
+    /// # Errors
+    /// Fails if the CAs cannot be loaded, or the server has no valid certificate for `host`.
+    pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+        let connector = self.connector().await.map_err(io::Error::other)?;
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        Ok(Box::new(connector.connect(name, stream).await?))
+    }
+
+    async fn connector(&self) -> Result<TlsConnector, String> {
+        let mut loaded = self.loaded.lock().await;
+        if let Some((connector, at)) = &*loaded
+            && at.elapsed() < RELOAD_INTERVAL
+        {
+            return Ok(connector.clone());
+        }
+        let connector = TlsConnector::from(Arc::new(config(self.trust_roots.load().await?)?));
+        *loaded = Some((connector.clone(), Instant::now()));
+        Ok(connector)
+    }
 }

@@ -1,14 +1,14 @@
 //! URL parsing and redirect resolution.
 
 use crate::FetchError;
-use hyper::Uri;
-use hyper::http::uri::Scheme;
+use http::Uri;
+use http::uri::Scheme;
 use std::fmt;
 use std::net::IpAddr;
 
 /// An `http:` or `https:` URL.
 #[derive(Debug, Clone)]
-pub struct Url(Uri);
+pub struct Url(pub(crate) Uri);
 
 impl Url {
     /// Parses an absolute URL.
@@ -38,24 +38,17 @@ impl Url {
     /// Resolves the `Location` of a redirect. Returns `None` unless it leads to the same host, and
     /// from `https:` to `https:`.
     pub(crate) fn redirected(&self, location: &str) -> Option<Url> {
-        let (scheme, authority) = (self.0.scheme_str()?, self.authority());
-        let (path, _) = location.split_once('?').unwrap_or((location, ""));
-        let own_path = self.0.path();
-        let absolute = if path.contains("://") {
-            location.to_owned()
-        } else if path.starts_with("//") {
-            format!("{scheme}:{location}")
-        } else if path.starts_with('/') {
-            format!("{scheme}://{authority}{location}")
-        } else if path.is_empty() {
-            format!("{scheme}://{authority}{own_path}{location}")
-        } else {
-            let (directory, _) = own_path.rsplit_once('/')?;
-            format!("{scheme}://{authority}{directory}/{location}")
-        };
-        let next = Url::parse(&absolute).ok()?;
+        let base = reqwest::Url::parse(&self.0.to_string()).ok()?;
+        let next = Url::parse(base.join(location).ok()?.as_str()).ok()?;
         let is_downgrade = self.is_encrypted() && !next.is_encrypted();
         (next.host().eq_ignore_ascii_case(self.host()) && !is_downgrade).then_some(next)
+    }
+
+    /// Whether the path has a segment `.` or `..`, which `reqwest` resolves even if it is escaped.
+    pub(crate) fn has_dot_segment(&self) -> bool {
+        let path = self.0.path().to_ascii_lowercase().replace("%2e", ".");
+        path.split(['/', '\\'])
+            .any(|segment| matches!(segment, "." | ".."))
     }
 
     /// The whole URL, including the query string.
@@ -152,7 +145,7 @@ mod tests {
             ("/new?to=http://b", Some("https://a/new?to=http://b")),
             ("keys/", Some("https://a/realm/keys/")),
             ("?y=2", Some("https://a/realm/keys?y=2")),
-            ("//A:8443/k", Some("https://A:8443/k")),
+            ("//A:8443/k", Some("https://a:8443/k")),
             ("https://a/k", Some("https://a/k")),
             ("http://a/k", None),
             ("https://b/k", None),

@@ -1,20 +1,17 @@
 //! A store in a container of Azure Blob Storage.
 
-mod issuers;
 #[cfg(test)]
 mod tests;
 
-use crate::cloud::connection::Timeouts;
+use crate::cloud::credentials::Issuer;
 use crate::cloud::error::Rejection;
-use crate::cloud::renewal::Renewal;
 use crate::cloud::store::{Cloud, CloudStore};
-use crate::cloud::transport::{Origins, Transport};
+use crate::cloud::transport::{Timeouts, Transport};
 use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
 use crate::config::azure::{ACCOUNT, ACCOUNT_KEY, AUTHORITY_HOST, CLIENT_ID, TENANT_ID};
 use crate::config::{AzureConfig, AzureCredentials, ENDPOINT, TOKEN_FILE, URL};
 use async_trait::async_trait;
 use hyper::Method;
-use issuers::{EntraId, MetadataService};
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, MicrosoftAzure, MicrosoftAzureBuilder};
 use object_store::client::{HttpRequest, HttpRequestBody};
 use object_store::path::Path;
@@ -26,32 +23,9 @@ pub fn open(config: &AzureConfig) -> Result<CloudStore, String> {
 }
 
 fn open_with(config: &AzureConfig, metadata_origin: &str) -> Result<CloudStore, String> {
-    let (builder, origins) = setup(config, metadata_origin)?;
-    let transport = Transport::new(origins, &config.network, Timeouts::DEFAULT, remedy)?;
-    let builder = match config.credentials.clone() {
-        AzureCredentials::AccountKey(_) => builder,
-        AzureCredentials::WorkloadIdentity {
-            authority,
-            tenant_id,
-            client_id,
-            token_file,
-        } => {
-            let authority = origin(AUTHORITY_HOST, &authority)?;
-            let issuer = EntraId {
-                url: format!("{authority}/{tenant_id}/oauth2/v2.0/token"),
-                client_id,
-                token_file: token_file.into(),
-            };
-            builder.with_credentials(Arc::new(Renewal::new(issuer, transport.clone())))
-        }
-        AzureCredentials::ManagedIdentity { client_id } => {
-            let issuer = MetadataService {
-                origin: metadata_origin.to_owned(),
-                client_id,
-            };
-            builder.with_credentials(Arc::new(Renewal::new(issuer, transport.clone())))
-        }
-    };
+    let endpoint = origin(ENDPOINT, &config.endpoint)?;
+    let transport = Transport::new(&endpoint, &config.network, Timeouts::DEFAULT, remedy)?;
+    let builder = with_credentials(config, metadata_origin)?;
     let client = builder.with_http_connector(transport.clone()).build();
     let url = Url::parse(&format!("{}/{}", config.endpoint, config.container));
     let container = Container {
@@ -63,36 +37,54 @@ fn open_with(config: &AzureConfig, metadata_origin: &str) -> Result<CloudStore, 
     Ok(CloudStore::new(container, &config.prefix))
 }
 
-/// Configures a client, except for its transport and the issuer of its tokens, and lists the servers
-/// that it may contact.
-fn setup(
+/// Configures a client, except for its transport. The type of the credentials is always named, because
+/// `object_store` would otherwise fall back to the metadata service.
+fn with_credentials(
     config: &AzureConfig,
     metadata_origin: &str,
-) -> Result<(MicrosoftAzureBuilder, Origins), String> {
-    let mut origins = Origins::of(origin(ENDPOINT, &config.endpoint)?);
+) -> Result<MicrosoftAzureBuilder, String> {
     let builder = MicrosoftAzureBuilder::new()
         .with_account(&config.account)
         .with_container_name(&config.container)
         .with_endpoint(config.endpoint.clone())
         .with_retry(RETRY);
-    let builder = match &config.credentials {
+    let (name, issuer) = match &config.credentials {
         AzureCredentials::AccountKey(key) => {
             // The decoder's error would quote a part of the key.
             AzureAccessKey::try_new(key).map_err(|_| format!("{ACCOUNT_KEY} is not in Base64"))?;
-            builder
+            return Ok(builder
                 .with_credential_type("access_key")
-                .with_access_key(key)
+                .with_access_key(key));
         }
-        AzureCredentials::WorkloadIdentity { authority, .. } => {
-            origins.remote.push(origin(AUTHORITY_HOST, authority)?);
-            builder
+        AzureCredentials::WorkloadIdentity {
+            authority,
+            tenant_id,
+            client_id,
+            token_file,
+        } => {
+            let authority = origin(AUTHORITY_HOST, authority)?;
+            let issuer = (builder.clone().with_credential_type("workload_identity"))
+                .with_http_connector(Transport::to_issuer(&authority, &config.network, remedy)?)
+                .with_authority_host(authority)
+                .with_tenant_id(tenant_id)
+                .with_client_id(client_id)
+                .with_federated_token_file(token_file);
+            ("Entra ID", issuer)
         }
-        AzureCredentials::ManagedIdentity { .. } => {
-            origins.local = Some(metadata_origin.to_owned());
-            builder
+        AzureCredentials::ManagedIdentity { client_id } => {
+            let network = config.network.without_proxy();
+            let mut issuer = (builder.clone().with_credential_type("managed_identity"))
+                .with_http_connector(Transport::to_issuer(metadata_origin, &network, remedy)?)
+                .with_msi_endpoint(format!("{metadata_origin}/metadata/identity/oauth2/token"));
+            if let Some(client_id) = client_id {
+                issuer = issuer.with_client_id(client_id);
+            }
+            ("the metadata service", issuer)
         }
     };
-    Ok((builder, origins))
+    let issuer = issuer.build().map_err(|error| error.to_string())?;
+    let provider = issuer.credentials().clone();
+    Ok(builder.with_credentials(Arc::new(Issuer { name, provider })))
 }
 
 struct Container {

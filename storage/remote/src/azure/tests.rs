@@ -89,8 +89,8 @@ async fn the_tokens_of_identities_are_requested_renewed_and_never_shown() {
             error.contains(CLIENT_ID) && !error.contains("secret"),
             "{error}"
         );
-        // The second token is in its last five minutes, and the issuer has no third one.
-        for (token, seconds) in [("expired", 0), ("valid", 240)] {
+        // The issuer has no third token.
+        for (token, seconds) in [("expired", 0), ("valid", 3600)] {
             let issued = serde_json::json!({
                 "access_token": token,
                 "expires_in": seconds,
@@ -110,15 +110,32 @@ async fn the_tokens_of_identities_are_requested_renewed_and_never_shown() {
     }
 }
 
-/// No client is built.
 #[test]
-fn a_key_reaches_only_the_account_and_is_never_quoted() {
+fn an_invalid_key_is_never_quoted() {
     let mut config = config("http://127.0.0.1:1/tidelog");
-    let (_, origins) = setup(&config, "http://127.0.0.1:2").unwrap();
-    assert_eq!(origins, Origins::of("http://127.0.0.1:1".to_owned()));
     config.credentials = AzureCredentials::AccountKey("secret!".to_owned());
-    let error = setup(&config, "http://127.0.0.1:2").err();
+    let error = with_credentials(&config, "http://127.0.0.1:2").err();
     assert_eq!(error, Some(format!("{ACCOUNT_KEY} is not in Base64")));
+}
+
+#[tokio::test]
+async fn rejected_credentials_never_lead_to_the_metadata_service() {
+    let (server, metadata) = (Server::start(None).await, Server::start(None).await);
+    let mut config = config(&server.origin);
+    let workload = AzureCredentials::WorkloadIdentity {
+        authority: server.origin.clone(),
+        tenant_id: "tenant".to_owned(),
+        client_id: "client".to_owned(),
+        token_file: "/dev/null".to_owned(),
+    };
+    for credentials in [config.credentials.clone(), workload] {
+        config.credentials = credentials;
+        reject(&server, 403, "AuthenticationFailed", 1);
+        let store = open_with(&config, &metadata.origin).unwrap();
+        let error = store.get("key", None).await.unwrap_err().to_string();
+        assert!(error.contains("AuthenticationFailed"), "{error}");
+    }
+    assert_eq!(metadata.state.lock().connections, 0);
 }
 
 #[tokio::test]

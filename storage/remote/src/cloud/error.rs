@@ -4,8 +4,8 @@
 use crate::{StoreError, config};
 use hyper::{HeaderMap, StatusCode};
 use object_store::client::{HttpError, HttpErrorKind};
-use std::error::Error;
 use std::fmt;
+use tidelog_http_client::causes;
 
 const WORD_BYTES_MAX: usize = 64;
 
@@ -26,11 +26,10 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// hyper reports the details of a failure only in the innermost source.
-    pub fn connection(request: &str, error: &(dyn Error + 'static)) -> Failure {
+    pub fn connection(request: &str, reason: String) -> Failure {
         Failure::Connection {
             request: request.to_owned(),
-            reason: sources(error).last().unwrap_or(error).to_string(),
+            reason,
         }
     }
 
@@ -143,16 +142,9 @@ fn word(text: &str) -> Option<String> {
     is_word.then(|| text.to_owned())
 }
 
-/// `error` and its sources, outermost first.
-fn sources<'a>(
-    error: &'a (dyn Error + 'static),
-) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |&error| error.source())
-}
-
 /// Whether the requested range starts beyond the end of the object.
 pub fn is_beyond_end(error: &object_store::Error) -> bool {
-    let failure = sources(error).find_map(|error| error.downcast_ref::<Failure>());
+    let failure = causes(error).find_map(|error| error.downcast_ref::<Failure>());
     matches!(failure, Some(Failure::Rejected { rejection, .. })
         if rejection.status == StatusCode::RANGE_NOT_SATISFIABLE)
 }
@@ -160,7 +152,7 @@ pub fn is_beyond_end(error: &object_store::Error) -> bool {
 /// Whether the server rejected an upload as it would for a checksum header that is unsupported, or
 /// for one that is required and missing.
 pub fn may_concern_checksum(error: &object_store::Error) -> bool {
-    let failure = sources(error).find_map(|error| error.downcast_ref::<Failure>());
+    let failure = causes(error).find_map(|error| error.downcast_ref::<Failure>());
     matches!(failure, Some(Failure::Rejected { rejection, .. })
         if rejection.status == StatusCode::NOT_IMPLEMENTED
             || rejection.has_code(&["InvalidArgument", "InvalidRequest", "NotImplemented"]))
@@ -169,7 +161,7 @@ pub fn may_concern_checksum(error: &object_store::Error) -> bool {
 /// The broker reports a missing object as lost data, so only its own error codes mean that. A
 /// missing bucket, or another kind of server, also responds with 404.
 pub fn store_error(error: object_store::Error) -> StoreError {
-    let Some(failure) = sources(&error).find_map(|error| error.downcast_ref::<Failure>()) else {
+    let Some(failure) = causes(&error).find_map(|error| error.downcast_ref::<Failure>()) else {
         return StoreError::Unavailable(error.to_string());
     };
     if let Failure::Rejected { rejection, .. } = failure {

@@ -1,13 +1,12 @@
 //! What the stores of all clouds share. `object_store` speaks their protocols and signs the requests.
 //!
-//! `store` implements this crate's trait on its clients. `transport` sends the requests over pooled
-//! `connection`s, directly or through a `proxy`, and `error` explains their failures. `renewal` keeps
-//! temporary credentials valid.
+//! `store` implements this crate's trait on its clients. A `transport` sends the requests for one
+//! server, `progress` ends the transfers that stall, and `error` explains the failures. `credentials`
+//! wraps the providers of temporary credentials.
 
-pub mod connection;
+pub mod credentials;
 pub mod error;
-pub mod proxy;
-pub mod renewal;
+mod progress;
 pub mod store;
 #[cfg(test)]
 pub mod test_server;

@@ -1,30 +1,28 @@
-//! Sends the requests of `object_store` over a pool of HTTP/1.1 connections. Redirects are not
-//! followed.
+//! Sends the requests of `object_store` with `reqwest`. Redirects are not followed.
 
-use super::connection::{Connector, Timeouts};
 use super::error::{Failure, Rejection, Remedies};
-use super::proxy::{Proxy, origin_of};
-use crate::config::Network;
+use super::progress;
+use crate::config::{Network, PROXY};
 use async_trait::async_trait;
 use http_body_util::{BodyExt as _, Limited};
-use hyper::{Method, header};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper::Method;
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpRequestBody, HttpResponse,
-    HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
+use parking_lot::Mutex;
+use reqwest::Client;
 use std::sync::Arc;
-use std::time::Duration;
-use tidelog_http_client::{TrustRoots, USER_AGENT};
+use std::time::{Duration, Instant};
+use tidelog_http_client::{Proxy, RELOAD_INTERVAL, Route, TrustRoots, Url};
 use uuid::Uuid;
 
 /// Less than the 20 s after which Amazon S3 closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Enough for a broker's concurrent downloads, uploads and deletions.
 const IDLE_CONNECTIONS_MAX: usize = 48;
-const ERROR_BODY_BYTES_MAX: usize = 64 << 10;
+/// The limit for the body of an error, and for any response of an issuer of credentials.
+const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 /// These retries hide a closed pooled connection or a sporadic 5xx. The broker retries everything
 /// else, with its own backoff.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
@@ -32,84 +30,93 @@ const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(20), Duration::from_m
 const PART_RETRIES: u32 = 10;
 const BACKOFF_MAX: Duration = Duration::from_secs(20);
 
-/// The only servers that a store may contact. An origin is `SCHEME://HOST[:PORT]`.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Origins {
-    /// The servers to which `remote.storage.proxy` applies.
-    pub remote: Vec<String>,
-    /// An issuer of credentials that serves only this machine, so that a proxy cannot reach it.
-    pub local: Option<String>,
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    /// Includes name resolution and the TLS handshake. A slower lookup continues, and a retry uses its
+    /// result.
+    pub connect: Duration,
+    /// How long a request may neither send nor receive.
+    pub stall: Duration,
+    /// The first delay before a part of an upload is sent again.
+    pub backoff: Duration,
 }
 
-impl Origins {
-    pub fn of(store: String) -> Origins {
-        Origins {
-            remote: vec![store],
-            local: None,
-        }
-    }
-
-    pub fn all(&self) -> Vec<String> {
-        self.remote.iter().chain(&self.local).cloned().collect()
-    }
+impl Timeouts {
+    /// These leave time for a retry within the default of `remote.storage.request.timeout.ms`.
+    pub const DEFAULT: Timeouts = Timeouts {
+        connect: Duration::from_secs(5),
+        stall: Duration::from_secs(20),
+        backoff: Duration::from_millis(100),
+    };
 }
 
+/// The client of one server. It refuses requests to any other, so no default of `object_store` can
+/// reach a metadata service.
 #[derive(Debug, Clone)]
 pub struct Transport {
-    client: Client<Connector, HttpRequestBody>,
-    origins: Vec<String>,
-    proxy: Option<Arc<Proxy>>,
-    backoff: Duration,
+    /// `SCHEME://HOST[:PORT]`
+    origin: String,
+    route: Arc<Route>,
+    /// The pool of connections, and when its CAs were loaded.
+    client: Arc<Mutex<Option<(Client, Instant)>>>,
+    timeouts: Timeouts,
     remedies: Remedies,
+    response_bytes_max: usize,
 }
 
 impl Transport {
-    /// The transport refuses requests to other servers than `origins`, so no default of
-    /// `object_store` can reach a metadata service.
     pub fn new(
-        origins: Origins,
+        origin: &str,
         network: &Network,
         timeouts: Timeouts,
         remedies: Remedies,
     ) -> Result<Transport, String> {
-        let trust_roots = network
-            .ca_file
-            .clone()
-            .map_or(TrustRoots::System, TrustRoots::File);
-        let proxy = network.proxy.as_ref();
-        let proxy = proxy.map(|url| Proxy::new(url, origins.remote.clone(), trust_roots.clone()));
-        let proxy = proxy.transpose()?.map(Arc::new);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(Connector {
-                trust_roots,
-                timeouts,
-                proxy: proxy.clone(),
-            });
+        let url = Url::parse(origin).map_err(|error| error.to_string())?;
+        let proxy = match &network.proxy {
+            Some(proxy) => {
+                Some(Proxy::parse(&proxy.0).ok_or(format!("{PROXY} is not a valid URL"))?)
+            }
+            None => Proxy::from_env(&url).filter(|_| url.is_encrypted()),
+        };
+        let ca_file = network.ca_file.clone();
         Ok(Transport {
-            client,
-            origins: origins.all(),
-            proxy,
-            backoff: timeouts.backoff,
+            origin: origin.to_owned(),
+            route: Arc::new(Route {
+                url,
+                proxy,
+                trust_roots: ca_file.map_or(TrustRoots::System, TrustRoots::File),
+                connect_timeout: timeouts.connect,
+            }),
+            client: Arc::default(),
+            timeouts,
             remedies,
+            response_bytes_max: usize::MAX,
+        })
+    }
+
+    /// The transport for an issuer of credentials.
+    pub fn to_issuer(
+        origin: &str,
+        network: &Network,
+        remedies: Remedies,
+    ) -> Result<Transport, String> {
+        Ok(Transport {
+            response_bytes_max: DOCUMENT_BYTES_MAX,
+            ..Transport::new(origin, network, Timeouts::DEFAULT, remedies)?
         })
     }
 
     /// Sends a request, and retries transient failures. Every request of the store may be repeated.
     /// `object_store` could do that, but would log each retry while the store is down.
-    pub async fn execute(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
+    pub async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         // Messages omit the query string: it may hold a web identity token.
-        let origin = origin_of(request.uri());
-        if !self.origins.contains(&origin) {
+        let scheme = request.uri().scheme_str().unwrap_or_default();
+        let authority = request.uri().authority().map_or("", |it| it.as_str());
+        let origin = format!("{scheme}://{authority}");
+        if origin != self.origin {
             return Err(Failure::ForbiddenServer { origin });
         }
         let name = format!("{} to {origin}", request.method());
-        request.headers_mut().insert(header::USER_AGENT, USER_AGENT);
-        if let Some(proxy) = self.proxy.as_ref().filter(|p| p.forwards_to(request.uri())) {
-            proxy.authorize(request.headers_mut());
-        }
         for delay in self.retry_delays(&request) {
             match self.send(request.clone(), name.clone()).await {
                 Err(failure) if failure.is_transient() => tokio::time::sleep(delay).await,
@@ -130,7 +137,7 @@ impl Transport {
             return RETRY_DELAYS.to_vec();
         }
         let delay = |(retry, random): (u32, u8)| {
-            let half = (self.backoff * (1 << retry)).min(BACKOFF_MAX) / 2;
+            let half = (self.timeouts.backoff * (1 << retry)).min(BACKOFF_MAX) / 2;
             half + half * u32::from(random) / u32::from(u8::MAX)
         };
         let random = std::iter::repeat_with(|| Uuid::new_v4().as_bytes()[0]);
@@ -140,19 +147,57 @@ impl Transport {
     /// Returns every status but 2xx as an error. `object_store` would copy the response into its
     /// message, and S3 echoes the access key and the session token there.
     async fn send(&self, request: HttpRequest, name: String) -> Result<HttpResponse, Failure> {
-        let response = self.client.request(request).await;
-        let response = response.map_err(|error| Failure::connection(&name, &error))?;
-        let (head, body) = response.into_parts();
+        let response = self.start(request).await;
+        let response = response.map_err(|reason| Failure::connection(&name, reason))?;
+        let (head, body) = hyper::Response::from(response).into_parts();
+        let route = self.route.clone();
+        let body = body.map_err(move |error| route.explain(&error));
+        let body = progress::download(body, self.timeouts.stall);
         if head.status.is_success() {
-            let body = body.map_err(move |error| Failure::connection(&name, &error).into());
+            let body = Limited::new(body, self.response_bytes_max);
+            let body =
+                body.map_err(move |error| Failure::connection(&name, error.to_string()).into());
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
         }
-        let body = Limited::new(body, ERROR_BODY_BYTES_MAX).collect().await;
+        let body = Limited::new(body, DOCUMENT_BYTES_MAX).collect().await;
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         Err(Failure::Rejected {
             request: name,
             rejection: Rejection::new(head.status, &head.headers, &body, self.remedies),
         })
+    }
+
+    /// Sends a request, and waits for the head of its response.
+    async fn start(&self, request: HttpRequest) -> Result<reqwest::Response, String> {
+        let client = self.client().await?;
+        let response = progress::upload(&client, request, self.timeouts.stall).await?;
+        response.map_err(|error| {
+            let reason = self.route.explain(&error);
+            if !error.is_connect() {
+                return reason;
+            }
+            // The server may have a certificate of a new CA, which the next attempt then loads.
+            self.client.lock().take();
+            format!("cannot connect: {reason}")
+        })
+    }
+
+    /// A client cannot change its CAs, so it is replaced from time to time.
+    async fn client(&self) -> Result<Client, String> {
+        if let Some((client, at)) = &*self.client.lock()
+            && at.elapsed() < RELOAD_INTERVAL
+        {
+            return Ok(client.clone());
+        }
+        let builder = self.route.builder().await;
+        let client = builder
+            .map_err(|error| format!("cannot connect: {error}"))?
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build()
+            .map_err(|error| self.route.explain(&error))?;
+        *self.client.lock() = Some((client.clone(), Instant::now()));
+        Ok(client)
     }
 }
 

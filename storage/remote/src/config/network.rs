@@ -14,6 +14,14 @@ pub struct Network {
 }
 
 impl Network {
+    /// The settings for an issuer that serves only this machine, so that a proxy cannot reach it.
+    pub fn without_proxy(&self) -> Network {
+        Network {
+            ca_file: self.ca_file.clone(),
+            proxy: None,
+        }
+    }
+
     pub(super) fn parse(settings: &Settings<'_>) -> Result<Network, Invalid> {
         Ok(Network {
             ca_file: (!settings.ca_file.is_empty()).then(|| settings.ca_file.into()),

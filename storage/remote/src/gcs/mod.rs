@@ -5,11 +5,10 @@ mod instance;
 #[cfg(test)]
 mod tests;
 
-use crate::cloud::connection::Timeouts;
+use crate::cloud::credentials::Issuer;
 use crate::cloud::error::Rejection;
-use crate::cloud::renewal::Renewal;
 use crate::cloud::store::{Cloud, CloudStore};
-use crate::cloud::transport::{Origins, Transport};
+use crate::cloud::transport::{Timeouts, Transport};
 use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
 use crate::config::{CREDENTIALS_FILE, ENDPOINT, GcsConfig, GcsCredentials, URL};
 use instance::MetadataServer;
@@ -26,26 +25,29 @@ pub fn open(config: &GcsConfig) -> Result<CloudStore, String> {
 /// then use the metadata server that the environment names.
 fn open_with(config: &GcsConfig, metadata_origin: &str) -> Result<CloudStore, String> {
     let endpoint = origin(ENDPOINT, &config.endpoint)?;
-    let origins = Origins {
-        local: (config.credentials == GcsCredentials::Instance).then(|| metadata_origin.to_owned()),
-        ..Origins::of(endpoint.clone())
-    };
-    let transport = Transport::new(origins, &config.network, Timeouts::DEFAULT, remedy)?;
+    let transport = Transport::new(&endpoint, &config.network, Timeouts::DEFAULT, remedy)?;
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&config.bucket)
         .with_base_url(&endpoint)
         // The batch endpoint is in another API, and the broker deletes one object at a time.
         .with_disable_bulk_delete(true)
         .with_retry(RETRY)
-        .with_http_connector(transport.clone());
+        .with_http_connector(transport);
     let builder = match &config.credentials {
         GcsCredentials::KeyFile(path) => {
             let invalid = |reason| format!("{CREDENTIALS_FILE} {}: {reason}", path.display());
             builder.with_service_account_key(read_key(path).map_err(invalid)?)
         }
         GcsCredentials::Instance => {
-            let origin = metadata_origin.to_owned();
-            builder.with_credentials(Arc::new(Renewal::new(MetadataServer { origin }, transport)))
+            let network = config.network.without_proxy();
+            builder.with_credentials(Arc::new(Issuer {
+                name: "the metadata server",
+                provider: Arc::new(MetadataServer {
+                    origin: metadata_origin.to_owned(),
+                    transport: Transport::to_issuer(metadata_origin, &network, remedy)?,
+                    current: Default::default(),
+                }),
+            }))
         }
     };
     let client = builder.build().map_err(|error| error.to_string())?;

@@ -1,138 +1,113 @@
 //! The issuers of temporary credentials for S3: a container's service, EC2's metadata service and STS.
 
-use crate::cloud::renewal::{
-    Issued, Issuer, IssuerResponse, form, invalid_field, read_token, send,
-};
+use super::remedy;
+use crate::cloud::RETRY;
+use crate::cloud::credentials::Issuer;
 use crate::cloud::transport::Transport;
-use crate::config::{ContainerEndpoint, ContainerToken};
+use crate::config::{ContainerEndpoint, ContainerToken, Credentials, S3Config};
 use async_trait::async_trait;
-use hyper::Request;
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderValue};
-use object_store::aws::AwsCredential;
-use serde::Deserialize;
-use std::path::PathBuf;
-use std::sync::Arc;
-use tidelog_values::date_time::parse_ms;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use object_store::ClientOptions;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use std::fmt;
+use tidelog_http_client::Cause;
 use url::Url;
 
-/// The service of an ECS task, or the agent of EKS Pod Identity.
-pub struct ContainerService(pub ContainerEndpoint);
-
-#[async_trait]
-impl Issuer for ContainerService {
-    type Credential = AwsCredential;
-    const NAME: &'static str = "the container's service";
-
-    async fn fetch(&self, transport: &Transport) -> Result<Issued<AwsCredential>, String> {
-        // The transport compares normalized origins.
-        let url = Url::parse(&self.0.url).map_err(|_| "the URL is invalid")?;
-        let token = match &self.0.token {
-            None => None,
-            Some(ContainerToken::Text(token)) => Some(token.clone()),
-            Some(ContainerToken::File(path)) => Some(read_token(path).await?),
-        };
-        let mut request = Request::get(url.as_str());
-        if let Some(token) = token {
-            let token = HeaderValue::from_str(token.trim());
-            let token = token.map_err(|_| "the token contains control characters")?;
-            request = request.header(AUTHORIZATION, token);
+/// The provider of the temporary credentials in `config`, whose issuer is at `origin`.
+pub fn issuer(config: &S3Config, origin: &str) -> Result<Issuer<AwsCredential>, String> {
+    let local = || Transport::to_issuer(origin, &config.network.without_proxy(), remedy);
+    let builder = AmazonS3Builder::new()
+        .with_bucket_name(&config.bucket)
+        .with_retry(RETRY);
+    let (name, builder) = match &config.credentials {
+        Credentials::Container(endpoint) => {
+            let service = ContainerService {
+                endpoint: endpoint.clone(),
+                transport: local()?,
+            };
+            let builder = builder.with_config(Key::ContainerCredentialsRelativeUri, "/");
+            (
+                "the container's service",
+                builder.with_http_connector(service),
+            )
         }
-        parse(&IssuerResponse::to(request, transport).await?)
+        Credentials::WebIdentity {
+            role_arn,
+            token_file,
+            ..
+        } => {
+            let builder = builder
+                .with_config(Key::StsEndpoint, origin)
+                .with_config(Key::RoleArn, role_arn)
+                .with_config(Key::RoleSessionName, "tidelog")
+                .with_config(Key::WebIdentityTokenFile, token_file.to_string_lossy());
+            let transport = Transport::to_issuer(origin, &config.network, remedy)?;
+            ("STS", builder.with_http_connector(transport))
+        }
+        Credentials::Instance => {
+            let builder = builder.with_metadata_endpoint(origin);
+            (
+                "the metadata service",
+                builder.with_http_connector(local()?),
+            )
+        }
+        Credentials::Static { .. } | Credentials::File { .. } => {
+            unreachable!("only temporary credentials have an issuer")
+        }
+    };
+    let client = builder.build().map_err(|error| error.to_string())?;
+    let provider = client.credentials().clone();
+    Ok(Issuer { name, provider })
+}
+
+/// Gives the requests of the provider for ECS the configured URL and token. `object_store` itself takes
+/// a full URL only together with a token file, and would otherwise use EC2's metadata service.
+#[derive(Clone)]
+struct ContainerService {
+    endpoint: ContainerEndpoint,
+    transport: Transport,
+}
+
+impl ContainerService {
+    async fn address(&self, request: &mut HttpRequest) -> Result<(), Cause> {
+        // The transport compares normalized origins.
+        *request.uri_mut() = Url::parse(&self.endpoint.url)?.as_str().parse()?;
+        let token = match &self.endpoint.token {
+            None => return Ok(()),
+            Some(ContainerToken::Text(token)) => token.clone(),
+            Some(ContainerToken::File(path)) => {
+                let token = tokio::fs::read_to_string(path).await;
+                token.map_err(|error| format!("{}: {error}", path.display()))?
+            }
+        };
+        let token = HeaderValue::from_str(token.trim());
+        let token = token.map_err(|_| "the token contains control characters")?;
+        request.headers_mut().insert(AUTHORIZATION, token);
+        Ok(())
     }
 }
 
-/// Version 2 of EC2's metadata service, in which every request needs the token of a session.
-pub struct MetadataService {
-    pub origin: String,
+/// Omits the token.
+impl fmt::Debug for ContainerService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ContainerService")
+    }
+}
+
+impl HttpConnector for ContainerService {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
 }
 
 #[async_trait]
-impl Issuer for MetadataService {
-    type Credential = AwsCredential;
-    const NAME: &'static str = "the metadata service";
-
-    async fn fetch(&self, transport: &Transport) -> Result<Issued<AwsCredential>, String> {
-        const SESSION: &str = "x-aws-ec2-metadata-token";
-        let origin = &self.origin;
-        let request = Request::put(format!("{origin}/latest/api/token"))
-            .header("x-aws-ec2-metadata-token-ttl-seconds", "600")
-            .header(CONTENT_LENGTH, "0");
-        let session = send(request, String::new(), transport).await?;
-        let roles = format!("{origin}/latest/meta-data/iam/security-credentials/");
-        let request = Request::get(&roles).header(SESSION, session.trim_ascii());
-        let role = send(request, String::new(), transport).await?;
-        let url = format!("{roles}{}", String::from_utf8_lossy(role.trim_ascii()));
-        let request = Request::get(url).header(SESSION, session.trim_ascii());
-        parse(&IssuerResponse::to(request, transport).await?)
+impl HttpService for ContainerService {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let addressed = self.address(&mut request).await;
+        addressed.map_err(|error| HttpError::new_boxed(HttpErrorKind::Unknown, error))?;
+        self.transport.call(request).await
     }
-}
-
-/// Exchanges a web identity's token for the credentials of a role.
-pub struct Sts {
-    pub origin: String,
-    pub role_arn: String,
-    pub token_file: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct StsResponse {
-    #[serde(rename = "AssumeRoleWithWebIdentityResult")]
-    result: StsResult,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct StsResult {
-    credentials: StsCredentials,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct StsCredentials {
-    access_key_id: String,
-    secret_access_key: String,
-    session_token: String,
-    expiration: String,
-}
-
-#[async_trait]
-impl Issuer for Sts {
-    type Credential = AwsCredential;
-    const NAME: &'static str = "STS";
-
-    async fn fetch(&self, transport: &Transport) -> Result<Issued<AwsCredential>, String> {
-        let token = read_token(&self.token_file).await?;
-        let query = form(&[
-            ("Action", "AssumeRoleWithWebIdentity"),
-            ("Version", "2011-06-15"),
-            ("RoleArn", self.role_arn.as_str()),
-            ("RoleSessionName", "tidelog"),
-            ("DurationSeconds", "3600"),
-            ("WebIdentityToken", token.as_str()),
-        ]);
-        let request =
-            Request::post(format!("{}/?{query}", self.origin)).header(CONTENT_LENGTH, "0");
-        let body = send(request, String::new(), transport).await?;
-        let response: StsResponse =
-            quick_xml::de::from_reader(&body[..]).map_err(|_| invalid_field("Credentials"))?;
-        let issued = response.result.credentials;
-        parse(&IssuerResponse(serde_json::json!({
-            "AccessKeyId": issued.access_key_id.trim(),
-            "SecretAccessKey": issued.secret_access_key.trim(),
-            "Token": issued.session_token.trim(),
-            "Expiration": issued.expiration.trim(),
-        })))
-    }
-}
-
-fn parse(response: &IssuerResponse) -> Result<Issued<AwsCredential>, String> {
-    Ok(Issued {
-        credential: Arc::new(AwsCredential {
-            key_id: response.text("AccessKeyId")?,
-            secret_key: response.text("SecretAccessKey")?,
-            token: response.text("Token").ok(),
-        }),
-        expires_ms: parse_ms(&response.text("Expiration")?)
-            .ok_or_else(|| invalid_field("Expiration"))?,
-    })
 }

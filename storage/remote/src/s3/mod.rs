@@ -11,15 +11,12 @@ mod setup;
 #[cfg(test)]
 mod tests;
 
-use crate::cloud::connection::Timeouts;
 use crate::cloud::error::Rejection;
-use crate::cloud::renewal::Renewal;
 use crate::cloud::store::CloudStore;
-use crate::cloud::transport::Transport;
+use crate::cloud::transport::{Timeouts, Transport};
 use crate::config::{self, Credentials, S3Config};
 use checksum::Clients;
 use credentials_file::CredentialsFile;
-use issuers::{ContainerService, MetadataService, Sts};
 use setup::Servers;
 use std::sync::Arc;
 
@@ -28,35 +25,13 @@ pub fn open(config: &S3Config) -> Result<CloudStore, String> {
 }
 
 fn open_at(config: &S3Config, servers: &Servers, timeouts: Timeouts) -> Result<CloudStore, String> {
-    let transport = Transport::new(servers.origins(), &config.network, timeouts, remedy)?;
-    let builder = setup::builder(config, servers).with_http_connector(transport.clone());
-    let origin = servers.credentials_origin.clone().unwrap_or_default();
-    let builder = match config.credentials.clone() {
-        Credentials::File { path, profile } => {
-            builder.with_credentials(Arc::new(CredentialsFile::new(path, profile)))
-        }
-        Credentials::Container(endpoint) => builder.with_credentials(Arc::new(Renewal::new(
-            ContainerService(endpoint),
-            transport,
-        ))),
-        Credentials::WebIdentity {
-            role_arn,
-            token_file,
-            ..
-        } => {
-            let sts = Sts {
-                origin,
-                role_arn,
-                token_file,
-            };
-            builder.with_credentials(Arc::new(Renewal::new(sts, transport)))
-        }
-        Credentials::Instance => {
-            let service = MetadataService { origin };
-            builder.with_credentials(Arc::new(Renewal::new(service, transport)))
-        }
-        Credentials::Static { .. } => builder,
-    };
+    let transport = Transport::new(&servers.bucket_origin, &config.network, timeouts, remedy)?;
+    let mut builder = setup::builder(config, servers).with_http_connector(transport);
+    if let Credentials::File { path, profile } = config.credentials.clone() {
+        builder = builder.with_credentials(Arc::new(CredentialsFile::new(path, profile)));
+    } else if let Some(origin) = &servers.credentials_origin {
+        builder = builder.with_credentials(Arc::new(issuers::issuer(config, origin)?));
+    }
     let clients = Clients::build(builder, config.checksum).map_err(|error| error.to_string())?;
     Ok(CloudStore::new(clients, &config.prefix))
 }

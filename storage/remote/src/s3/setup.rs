@@ -1,7 +1,6 @@
 //! Chooses the servers and the credentials. These are pure functions of the settings: nothing comes
 //! from the environment.
 
-use crate::cloud::transport::Origins;
 use crate::cloud::{INSTANCE_METADATA_ORIGIN, RETRY, origin};
 use crate::config::{self, Credentials, S3Config};
 use object_store::aws::AmazonS3Builder;
@@ -24,8 +23,6 @@ pub struct Servers {
     pub bucket_path: String,
     /// The issuer of temporary credentials.
     pub credentials_origin: Option<String>,
-    /// Whether the issuer serves only this machine, so that a proxy cannot reach it.
-    is_issuer_local: bool,
 }
 
 impl Servers {
@@ -65,22 +62,11 @@ impl Servers {
             bucket_origin,
             bucket_path,
             credentials_origin,
-            is_issuer_local: !matches!(config.credentials, Credentials::WebIdentity { .. }),
         })
-    }
-
-    pub fn origins(&self) -> Origins {
-        let mut origins = Origins::of(self.bucket_origin.clone());
-        match self.is_issuer_local {
-            true => origins.local.clone_from(&self.credentials_origin),
-            false => origins.remote.extend(self.credentials_origin.clone()),
-        }
-        origins
     }
 }
 
-/// Configures a client, except for its transport, its checksum, and the providers of credentials
-/// that this crate implements.
+/// Configures a client, except for its transport, its checksum, and credentials that change.
 pub fn builder(config: &S3Config, servers: &Servers) -> AmazonS3Builder {
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(&config.bucket)
@@ -170,8 +156,8 @@ mod tests {
             (Credentials::Instance, Some(INSTANCE_METADATA_ORIGIN)),
         ] {
             config.credentials = credentials;
-            let origins: Vec<&str> = std::iter::once(bucket).chain(issuer).collect();
-            assert_eq!(Servers::of(&config).unwrap().origins().all(), origins);
+            let servers = Servers::of(&config).unwrap();
+            assert_eq!(servers.credentials_origin.as_deref(), issuer);
         }
     }
 
@@ -198,7 +184,9 @@ mod tests {
                 ..config("b", None)
             };
             let expected = ["b.s3", "sts"].map(|host| format!("https://{host}.{region}.{domain}"));
-            assert_eq!(Servers::of(&config).unwrap().origins().all(), expected);
+            let servers = Servers::of(&config).unwrap();
+            let issuer = servers.credentials_origin.unwrap();
+            assert_eq!([servers.bucket_origin, issuer], expected);
         }
     }
 }

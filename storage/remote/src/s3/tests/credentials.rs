@@ -1,14 +1,11 @@
 //! Session tokens, and credentials that change while the store is open.
 
 use super::*;
-use crate::cloud::renewal::{Issuer as _, Renewal};
+use crate::cloud::credentials::INVALID_RESPONSE;
 use crate::config::{ContainerEndpoint, ContainerToken, ProxyUrl};
-use crate::s3::issuers::ContainerService;
-use futures_util::FutureExt as _;
-use tidelog_values::clock::now_ms;
-use tidelog_values::date_time::rfc3339;
 
-const MINUTE_MS: i64 = 60_000;
+const PAST: &str = "2000-01-01T00:00:00Z";
+const FUTURE: &str = "2200-01-01T00:00:00Z";
 
 /// Reads an object, and checks the credentials of the request.
 async fn check_signed(store: &CloudStore, server: &Server, key_id: &str, token: &str) {
@@ -23,12 +20,12 @@ async fn check_signed(store: &CloudStore, server: &Server, key_id: &str, token: 
 }
 
 /// Lets `issuer` respond to its next request with the credentials `key_id`.
-fn issue(issuer: &Server, key_id: &str, expires_ms: i64) {
+fn issue(issuer: &Server, key_id: &str, expiration: &str) {
     let document = serde_json::json!({
         "AccessKeyId": key_id,
         "SecretAccessKey": "secret",
         "Token": format!("token-{key_id}"),
-        "Expiration": rfc3339(expires_ms),
+        "Expiration": expiration,
     });
     issuer.script(Script::Respond(200, document.to_string()), 1);
 }
@@ -99,77 +96,87 @@ async fn container_credentials_are_fetched_directly_with_the_current_token() {
     // These credentials have expired, so each request renews them.
     for key_id in ["FIRST", "SECOND"] {
         std::fs::write(token_file.path(), format!("pod-{key_id}\n")).unwrap();
-        issue(&issuer, key_id, 0);
+        issue(&issuer, key_id, PAST);
         check_signed(&store, &proxy, key_id, &format!("token-{key_id}")).await;
         assert_eq!(issuer.last_header("authorization"), format!("pod-{key_id}"));
     }
     assert_eq!(issuer.state.lock().requests[0].uri, "/v1/credentials");
     for (status, body, expected) in [
         (403, "pod-SECOND", "HTTP status 403 Forbidden"),
-        (200, "secret", "the response is not JSON"),
-        (200, r#"{"AccessKeyId":"a\nb"}"#, "no valid AccessKeyId"),
+        (404, "<Code>NoSuchKey</Code>", "404 Not Found (NoSuchKey)"),
+        (200, r#""secret""#, INVALID_RESPONSE),
+        (200, r#"{"AccessKeyId":"a"}"#, INVALID_RESPONSE),
+        (200, &" ".repeat(65 << 10), "length limit exceeded"),
     ] {
         issuer.script(Script::Respond(status, body.to_owned()), 1);
         let reason = read_failure(&store).await;
         assert!(reason.starts_with("cannot get credentials"), "{reason}");
         assert!(reason.ends_with(expected), "{reason}");
     }
+    issue(&issuer, "a\nb", PAST);
+    read_failure(&store).await;
 }
 
+/// Without a token file, `object_store` alone would turn to EC2's metadata service.
 #[tokio::test]
-async fn container_credentials_are_renewed_early_and_outlast_a_failed_renewal() {
-    // A subscriber for one thread would miss the event if another test reached it first.
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let writer = std::sync::Arc::new(log.reopen().unwrap());
-    tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::WARN)
-        .with_writer(writer)
-        .init();
-    let issuer = Server::start(None).await;
-    let transport = transport_to(&issuer);
-    let endpoint = ContainerEndpoint {
-        url: format!("{}/v2", issuer.origin),
-        token: None,
+async fn container_credentials_need_no_token_file() {
+    for token in [None, Some("text")] {
+        let (bucket, _) = start().await;
+        let issuer = Server::start(None).await;
+        let mut config = config(&bucket.origin);
+        config.credentials = Credentials::Container(ContainerEndpoint {
+            url: format!("{}/v2?id=1", issuer.origin),
+            token: token.map(|text| ContainerToken::Text(text.to_owned())),
+        });
+        issue(&issuer, "A", FUTURE);
+        check_signed(&open(&config).unwrap(), &bucket, "A", "token-A").await;
+        let request = &issuer.state.lock().requests[0];
+        assert_eq!(request.uri, "/v2?id=1");
+        let sent = request.headers.get("authorization");
+        assert_eq!(sent.map(|value| value.to_str().unwrap()), token);
+    }
+}
+
+/// The transports would refuse a request to a metadata service, and the error would then report that
+/// refusal in place of the failure of the configured source.
+#[tokio::test]
+async fn a_failed_source_is_not_replaced_by_another() {
+    let (bucket, issuer) = (Server::start(None).await, Server::start(None).await);
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("missing");
+    let container = |token| {
+        let url = issuer.origin.clone();
+        Credentials::Container(ContainerEndpoint { url, token })
     };
-    let credentials = Renewal::new(ContainerService(endpoint), transport);
-    // The key at a time, and the number of requests so far. Without a script, the issuer fails.
-    let at = async |minutes: i64| {
-        let found = credentials.at(minutes * MINUTE_MS).await;
-        let key_id = found.map_or("none".to_owned(), |found| found.key_id.clone());
-        format!("{key_id} {}", issuer.state.lock().requests.len())
+    let file = Credentials::File {
+        path: missing.clone(),
+        profile: "default".to_owned(),
     };
-    issue(&issuer, "A", 60 * MINUTE_MS);
-    assert_eq!(at(0).await, "A 1");
-    assert_eq!(at(54).await, "A 1");
-    assert_eq!(at(56).await, "A 2");
-    assert_eq!(at(56).await, "A 2");
-    let logged = std::fs::read_to_string(log.path()).unwrap();
-    let warning = format!("credentials from {}: ", ContainerService::NAME);
-    assert_eq!(logged.matches(&warning).count(), 1, "{logged}");
-    issue(&issuer, "B", 120 * MINUTE_MS);
-    assert_eq!(at(57).await, "B 3");
-    assert_eq!(at(120).await, "none 4");
+    let web_identity = Credentials::WebIdentity {
+        role_arn: "role".to_owned(),
+        token_file: missing.clone(),
+        sts_endpoint: Some(issuer.origin.clone()),
+    };
+    for (credentials, expected) in [
+        (file, "missing"),
+        (web_identity, "missing"),
+        (container(Some(ContainerToken::File(missing))), "missing"),
+        (container(None), "404 Not Found"),
+    ] {
+        let config = S3Config {
+            credentials,
+            ..config(&bucket.origin)
+        };
+        let reason = read_failure(&open(&config).unwrap()).await;
+        assert!(reason.starts_with("cannot get credentials"), "{reason}");
+        assert!(reason.contains(expected), "{reason}");
+    }
+    assert_eq!(issuer.state.lock().requests.len(), 1);
+    assert_eq!(bucket.state.lock().connections, 0);
 }
 
 #[tokio::test]
-async fn a_stalled_renewal_delays_no_other_request() {
-    let issuer = Server::start(None).await;
-    let service = ContainerService(ContainerEndpoint {
-        url: issuer.origin.clone(),
-        token: None,
-    });
-    let credentials = Renewal::new(service, transport_to(&issuer));
-    issue(&issuer, "A", 60 * MINUTE_MS);
-    credentials.at(0).await.unwrap();
-    issuer.script(Script::Stall, 1);
-    let mut renewing = std::pin::pin!(credentials.at(56 * MINUTE_MS));
-    assert!(renewing.as_mut().now_or_never().is_none());
-    let other = credentials.at(56 * MINUTE_MS).now_or_never();
-    assert_eq!(other.unwrap().unwrap().key_id, "A");
-}
-
-#[tokio::test]
-async fn instance_credentials_are_fetched_in_a_session_and_used_in_their_last_minutes() {
+async fn instance_credentials_are_fetched_in_a_session_and_reused() {
     let (bucket, _) = start().await;
     let issuer = Server::start(None).await;
     let mut config = config(&bucket.origin);
@@ -177,10 +184,10 @@ async fn instance_credentials_are_fetched_in_a_session_and_used_in_their_last_mi
     let mut servers = Servers::of(&config).unwrap();
     servers.credentials_origin = Some(issuer.origin.clone());
     let store = open_at(&config, &servers, Timeouts::DEFAULT).unwrap();
-    for body in ["session", "brokers\n"] {
+    for body in ["session", "brokers"] {
         issuer.script(Script::Respond(200, body.to_owned()), 1);
     }
-    issue(&issuer, "A", now_ms() + 4 * MINUTE_MS);
+    issue(&issuer, "A", FUTURE);
     check_signed(&store, &bucket, "A", "token-A").await;
     assert_eq!(issuer.last_header("x-aws-ec2-metadata-token"), "session");
     check_signed(&store, &bucket, "A", "token-A").await;

@@ -8,7 +8,6 @@ mod uploads;
 use super::setup::Servers;
 use super::{CloudStore, Timeouts, Transport, open, open_at, remedy};
 use crate::cloud::test_server::{BUCKET, Script, Server};
-use crate::cloud::transport::Origins;
 use crate::config::{Checksum, Credentials, Network, S3Config};
 use crate::tests::{check_conformance, check_unavailable};
 use crate::{ObjectStore as _, StoreError};
@@ -47,11 +46,6 @@ fn config(origin: &str) -> S3Config {
 
 fn open_with(config: &S3Config, timeouts: Timeouts) -> CloudStore {
     open_at(config, &Servers::of(config).unwrap(), timeouts).unwrap()
-}
-
-fn transport_to(server: &Server) -> Transport {
-    let origins = Origins::of(server.origin.clone());
-    Transport::new(origins, &Network::default(), Timeouts::DEFAULT, remedy).unwrap()
 }
 
 /// A server with the object `key`, and its store.
@@ -212,13 +206,13 @@ async fn an_https_server_is_verified_against_the_ca_file() {
 
     let other_file = write_ca(&TestCa::new("other").unwrap());
     config.network.ca_file = Some(other_file.path().to_owned());
-    let reason = read_failure(&open(&config).unwrap()).await;
+    let store = open(&config).unwrap();
+    let reason = read_failure(&store).await;
     assert!(reason.contains("certificate"), "{reason}");
     assert!(server.state.lock().requests.is_empty());
 
-    let ca_file = write_ca(&ca);
-    config.network.ca_file = Some(ca_file.path().to_owned());
-    check_conformance(&open(&config).unwrap()).await;
+    std::fs::write(other_file.path(), ca.pem()).unwrap();
+    check_conformance(&store).await;
 }
 
 #[tokio::test]
@@ -261,12 +255,50 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
     assert!(exchange.contains("WebIdentityToken=identity-token"));
 }
 
+/// The server reads so slowly that the upload takes longer than the limit.
+#[tokio::test]
+async fn a_slow_upload_does_not_time_out_while_it_advances() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    const MIB: usize = 1 << 20;
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(MIB as u32).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(1).unwrap();
+    let mut config = config(&format!("http://{}", listener.local_addr().unwrap()));
+    config.checksum = Checksum::None;
+    let timeouts = Timeouts {
+        stall: Duration::from_secs(2),
+        ..Timeouts::DEFAULT
+    };
+    let store = open_with(&config, timeouts);
+    // The head of the request leaves as many bytes of the body unread.
+    let _server = tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        for _ in 0..32 {
+            tokio::time::sleep(SHORT).await;
+            stream.read_exact(&mut vec![0; MIB]).await.unwrap();
+        }
+        let response = b"HTTP/1.1 200 OK\r\netag: e\r\ncontent-length: 0\r\n\r\n";
+        stream.write_all(response).await.unwrap();
+        stream
+    });
+    let content = vec![Bytes::from(vec![0; 32 * MIB])];
+    store.put("key", content).await.unwrap();
+}
+
 #[tokio::test]
 async fn the_transport_contacts_only_the_configured_servers() {
     use object_store::client::{HttpRequest, HttpRequestBody, HttpService as _};
 
     let (allowed, other) = (Server::start(None).await, Server::start(None).await);
-    let transport = transport_to(&allowed);
+    let transport = Transport::new(
+        &allowed.origin,
+        &Network::default(),
+        Timeouts::DEFAULT,
+        remedy,
+    )
+    .unwrap();
     let mut request = HttpRequest::new(HttpRequestBody::empty());
     *request.uri_mut() = other.origin.parse().unwrap();
     let error = transport.call(request).await.unwrap_err().to_string();
