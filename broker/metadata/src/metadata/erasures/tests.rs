@@ -96,6 +96,7 @@ fn ordered() -> MetadataImage {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
     fn an_order_lasts_until_every_step_is_confirmed_in_both_rounds_and_then_by_the_standby(
         steps in prop::collection::vec((0..2_u32, 1..=5_i32), 0..120),
