@@ -1,17 +1,23 @@
 //! How messages reach subscribers.
 
 use super::client::{ack_ids, all_data, connect, data, message};
+use crate::RECOVERY_TIMEOUT;
 use crate::amqp::{same, scenarios};
 use crate::sqs::client::fails;
 use crate::sqs::topics::Endpoint;
 use anyhow::{Context, Result, ensure};
+use prost::Message as _;
 use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
+use tidelog_pubsub::wire::{StreamingPullRequest, framing};
 use tidelog_tests::Cluster;
 use tidelog_values::date_time::parse_ms;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 pub async fn run(cluster: &Cluster) -> Result<()> {
-    scenarios!(cluster; keys_are_ordered, streams_have_credit, responses_stay_below_four_mebibytes,
+    scenarios!(cluster; keys_are_ordered, streams_have_credit, a_burst_of_acks_is_served,
+        responses_stay_below_four_mebibytes,
         stale_ack_ids_fail_only_with_exactly_once, failed_messages_back_off_and_become_dead_letters,
         seeks_reach_open_streams, a_seek_returns_only_what_was_retained, endpoints_get_pushes)
 }
@@ -59,6 +65,36 @@ async fn streams_have_credit(cluster: &Cluster) -> Result<()> {
 }
 
 /// tonic rejects a larger response.
+/// Each request is a frame of its own, as Python's gRPC sends it. The client of tonic would join them.
+async fn a_burst_of_acks_is_served(cluster: &Cluster) -> Result<()> {
+    let client = connect(cluster, 1, "burst")?.create(json!({})).await?;
+    client.publish("a").await?;
+    let ack = StreamingPullRequest {
+        ack_ids: ack_ids(&client.take("sub", 1).await?),
+        ..Default::default()
+    };
+    let first = StreamingPullRequest {
+        subscription: client.name("subscriptions/sub"),
+        stream_ack_deadline_seconds: 600,
+        ..Default::default()
+    };
+    let socket = TcpStream::connect(client.address).await?;
+    let (mut calls, connection) = h2::client::handshake(socket).await?;
+    tokio::spawn(connection);
+    let path = "google.pubsub.v1.Subscriber/StreamingPull";
+    let head = http::Request::post(format!("http://{}/{path}", client.address))
+        .header("content-type", "application/grpc");
+    let (response, mut requests) = calls.send_request(head.body(())?, false)?;
+    requests.send_data(framing::frame(&first.encode_to_vec()), false)?;
+    let mut responses = response.await?.into_body();
+    let ack = framing::frame(&ack.encode_to_vec());
+    for left in (0..8000).rev() {
+        requests.send_data(ack.clone(), left == 0)?;
+    }
+    let trailers = timeout(RECOVERY_TIMEOUT, responses.trailers()).await??;
+    same(trailers.context("no status")?["grpc-status"].to_str()?, "0")
+}
+
 async fn responses_stay_below_four_mebibytes(cluster: &Cluster) -> Result<()> {
     let client = connect(cluster, 2, "large")?.create(json!({})).await?;
     client

@@ -4,19 +4,21 @@ use crate::login::Connection;
 use crate::status::{Code, Result, require};
 use crate::wire::framing::{has_compressed_message, take_message, too_large};
 use bytes::{Bytes, BytesMut};
-use futures_util::stream::BoxStream;
-use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::{Frame, Incoming};
+use futures_util::stream::{BoxStream, StreamExt as _};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use std::convert::Infallible;
 use std::sync::Arc;
 use tidelog_messaging::budget::Upload;
 
+/// The bytes of a request, in either version of HTTP.
+pub type Chunks = BoxStream<'static, std::io::Result<Bytes>>;
 pub type Frames = BoxStream<'static, Frame<Bytes>>;
 pub type ResponseBody =
     StreamBody<BoxStream<'static, std::result::Result<Frame<Bytes>, Infallible>>>;
 
 pub struct RequestBody {
-    incoming: Incoming,
+    incoming: Chunks,
     pub connection: Arc<Connection>,
     buffer: BytesMut,
     /// The memory that is charged for the buffer and the last message.
@@ -26,7 +28,7 @@ pub struct RequestBody {
 }
 
 impl RequestBody {
-    pub fn new(incoming: Incoming, connection: Arc<Connection>) -> RequestBody {
+    pub fn new(incoming: Chunks, connection: Arc<Connection>) -> RequestBody {
         RequestBody {
             incoming,
             upload: connection.account().upload(),
@@ -65,11 +67,11 @@ impl RequestBody {
 
     async fn read_frame(&mut self) -> Result<bool> {
         let frame = match self.is_between_messages {
-            true => self.incoming.frame().await,
-            false => self.upload.read(self.incoming.frame()).await?,
+            true => self.incoming.next().await,
+            false => self.upload.read(self.incoming.next()).await?,
         };
         let data = match frame {
-            Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
+            Some(Ok(data)) => data,
             None => return Ok(false),
             _ => return Err(Code::Unavailable.because("the request did not arrive completely")),
         };

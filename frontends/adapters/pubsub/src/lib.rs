@@ -35,7 +35,7 @@
 //! | `login`, `body`, `call` | Authenticate a call, read its body, and hold its context. |
 //! | `methods` | Implements the methods of the services. |
 //! | `push`, `oidc` | Post the messages of push subscriptions, and sign their tokens. |
-//! | `server`, `grpc`, `rest` | Serve connections, and pass each request to its method. |
+//! | `server`, `http2`, `grpc`, `rest` | Serve connections, and pass each request to its method. |
 //!
 //! # Dependencies
 //!
@@ -50,6 +50,7 @@ pub mod filter;
 #[cfg(test)]
 mod fuzz_tests;
 mod grpc;
+mod http2;
 mod login;
 mod message;
 mod methods;

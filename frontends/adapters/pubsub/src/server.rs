@@ -1,8 +1,9 @@
 //! Serves a connection in HTTP/1.1 or HTTP/2, and passes each request to gRPC or REST.
 
-use crate::body::{Frames, RequestBody, ResponseBody, header};
+use crate::body::{Chunks, Frames, RequestBody, ResponseBody, header};
 use crate::call::{Call, Config, Context};
-use crate::login::{Connection, Login, WINDOW_BYTES};
+use crate::http2::{self, HEADER_BYTES_MAX};
+use crate::login::{Connection, Login};
 use crate::oidc::{DISCOVERY_PATH, Issuer, KEYS_PATH};
 use crate::push::Pusher;
 use crate::schema::Cache;
@@ -10,35 +11,31 @@ use crate::settings::PUSH_HANDLER;
 use crate::status::Result;
 use crate::{grpc, rest};
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use http_body_util::BodyExt as _;
 use hyper::body::{Frame, Incoming};
 use hyper::http::request::Parts;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, Version};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
+use std::error::Error as _;
+use std::io::{self, Cursor};
 use std::sync::Arc;
-use std::time::Duration;
 use tidelog_messaging::{Accepted, Documents, HttpConnection, Messaging, Session, Throttles};
 use tidelog_net::{Activity, ConnectionLimiter};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-const HEADER_BYTES_MAX: u32 = 64 << 10;
-const CALLS_MAX: u32 = 1000;
 /// The estimated memory of a call, without its headers and its messages.
 const CALL_BYTES: usize = 4 << 10;
-/// The interval of HTTP/2 pings, which detect the streams of a client that has vanished.
-const PING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Server(Arc<Context>);
 
 /// The reason, unless the connection has failed because the client has left.
-fn rejection(error: &(dyn std::error::Error + 'static)) -> Option<String> {
-    let is_incomplete = error
-        .downcast_ref::<hyper::Error>()?
-        .is_incomplete_message();
+fn rejection(error: &hyper::Error) -> Option<String> {
     let cause = error.source().unwrap_or(error);
-    (!is_incomplete && !cause.is::<std::io::Error>()).then(|| cause.to_string())
+    (!error.is_incomplete_message() && !cause.is::<io::Error>()).then(|| cause.to_string())
 }
 
 impl Server {
@@ -77,7 +74,7 @@ impl Server {
     /// UNAVAILABLE.
     pub fn serve(&self, accepted: Accepted) -> BoxFuture<'static, ()> {
         let (server, session) = (self.clone(), accepted.session);
-        let stream = TokioIo::new(tokio::io::join(accepted.reader, accepted.writer));
+        let (reader, writer) = (accepted.reader, accepted.writer);
         Box::pin(async move {
             let mut limiter =
                 ConnectionLimiter::new("max.connections", server.0.config.idle_timeout);
@@ -87,29 +84,9 @@ impl Server {
             let http = HttpConnection::new(session.clone(), "Pub/Sub", "BEARER");
             let (closed, activity) = (http.closed(), slot.activity());
             let connection = Arc::new(Connection::new(http));
-            let service = service_fn(move |request: Request<Incoming>| {
-                // Only a call over HTTP/2 is metered here, because it runs outside the connection's
-                // task, whose time is already measured.
-                let has_own_task = request.version() == Version::HTTP_2;
-                let call = (server.clone()).handle(connection.clone(), activity.clone(), request);
-                let call = call.never_error().boxed();
-                match has_own_task {
-                    true => connection.account().meter(call).boxed(),
-                    false => call,
-                }
-            });
-            let mut builder = Builder::new(TokioExecutor::new());
-            builder.http1().max_buf_size(HEADER_BYTES_MAX as usize);
-            builder
-                .http2()
-                .timer(TokioTimer::new())
-                .keep_alive_interval(PING_INTERVAL)
-                .initial_connection_window_size(WINDOW_BYTES)
-                .max_concurrent_streams(CALLS_MAX)
-                .max_header_list_size(HEADER_BYTES_MAX);
             tokio::select! {
-                ended = builder.serve_connection(stream, service) => {
-                    if let Some(reason) = ended.err().and_then(|error| rejection(&*error)) {
+                rejection = server.serve_calls(reader, writer, connection, activity) => {
+                    if let Some(reason) = rejection {
                         session.log_close(&reason);
                     }
                 }
@@ -118,6 +95,42 @@ impl Server {
                 () = closed => {}
             }
         })
+    }
+
+    /// Serves the version of HTTP that the client begins with. Returns the reason if the server
+    /// has rejected the connection.
+    async fn serve_calls(
+        self,
+        mut reader: Box<dyn AsyncRead + Send + Unpin>,
+        writer: Box<dyn AsyncWrite + Send + Unpin>,
+        connection: Arc<Connection>,
+        activity: Activity,
+    ) -> Option<String> {
+        let first = http2::read_preface(&mut reader).await.ok()?;
+        let is_http2 = first == http2::PREFACE;
+        let reader = Cursor::new(first).chain(reader);
+        let account = connection.account().clone();
+        let handle = move |request: Request<Chunks>| {
+            let call = self
+                .clone()
+                .handle(connection.clone(), activity.clone(), request);
+            call.boxed()
+        };
+        if is_http2 {
+            // Only a call over HTTP/2 is metered here, because it runs outside the connection's
+            // task, whose time is already measured.
+            let metered = move |request: Request<Chunks>| account.meter(handle(request)).boxed();
+            let error = http2::serve(reader, writer, metered).boxed().await.err()?;
+            return (!error.is_io()).then(|| error.to_string());
+        }
+        let service = service_fn(move |request: Request<Incoming>| {
+            let chunks = |body: Incoming| body.into_data_stream().map_err(io::Error::other).boxed();
+            handle(request.map(chunks)).never_error()
+        });
+        let served = http1::Builder::new()
+            .max_buf_size(HEADER_BYTES_MAX as usize)
+            .serve_connection(TokioIo::new(tokio::io::join(reader, writer)), service);
+        rejection(&served.boxed().await.err()?)
     }
 
     /// Serves the discovery document or the key set without authentication, because the receivers
@@ -148,7 +161,7 @@ impl Server {
         self,
         connection: Arc<Connection>,
         activity: Activity,
-        request: Request<Incoming>,
+        request: Request<Chunks>,
     ) -> Response<ResponseBody> {
         let ((head, body), mut busy) = (request.into_parts(), None);
         let is_grpc = matches!(

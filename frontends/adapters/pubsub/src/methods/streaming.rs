@@ -17,15 +17,23 @@ use prost::Message as _;
 use std::sync::atomic::{AtomicI32, Ordering};
 use tidelog_messaging::budget::Charge;
 use tidelog_messaging::{Credit, LEASE_CHANGES_MAX, Throttled, Window};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
-/// The number of requests with acknowledgements that may wait for a leader while the stream still
-/// answers pings.
-const PENDING_REQUESTS_MAX: usize = 8;
+/// The memory of the requests with acknowledgements that may wait for a leader while the stream
+/// still answers pings. All that wait are committed together.
+const PENDING_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of messages in a response with exactly-once delivery. Clients extend the
 /// leases of a response in one call, and drop the messages that its error lists, so the ids of all
 /// messages must fit in that list.
 const EXACTLY_ONCE_MESSAGES_MAX: usize = 50;
+
+/// A request whose acknowledgements are not committed yet.
+struct Pending<'a> {
+    request: StreamingPullRequest,
+    charge: Charge,
+    /// The request's share of [`PENDING_BYTES_MAX`].
+    permit: SemaphorePermit<'a>,
+}
 
 struct Stream<'a> {
     call: &'a Call,
@@ -62,9 +70,10 @@ pub async fn run(
             bytes: limit(first.max_outstanding_bytes),
         },
     };
-    let (read, pending) = mpsc::channel(PENDING_REQUESTS_MAX);
+    let capacity = Semaphore::new(PENDING_BYTES_MAX);
+    let (read, pending) = mpsc::unbounded_channel();
     tokio::select! {
-        Err(status) = stream.read(first, more, read) => Err(status),
+        Err(status) = stream.read(first, more, &capacity, read) => Err(status),
         result = stream.settle(pending) => result,
         result = stream.deliver(window) => result,
     }
@@ -89,11 +98,12 @@ impl Stream<'_> {
         sent.map_err(|_| Code::Unavailable.because("the stream is closed"))
     }
 
-    async fn read(
+    async fn read<'c>(
         &self,
         mut request: StreamingPullRequest,
         mut more: RequestBody,
-        pending: mpsc::Sender<(StreamingPullRequest, Charge)>,
+        capacity: &'c Semaphore,
+        pending: mpsc::UnboundedSender<Pending<'c>>,
     ) -> Result<()> {
         let has_pings = request.protocol_version >= 1;
         loop {
@@ -109,14 +119,24 @@ impl Stream<'_> {
             if request.stream_ack_deadline_seconds != 0 {
                 self.set_deadline(request.stream_ack_deadline_seconds)?;
             }
-            let is_blocked = pending.capacity() == 0
-                || (acks + deadlines == 0 && self.responses.capacity() == 0);
+            let bytes = size_of::<Pending<'_>>()
+                + request.encoded_len()
+                + (acks + deadlines) * size_of::<String>();
+            let share = bytes.min(PENDING_BYTES_MAX);
+            let is_blocked = match acks + deadlines {
+                0 => self.responses.capacity() == 0,
+                _ => capacity.available_permits() < share,
+            };
             let window = is_blocked.then(|| more.connection.charge_window());
             if acks + deadlines > 0 {
-                let bytes = request.encoded_len() + (acks + deadlines) * size_of::<String>();
-                let _ = pending
-                    .send((request, self.call.account.allocated(bytes)))
-                    .await;
+                let charge = self.call.account.allocated(bytes);
+                let permit = capacity.acquire_many(share as u32).await;
+                let permit = permit.expect("the semaphore is never closed");
+                let _ = pending.send(Pending {
+                    request,
+                    charge,
+                    permit,
+                });
             } else if has_pings {
                 self.send(
                     PullResponse::default(),
@@ -133,16 +153,19 @@ impl Stream<'_> {
         }
     }
 
-    async fn settle(
-        &self,
-        mut pending: mpsc::Receiver<(StreamingPullRequest, Charge)>,
-    ) -> Result<()> {
-        let (call, name, mut requests) = (self.call, self.name, Vec::new());
-        while pending.recv_many(&mut requests, PENDING_REQUESTS_MAX).await > 0 {
+    async fn settle(&self, mut pending: mpsc::UnboundedReceiver<Pending<'_>>) -> Result<()> {
+        let (call, name) = (self.call, self.name);
+        while let Some(first) = pending.recv().await {
             let (mut acks, mut deadlines) = (Vec::new(), Vec::new());
             let mut charges = Vec::new();
-            for (request, charge) in requests.drain(..) {
-                charges.push(charge);
+            let others = std::iter::from_fn(|| pending.try_recv().ok());
+            for Pending {
+                request,
+                charge,
+                permit,
+            } in std::iter::once(first).chain(others)
+            {
+                charges.push((charge, permit));
                 let seconds = request.modify_deadline_seconds.into_iter().map(Some);
                 deadlines.extend(request.modify_deadline_ack_ids.into_iter().zip(seconds));
                 acks.extend(request.ack_ids.into_iter().map(|id| (id, None)));
