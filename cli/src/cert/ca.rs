@@ -48,14 +48,13 @@ impl CertificateAuthority {
     /// Fails if there is no CA or it cannot sign certificates.
     pub fn read(dir: &Path) -> Result<CertificateAuthority> {
         let (certificate, key) = (dir.join(CERTIFICATE), dir.join(KEY));
-        let read = |path: &Path| {
-            let pem = fs::read(path).map(|bytes| {
-                String::from_utf8_lossy(&tidelog_values::text::normalize_pem(&bytes)).into_owned()
-            });
-            pem.with_context(|| {
-                let shown = path.display();
-                format!("read {shown}; `tidelog cert ca` creates a CA")
-            })
+        let read = |path: &Path| -> Result<String> {
+            let shown = path.display();
+            let bytes = fs::read(path)
+                .with_context(|| format!("read {shown}; `tidelog cert ca` creates a CA"))?;
+            let pem = tidelog_values::text::normalize_pem(&bytes);
+            let pem = pem.with_context(|| format!("read {shown}"))?;
+            Ok(String::from_utf8_lossy(&pem).into_owned())
         };
         let (pem, key_pem) = (read(&certificate)?, read(&key)?);
         let (shown, key_shown) = (certificate.display(), key.display());

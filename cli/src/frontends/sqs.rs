@@ -64,7 +64,7 @@ fn plaintext_listener(config: &BrokerConfig) -> Option<&'static str> {
 }
 
 fn signer(path: &str) -> Result<Signer> {
-    Signer::from_pem(&tidelog_values::text::normalize_pem(&std::fs::read(path)?))
+    Signer::from_pem(&tidelog_values::text::normalize_pem(&std::fs::read(path)?)?)
         .map_err(|reason| anyhow!(reason))
 }
 

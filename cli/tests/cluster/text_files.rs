@@ -49,32 +49,46 @@ async fn every_line_of_an_offsets_file_is_planned_or_reported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn produce_reads_every_encoding_with_every_line_ending() -> Result<()> {
+async fn produce_obeys_a_byte_order_mark_and_keeps_other_bytes() -> Result<()> {
     const TEXT: &str = "Jörg Müller\nΖωή\n上海\n";
     let (cluster, dir) = (one_broker().await?, TempDir::new()?);
     cluster.command(&["topic", "create", "names", "--partitions", "1"])?;
     let path = dir.path().join("names.txt");
-    let mut files = 0;
-    for line_end in ["\n", "\r\n", "\r"] {
-        let text = TEXT.replace('\n', line_end);
-        let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        for bytes in [little, big, text.into_bytes()] {
-            std::fs::write(&path, bytes)?;
-            cluster.command(&["produce", "names", "--file", &path.to_string_lossy()])?;
-            files += 1;
-        }
+    let (file, bootstrap) = (path.to_string_lossy(), cluster.bootstrap());
+    let produce = [
+        "produce",
+        "names",
+        "--file",
+        &file,
+        "--bootstrap",
+        &bootstrap,
+    ];
+    let mut expected = String::new();
+    let windows = format!("\u{feff}{}", TEXT.replace('\n', "\r\n"));
+    let utf16 = |order: fn(u16) -> [u8; 2]| Vec::from_iter(windows.encode_utf16().flat_map(order));
+    for (bytes, records, warning) in [
+        (utf16(u16::to_le_bytes), TEXT, ""),
+        (utf16(u16::to_be_bytes), TEXT, ""),
+        (windows.clone().into_bytes(), TEXT, ""),
+        (
+            b"\0a\0\n".to_vec(),
+            "\0a\0\n",
+            "UTF-16 without a byte order mark",
+        ),
+        (b"a\rb\r".to_vec(), "a\rb\n", "line 1 has a carriage return"),
+    ] {
+        std::fs::write(&path, bytes)?;
+        let output = dev::run(&produce)?;
+        let errors = String::from_utf8(output.stderr)?;
+        ensure!(
+            output.status.success() && errors.contains(warning),
+            "{errors}"
+        );
+        ensure!(errors.is_empty() == warning.is_empty(), "{errors}");
+        expected += records;
     }
     let read = cluster.command(&["consume", "names"])?;
-    ensure!(read == TEXT.repeat(files), "{read:?}");
-
-    // These bytes are also text with NUL separators.
-    let ambiguous = "上海\n".encode_utf16().flat_map(u16::to_be_bytes);
-    std::fs::write(&path, Vec::from_iter(ambiguous))?;
-    let produce = ["produce", "names", "--file", &path.to_string_lossy()];
-    let output = dev::run(&[&produce[..], &["--bootstrap", &cluster.bootstrap()]].concat())?;
-    let warning = String::from_utf8(output.stderr)?;
-    ensure!(warning.contains("line 2 has a NUL byte"), "{warning}");
+    ensure!(read == expected, "{read:?}");
     Ok(())
 }
 

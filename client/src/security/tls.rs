@@ -38,7 +38,7 @@ fn config_error(reason: impl fmt::Display) -> Error {
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let pem = tidelog_values::text::normalize_pem(pem);
+    let pem = tidelog_values::text::normalize_pem(pem).map_err(config_error)?;
     let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let read = read.map_err(|e| config_error(format!("cannot read a certificate: {e}")))?;
     if read.is_empty() {
@@ -69,7 +69,7 @@ fn system_roots() -> Result<TrustStore> {
 }
 
 fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
-    let pem = &*tidelog_values::text::normalize_pem(pem);
+    let pem = &*tidelog_values::text::normalize_pem(pem).map_err(config_error)?;
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         return Err(config_error(
             "the key is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`",

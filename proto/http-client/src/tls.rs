@@ -74,6 +74,7 @@ impl TrustRoots {
 /// `origin` names the text in errors.
 fn parse_pem(pem: &[u8], origin: &str) -> Result<TrustStore, String> {
     let pem = tidelog_values::text::normalize_pem(pem);
+    let pem = pem.map_err(|error| format!("{origin}: {error}"))?;
     let mut roots = TrustStore::default();
     for certificate in CertificateDer::pem_slice_iter(&pem) {
         let certificate = certificate.map_err(|error| format!("{origin}: {error}"))?;

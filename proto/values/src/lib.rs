@@ -1,12 +1,12 @@
 //! Parses the values that people write in settings, flags and forms: addresses, sizes, durations,
 //! times, positions in a partition and quotas. Brokers, the client, commands and the console share
-//! these parsers, so a value means the same everywhere. [`text`] reads the files that people write,
-//! however their editors have saved them. [`clock`] and [`backoff`] are the times that all of them
+//! these parsers, so a value means the same everywhere. [`text`] reads the files that people
+//! write. [`clock`] and [`backoff`] are the times that all of them
 //! use, [`cold`] sorts what they list, [`numbers`] formats what they count, and [`escape`] makes users' text
 //! safe to show. [`problems`] and [`sentences`] let programs decide about an error that another program reports.
 //!
 //! This crate depends on no other crate of the workspace. The feature `date-time` adds the modules
-//! that need a calendar.
+//! that need a calendar, and `utf16` lets [`text`] decode UTF-16.
 
 #![warn(missing_docs)]
 

@@ -298,9 +298,14 @@ mod tests {
             units.flat_map(u16::to_le_bytes).collect()
         };
         let text = "broker.id = 1\n";
-        for bytes in [utf16(text, &[0xfeff]), utf16(text, &[])] {
-            let read = read_bytes("broker.toml", &bytes);
-            assert_eq!(read, Ok(vec![entry("broker.id", "1", 1)]));
+        let read = read_bytes("broker.toml", &utf16(text, &[0xfeff]));
+        assert_eq!(read, Ok(vec![entry("broker.id", "1", 1)]));
+        for (bytes, cause) in [
+            (utf16(text, &[]), "UTF-16 without a byte order mark"),
+            (b"# a\rbroker.id = 1\r".to_vec(), "carriage return"),
+        ] {
+            let message = read_bytes("broker.toml", &bytes).expect_err(cause);
+            assert!(message.contains(cause), "{message}");
         }
         let message = read_bytes("broker.toml", b"a = 1\n# f\xfcr\n").expect_err("Latin-1");
         assert_eq!(message, "line 2 is not UTF-8: save the file as UTF-8");

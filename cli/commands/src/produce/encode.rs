@@ -25,10 +25,6 @@ pub struct SchemaOptions {
 }
 
 impl SchemaOptions {
-    pub fn has_value_schema(&self) -> bool {
-        self.schema.is_some()
-    }
-
     pub fn has_key_schema(&self) -> bool {
         self.key_schema.is_some()
     }

@@ -1,17 +1,17 @@
 //! Reads ahead, in blocks of whole lines.
 
-use super::line_ends::{Content, LineEnds};
-use anyhow::{Result, bail};
+use anyhow::Result;
 use bytes::{Bytes, BytesMut};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use std::fmt;
 use std::io::{Chain, Cursor, Read, Take};
-use tidelog_values::text::TextError;
-use tidelog_values::text::encoding::{EXAMINED_BYTES_MAX, Encoding, Utf16, detect};
+use tidelog_values::text::{TextError, reject_utf32};
 use tokio::sync::mpsc;
 
 /// A longer line is rejected rather than held in memory.
 pub const LINE_BYTES_MAX: usize = 64 << 20;
 const BLOCK_BYTES: usize = 256 << 10;
+const MARK_BYTES_MAX: usize = 4;
 
 /// The error for a line that is too long to buffer. No part of it was sent.
 #[derive(Debug)]
@@ -35,33 +35,27 @@ pub struct Block {
     pub read_bytes: u64,
 }
 
-/// Reads until the end of the input or until the receiver is dropped. Unless it is raw, converts UTF-16
-/// to UTF-8, strips a byte-order mark, and ends lines at carriage returns if there is no line feed.
+/// Reads until the end of the input or until the receiver is dropped. Unless the input is raw,
+/// strips a byte order mark, and converts UTF-16 that has one to UTF-8.
 ///
 /// # Errors
 /// Fails if the input cannot be read or a line is invalid. Earlier blocks have been sent by then.
-pub fn read_blocks(input: impl Read, content: Content, blocks: &mpsc::Sender<Block>) -> Result<()> {
-    let mut decoded = Decoded::open(input, content == Content::Raw)?;
-    let mut line_ends = LineEnds::new(content);
+pub fn read_blocks(input: impl Read, is_raw: bool, blocks: &mpsc::Sender<Block>) -> Result<()> {
+    let mut decoded = Decoded::open(input, is_raw)?;
     let mut buffer = BytesMut::new();
     loop {
         let filled = buffer.len();
-        let has_more = decoded.read(&mut buffer)?;
-        let is_final = !has_more || buffer.len() > LINE_BYTES_MAX;
-        let changed_from = line_ends.normalize(&mut buffer, filled, is_final);
-        if !has_more {
+        if !decoded.read(&mut buffer)? {
             if !buffer.is_empty() {
                 // The receiver may be gone, in which case it reports its own error.
                 let _ = blocks.blocking_send(decoded.block(buffer));
             }
             return Ok(());
         }
-        let newline = buffer[changed_from..]
-            .iter()
-            .rposition(|&byte| byte == b'\n');
+        let newline = buffer[filled..].iter().rposition(|&byte| byte == b'\n');
         match newline {
             Some(at) => {
-                let block = buffer.split_to(changed_from + at + 1);
+                let block = buffer.split_to(filled + at + 1);
                 if blocks.blocking_send(decoded.block(block)).is_err() {
                     return Ok(());
                 }
@@ -76,7 +70,7 @@ pub fn read_blocks(input: impl Read, content: Content, blocks: &mpsc::Sender<Blo
 struct Decoded<R> {
     input: Chain<Cursor<Vec<u8>>, Take<R>>,
     /// `None` if the bytes pass through unchanged.
-    decoder: Option<Utf16>,
+    decoder: Option<Decoder>,
     undecoded: Vec<u8>,
     read_bytes: u64,
 }
@@ -119,42 +113,40 @@ impl<R: Read> Decoded<R> {
         };
         self.undecoded.clear();
         let count = read_more(&mut self.input, &mut self.undecoded, BLOCK_BYTES)?;
-        if count == 0 {
-            decoder.finish()?;
-        }
         self.read_bytes += count as u64;
-        decoder.decode(&self.undecoded, out)?;
-        Ok(count > 0)
+        let bytes_max = decoder.max_utf8_buffer_length_without_replacement(count);
+        let filled = out.len();
+        out.resize(filled + bytes_max.expect("a block is small"), 0);
+        // The readers of `encoding_rs_io` would replace an incomplete character without notice.
+        let (result, _, written) = decoder.decode_to_utf8_without_replacement(
+            &self.undecoded,
+            &mut out[filled..],
+            count == 0,
+        );
+        out.truncate(filled + written);
+        match result {
+            DecoderResult::InputEmpty => Ok(count > 0),
+            _ => Err(TextError::IncompleteUtf16.into()),
+        }
     }
 }
 
-/// Reads enough to detect the encoding, possibly the whole input. Leaves the bytes after the
-/// byte-order mark in `first`.
+/// Reads the byte order mark, and leaves any other bytes that it has read in `first`.
 fn find_decoder(
     input: &mut impl Read,
     first: &mut Vec<u8>,
     is_eof: &mut bool,
-) -> Result<Option<Utf16>> {
-    let start = loop {
-        *is_eof = read_more(input, first, EXAMINED_BYTES_MAX)? == 0;
-        if let Some(start) = detect(first, *is_eof) {
-            break start;
-        }
-    };
-    first.drain(..start.mark_bytes);
-    match start.encoding {
-        Encoding::Bytes => Ok(None),
-        Encoding::Utf32 => bail!(TextError::Utf32),
-        Encoding::Utf16 { high_first } => {
-            if start.mark_bytes == 0 {
-                eprintln!(
-                    "tidelog: the input looks like UTF-16 and is decoded as such; use --raw to \
-                     keep its bytes unchanged"
-                );
-            }
-            Ok(Some(Utf16::new(high_first)))
-        }
+) -> Result<Option<Decoder>> {
+    // No mark has a line feed, so a short line that is typed need not wait for the next one.
+    while !*is_eof && first.len() < MARK_BYTES_MAX && !first.contains(&b'\n') {
+        *is_eof = read_more(input, first, BLOCK_BYTES)? == 0;
     }
+    reject_utf32(first)?;
+    let Some((encoding, mark_bytes)) = Encoding::for_bom(first) else {
+        return Ok(None);
+    };
+    first.drain(..mark_bytes);
+    Ok((encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling()))
 }
 
 /// Appends up to `bytes_max` bytes and returns their number; 0 at the end of the input.
@@ -187,7 +179,7 @@ pub mod tests {
         for piece in 1..12 {
             let text = b"one\n\ntwo three\nlast without end".to_vec();
             let (sender, mut receiver) = mpsc::channel(64);
-            read_blocks(ChunkedReader(text.clone(), piece), Content::Text, &sender).unwrap();
+            read_blocks(ChunkedReader(text.clone(), piece), false, &sender).unwrap();
             drop(sender);
             let mut all = Vec::new();
             while let Ok(block) = receiver.try_recv() {
@@ -196,6 +188,37 @@ pub mod tests {
                 assert!(block.read_bytes >= all.len() as u64);
             }
             assert_eq!(all, text, "in chunks of {piece}");
+        }
+    }
+
+    fn read_all(input: &[u8], chunk_bytes: usize) -> Result<Vec<u8>> {
+        let (sender, mut receiver) = mpsc::channel(64);
+        read_blocks(ChunkedReader(input.to_vec(), chunk_bytes), false, &sender)?;
+        let blocks = std::iter::from_fn(|| receiver.try_recv().ok());
+        Ok(blocks.flat_map(|block| block.text).collect())
+    }
+
+    #[test]
+    fn input_without_a_byte_order_mark_is_unchanged() {
+        for input in [&b"a\0b\0\n\0"[..], b"f\xfcr \x80\n", b"a\rb\r", b"\xef\xbb"] {
+            for chunk_bytes in [1, 64] {
+                assert_eq!(read_all(input, chunk_bytes).unwrap(), input);
+            }
+        }
+    }
+
+    #[test]
+    fn no_character_is_replaced() {
+        for (input, expected) in [
+            (&b"\xff\xfe\0\0a\0\0\0"[..], TextError::Utf32),
+            (b"\xff\xfea\0b", TextError::IncompleteUtf16),
+            (b"\xff\xfea\0\x34\xd8", TextError::IncompleteUtf16),
+            (b"\xfe\xff\xd8\x34\0a\0\n", TextError::IncompleteUtf16),
+        ] {
+            for chunk_bytes in [1, 64] {
+                let error = read_all(input, chunk_bytes).unwrap_err();
+                assert_eq!(error.downcast_ref::<TextError>(), Some(&expected));
+            }
         }
     }
 }

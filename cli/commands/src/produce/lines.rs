@@ -10,8 +10,19 @@ use serde::de::IgnoredAny;
 use tidelog_client::Record;
 use tidelog_client::schemas::Part;
 
-/// The first lines are searched for signs of UTF-16 that was not recognized.
-const LINES_CHECKED_FOR_NUL: u64 = 16;
+/// The bytes that suggest an unsupported kind of text, each with its name and the remedy.
+const SUSPECTS: [(u8, &str, &str); 2] = [
+    (
+        0,
+        "a NUL byte",
+        "if the input is UTF-16 without a byte order mark, save it as UTF-8",
+    ),
+    (
+        b'\r',
+        "a carriage return without a line feed",
+        "if that should end a line, save the input with LF or CRLF line ends",
+    ),
+];
 
 /// The layout of a line.
 #[derive(Debug, Default)]
@@ -47,8 +58,8 @@ pub struct Lines {
     /// The first of the most recent run of blank lines. They are allowed only at the end of the
     /// input.
     blank: Option<u64>,
-    /// Whether a NUL byte would still be a surprise.
-    warns_about_nul: bool,
+    /// The bytes of [`SUSPECTS`] that would still be a surprise.
+    unexpected: Vec<u8>,
     /// Total size of the lines that became records.
     pub bytes: u64,
 }
@@ -65,10 +76,12 @@ pub enum Line {
 
 impl Lines {
     pub fn new(line_format: LineFormat) -> Lines {
-        let separates_by_nul =
-            matches!(&line_format.layout, Layout::KeyAndValue(separator) if separator.contains(&0));
+        let separates = |byte: &u8| matches!(&line_format.layout, Layout::KeyAndValue(separator) if separator.contains(byte));
+        let suspects = SUSPECTS.into_iter().map(|(byte, ..)| byte);
         Lines {
-            warns_about_nul: !line_format.raw && !separates_by_nul,
+            unexpected: suspects
+                .filter(|byte| !line_format.raw && !separates(byte))
+                .collect(),
             line_format,
             number: 0,
             blank: None,
@@ -92,21 +105,16 @@ impl Lines {
     /// Fails if the line is invalid; [`Lines::number`] returns its number.
     pub fn read(&mut self, line: Bytes) -> Result<Line> {
         self.number += 1;
-        if self.warns_about_nul && self.number <= LINES_CHECKED_FOR_NUL && line.contains(&0) {
-            self.warns_about_nul = false;
-            eprintln!(
-                "tidelog: line {} has a NUL byte and is read unchanged; if the input is UTF-16, save \
-                 it as UTF-8, and if it is binary, use --raw",
-                self.number
-            );
-        }
-        if !self.line_format.selected.contains(self.number) {
-            return Ok(Line::Skipped);
-        }
         let line = match line.strip_suffix(b"\r") {
             Some(text) if !self.line_format.raw => line.slice_ref(text),
             _ => line,
         };
+        if let Some(warning) = self.warning(&line) {
+            eprintln!("tidelog: {warning}");
+        }
+        if !self.line_format.selected.contains(self.number) {
+            return Ok(Line::Skipped);
+        }
         if line.is_empty() {
             match self.line_format.layout {
                 Layout::Value if self.line_format.skips_blank_values() => return Ok(Line::Blank),
@@ -134,6 +142,17 @@ impl Lines {
         };
         self.bytes += bytes;
         Ok(Line::Record(record))
+    }
+
+    /// Warns once, about the first unexpected byte of the input.
+    fn warning(&mut self, line: &[u8]) -> Option<String> {
+        let is_found = |byte: &u8| self.unexpected.contains(byte) && line.contains(byte);
+        let (_, name, remedy) = SUSPECTS.iter().find(|(byte, ..)| is_found(byte))?;
+        self.unexpected.clear();
+        Some(format!(
+            "line {} has {name} and is read unchanged; {remedy}, and if it is binary, use --raw",
+            self.number
+        ))
     }
 
     /// # Errors
@@ -226,7 +245,6 @@ mod tests {
     use super::*;
     use crate::produce::input::read_blocks;
     use crate::produce::input::tests::ChunkedReader;
-    use crate::produce::line_ends::Content;
     use proptest::prelude::*;
     use tokio::sync::mpsc;
 
@@ -239,11 +257,7 @@ mod tests {
         let (sender, mut receiver) = mpsc::channel(1 << 16);
         let done = read_blocks(
             ChunkedReader(input.to_vec(), chunk_bytes),
-            if line_format.raw {
-                Content::Raw
-            } else {
-                Content::Text
-            },
+            line_format.raw,
             &sender,
         );
         drop(sender);
@@ -305,7 +319,7 @@ mod tests {
         fn records_are_the_same_however_a_file_is_saved(
             pairs in prop::collection::vec(("[a-zé😀]{1,4}", "[a-z :é😀]{0,6}"), 1..8),
             encoding in 0_usize..4,
-            newline in prop::sample::select(&["\n", "\r\n", "\r"][..]),
+            newline in prop::sample::select(&["\n", "\r\n"][..]),
             ends in 0_usize..3,
             chunk_bytes in 1_usize..40,
         ) {
@@ -315,6 +329,21 @@ mod tests {
             done.unwrap();
             let read: Vec<_> = records.iter().map(key_and_value).collect();
             prop_assert_eq!(read, pairs);
+        }
+    }
+
+    #[test]
+    fn signs_of_unsupported_text_get_one_warning() {
+        for (line, cause) in [(b"a\0\r\0", "UTF-16"), (b"a\rb\r", "carriage return")] {
+            let mut lines = Lines::new(plain());
+            assert_eq!(lines.warning(b"f\xfcr"), None);
+            assert!(lines.warning(line).unwrap().contains(cause));
+            assert_eq!(lines.warning(line), None);
+            let raw = LineFormat {
+                raw: true,
+                ..plain()
+            };
+            assert_eq!(Lines::new(raw).warning(line), None);
         }
     }
 

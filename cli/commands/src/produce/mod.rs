@@ -1,6 +1,6 @@
 //! `tidelog produce`: writes each input line, a single argument or a whole file as a record.
 //!
-//! `source` selects the input. `input` reads ahead in whole lines and detects their encoding,
+//! `source` selects the input. `input` reads ahead in whole lines and obeys a byte order mark,
 //! `lines` turns the lines in a `line_set` into records, and `json` parses the output of `consume`.
 //! `encode` applies schemas, and `run` sends the records. If a run ends early, for example on an
 //! interrupt, `resume` works out how to continue. `meter` and `new_topic` report progress and
@@ -9,7 +9,6 @@
 mod encode;
 mod input;
 mod json;
-mod line_ends;
 mod line_set;
 mod lines;
 mod meter;
@@ -28,7 +27,6 @@ use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
 use encode::{Encoder, SchemaOptions};
 use input::LINE_BYTES_MAX;
-use line_ends::Content;
 use line_set::LineSet;
 use lines::{Layout, LineFormat};
 use new_topic::MissingTopic;
@@ -239,19 +237,6 @@ impl Produce {
         let flushed = run.flush(&mut interrupts, &mut is_interrupted).await;
         run.end(sent.and(flushed), is_interrupted)?;
         Ok(is_interrupted)
-    }
-
-    fn content(&self) -> Content {
-        match self.input {
-            _ if self.raw => Content::Raw,
-            Input::Json => Content::Json,
-            // A key of plain text could have unmatched brackets.
-            Input::Lines if self.key_separator.is_some() && !self.schemas.has_key_schema() => {
-                Content::Text
-            }
-            Input::Lines if self.schemas.has_value_schema() => Content::Json,
-            Input::Lines => Content::Text,
-        }
     }
 
     /// Describes a conflict between options, if there is one.

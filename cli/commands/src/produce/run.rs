@@ -85,8 +85,8 @@ impl<'a> Run<'a> {
 
     async fn send_lines(&mut self, file: File) -> Result<()> {
         let (blocks, mut read) = mpsc::channel(BLOCKS_AHEAD);
-        let content = self.args.content();
-        let reader = tokio::task::spawn_blocking(move || read_blocks(file, content, &blocks));
+        let is_raw = self.args.raw;
+        let reader = tokio::task::spawn_blocking(move || read_blocks(file, is_raw, &blocks));
         while let Some(block) = read.recv().await {
             let sent = self.send_block(&block.text).await;
             self.report_new_topic(sent).await?;

@@ -41,7 +41,7 @@ impl Source {
         }
         let record = read_whole(file, LINE_BYTES_MAX).and_then(|mut value| {
             if encoder.encodes(Part::Value) {
-                value = tidelog_values::text::decode(&value)?.into_bytes();
+                value = tidelog_values::text::decode_json(&value)?.into_bytes();
             }
             encoder.encode(Record {
                 value: Some(value.into()),

@@ -43,7 +43,9 @@ impl Pem {
     pub(super) fn load(&self) -> Result<Vec<u8>> {
         match self.file() {
             Some(file) => {
-                Ok(tidelog_values::text::normalize_pem(&read(Path::new(file))?).into_owned())
+                let bytes = read(Path::new(file))?;
+                let pem = tidelog_values::text::normalize_pem(&bytes);
+                Ok(pem.with_context(|| format!("read {file}"))?.into_owned())
             }
             None => Ok(self.0.clone().into_bytes()),
         }

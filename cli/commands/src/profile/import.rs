@@ -280,7 +280,7 @@ impl Java {
     /// Converts PKCS12, JKS or PEM with an optionally encrypted key to plain PEM.
     fn to_pem(&self, bytes: &[u8], which: &str) -> Result<String> {
         let password = |of: &str| self.get(&[&format!("ssl.{of}.password")]);
-        let bytes = &*tidelog_values::text::normalize_pem(bytes);
+        let bytes = &*tidelog_values::text::normalize_pem(bytes)?;
         let is_pem = String::from_utf8_lossy(bytes).contains("-----BEGIN");
         let kind = if is_pem {
             StoreKind::Pem

@@ -39,7 +39,7 @@ impl Store {
     /// # Errors
     /// Fails if the store has another type, is corrupt or a password is wrong.
     pub fn read(kind: StoreKind, bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, String> {
-        let bytes = &*tidelog_values::text::normalize_pem(bytes);
+        let bytes = &*tidelog_values::text::normalize_pem(bytes).map_err(|e| e.to_string())?;
         let is_pem = pem::is_pem(bytes);
         let key = passwords.key.unwrap_or(passwords.store);
         match kind {

@@ -1,44 +1,67 @@
 //! Reads text files that users write: settings, passwords, tokens, PEM and offsets.
 //!
-//! It accepts UTF-8 and UTF-16, with or without a byte order mark, and any line ends. For anything
-//! else the error names the cause and the remedy. Trailing whitespace is left to each format,
-//! because it is part of a password but not of a PEM line.
+//! Text is UTF-8 unless a byte order mark says that it is UTF-16, and its lines end with LF or CRLF.
+//! For anything else the error names the cause and the remedy. Decoding UTF-16 needs the feature
+//! `utf16`. Trailing whitespace is left to each format, because it is part of a password but not of
+//! a PEM line.
 //!
-//! [`encoding`] detects and decodes a stream, and [`properties`] and [`jaas`] parse Java's formats.
-//! [`invisible`] explains a syntax error that people cannot see.
+//! [`properties`] and [`jaas`] parse Java's formats. [`invisible`] explains a syntax error that
+//! people cannot see.
 
-pub mod encoding;
 pub mod invisible;
 pub mod jaas;
 pub mod properties;
 
-use bytes::BytesMut;
-use encoding::{Encoding, Utf16, detect};
 use std::borrow::Cow;
 use std::io::{self, BufRead};
 use std::path::Path;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
+const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
+const PEM_BEGIN: &str = "-----BEGIN";
 
-/// Why bytes cannot be read as text.
+/// Why bytes cannot be read as text. Line numbers start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    /// The text is UTF-32, which is not supported.
+    /// The text has the byte order mark of UTF-32, which is not supported.
     #[error("the text is UTF-32; save it as UTF-8")]
     Utf32,
+    /// The text has the byte order mark of UTF-16, and the feature `utf16` is disabled.
+    #[error("the text is UTF-16; save it as UTF-8")]
+    Utf16,
     /// The text is UTF-16, and one of its characters is incomplete.
     #[error("the text is UTF-16 with an incomplete character; save it as UTF-8")]
     IncompleteUtf16,
     /// A line is not valid UTF-8.
     #[error("line {line} is not UTF-8: save the file as UTF-8")]
     NotUtf8 {
-        /// The line number, starting at 1.
+        /// The line number.
+        line: usize,
+    },
+    /// A line of a properties file has a byte that is a control character in Latin-1.
+    #[error(
+        "line {line} is neither UTF-8 nor Latin-1, and may be Windows-1252: save the file as UTF-8"
+    )]
+    NotLatin1 {
+        /// The line number.
         line: usize,
     },
     /// A line has a NUL byte.
-    #[error("line {line} has a NUL byte, so the file is binary or UTF-16: save it as UTF-8")]
+    #[error(
+        "line {line} has a NUL byte, so the file is binary, or UTF-16 without a byte order mark: \
+         save it as UTF-8"
+    )]
     Nul {
-        /// The line number, starting at 1.
+        /// The line number.
+        line: usize,
+    },
+    /// A line has a carriage return before its end.
+    #[error(
+        "line {line} has a carriage return without a line feed: save the file with LF or CRLF line \
+         ends"
+    )]
+    CarriageReturn {
+        /// The line number.
         line: usize,
     },
 }
@@ -60,20 +83,62 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
 /// Decodes the text, removing byte order marks and normalizing line ends to `\n`.
 ///
 /// # Errors
-/// Fails if the bytes are neither UTF-8 nor UTF-16.
+/// Fails as [`decode_json`] does, and if a carriage return is not at the end of its line.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
-    decode_lines(bytes, |line, _| Err(TextError::NotUtf8 { line }))
+    let text = decode_json(bytes)?;
+    let lines = (1..).zip(text.split('\n')).map(|(number, line)| {
+        // Concatenated files have a mark at the start of each part.
+        let line = line.trim_start_matches(BYTE_ORDER_MARK);
+        match line.trim_end_matches('\r') {
+            line if line.contains('\r') => Err(TextError::CarriageReturn { line: number }),
+            line => Ok(line),
+        }
+    });
+    Ok(lines.collect::<Result<Vec<_>, _>>()?.join("\n"))
 }
 
-/// Like [`decode`], but decodes a line that is not UTF-8 as Latin-1, the encoding of Java's
-/// properties files.
+/// Decodes the text and keeps its line ends, all of which are whitespace in JSON.
 ///
 /// # Errors
-/// Fails if the bytes are UTF-32, incomplete UTF-16 or binary.
+/// Fails if the bytes are neither UTF-8 nor UTF-16 with a byte order mark.
+pub fn decode_json(bytes: &[u8]) -> Result<String, TextError> {
+    let bytes = obey_mark(bytes)?;
+    match str::from_utf8(&bytes) {
+        Ok(text) => Ok(text.trim_start_matches(BYTE_ORDER_MARK).to_owned()),
+        Err(error) => Err(TextError::NotUtf8 {
+            line: line_at(&bytes, error.valid_up_to()),
+        }),
+    }
+}
+
+/// Like [`decode`], but with the rules of Java's properties files: a carriage return alone ends a
+/// line too, and a line that is not UTF-8 is Latin-1, unless the file has a byte order mark.
+///
+/// # Errors
+/// Fails if the bytes are in another encoding, or binary.
 pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, TextError> {
-    decode_lines(bytes, |_, line| {
-        Ok(line.iter().copied().map(char::from).collect())
-    })
+    let is_marked = bytes.starts_with(UTF8_MARK);
+    let bytes = obey_mark(bytes)?;
+    let lines = bytes
+        .split(|byte| *byte == b'\n')
+        .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+        .flat_map(|line| line.split(|byte| *byte == b'\r'));
+    let lines = (1..)
+        .zip(lines)
+        .map(|(number, line)| match str::from_utf8(line) {
+            Ok(line) => Ok(line.trim_start_matches(BYTE_ORDER_MARK).to_owned()),
+            Err(_) if is_marked => Err(TextError::NotUtf8 { line: number }),
+            Err(_) => from_latin1(line).ok_or(TextError::NotLatin1 { line: number }),
+        });
+    Ok(lines.collect::<Result<Vec<_>, _>>()?.join("\n"))
+}
+
+/// Returns `None` for a setting with one of the bytes that Windows-1252 uses for `€` and quotation
+/// marks, because Latin-1 would turn it into a control character.
+fn from_latin1(line: &[u8]) -> Option<String> {
+    let is_comment = matches!(line.trim_ascii_start(), [b'#' | b'!', ..]);
+    (is_comment || !line.iter().any(|byte| (0x80..0xa0).contains(byte)))
+        .then(|| line.iter().copied().map(char::from).collect())
 }
 
 /// Reads the first line without its line end but with its whitespace, as needed for a password.
@@ -84,7 +149,7 @@ pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, TextError> {
 pub fn first_line(mut input: impl BufRead) -> io::Result<String> {
     let mut bytes = Vec::new();
     input.read_until(b'\n', &mut bytes)?;
-    if bytes.contains(&0) || str::from_utf8(&bytes).is_err() {
+    if has_utf16_mark(&bytes) {
         // In UTF-16 that byte is only half of a character.
         input.read_to_end(&mut bytes)?;
     }
@@ -92,85 +157,106 @@ pub fn first_line(mut input: impl BufRead) -> io::Result<String> {
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
-/// Returns PEM as strict parsers expect it: decoded, and without whitespace around lines. Other
-/// input, such as a binary keystore, is returned unchanged.
-pub fn normalize_pem(bytes: &[u8]) -> Cow<'_, [u8]> {
-    match decode_or_latin1(bytes) {
-        Ok(text) if text.contains("-----BEGIN") => {
-            let lines = text.lines().flat_map(|line| [line.trim(), "\n"]);
-            Cow::Owned(lines.collect::<String>().into_bytes())
-        }
-        _ => Cow::Borrowed(bytes),
+/// Returns PEM as strict parsers expect it: decoded, and without whitespace around lines. As in
+/// RFC 7468, a carriage return alone ends a line too. Other input, such as a binary keystore, is
+/// returned unchanged.
+///
+/// # Errors
+/// Fails if the input is PEM in an encoding that is not supported.
+pub fn normalize_pem(bytes: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
+    // Without its NUL bytes, the label is the same in every Unicode encoding.
+    let narrow = Vec::from_iter(bytes.iter().copied().filter(|byte| *byte != 0));
+    if !String::from_utf8_lossy(&narrow).contains(PEM_BEGIN) {
+        return Ok(Cow::Borrowed(bytes));
+    }
+    // Only the remarks between the blocks can have other characters than ASCII.
+    let text = String::from_utf8_lossy(&obey_mark(bytes)?).into_owned();
+    let lines = text.lines().flat_map(|line| line.trim_end().split('\r'));
+    let lines = lines.flat_map(|line| [line.trim_start_matches(BYTE_ORDER_MARK).trim(), "\n"]);
+    Ok(Cow::Owned(lines.collect::<String>().into_bytes()))
+}
+
+/// Checks the first four bytes of an input. Decoders would take the little-endian mark of UTF-32
+/// for that of UTF-16.
+///
+/// # Errors
+/// Fails if they are a byte order mark of UTF-32.
+pub fn reject_utf32(first: &[u8]) -> Result<(), TextError> {
+    match first {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(TextError::Utf32),
+        _ => Ok(()),
     }
 }
 
-/// `not_utf8` gets the number and the bytes of each line that is not UTF-8.
-fn decode_lines(
-    bytes: &[u8],
-    not_utf8: impl Fn(usize, &[u8]) -> Result<String, TextError>,
-) -> Result<String, TextError> {
-    let bytes = without_utf16(bytes)?;
-    let line_end = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
-    let mut text = String::with_capacity(bytes.len());
-    for (number, line) in (1..).zip(bytes.split(|byte| *byte == line_end)) {
-        if line.contains(&0) {
-            return Err(TextError::Nul { line: number });
-        }
-        let line = match str::from_utf8(line) {
-            Ok(line) => Cow::Borrowed(line),
-            Err(_) => Cow::Owned(not_utf8(number, line)?),
-        };
-        if number > 1 {
-            text.push('\n');
-        }
-        // Concatenated files have a mark at the start of each part.
-        let line = line.trim_start_matches(BYTE_ORDER_MARK);
-        text.push_str(line.trim_end_matches('\r'));
-    }
-    Ok(text)
+fn has_utf16_mark(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
 }
 
-/// The bytes after the byte order mark, converted to UTF-8 if they are UTF-16.
-fn without_utf16(bytes: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
-    let start = detect(bytes, true).expect("the encoding of a complete input is always detected");
-    let bytes = &bytes[start.mark_bytes..];
-    match start.encoding {
-        Encoding::Bytes => Ok(Cow::Borrowed(bytes)),
-        Encoding::Utf32 => Err(TextError::Utf32),
-        Encoding::Utf16 { high_first } => {
-            let (mut decoder, mut text) = (Utf16::new(high_first), BytesMut::new());
-            decoder.decode(bytes, &mut text)?;
-            decoder.finish()?;
-            Ok(Cow::Owned(text.into()))
-        }
+/// The bytes after the byte order mark, converted to UTF-8 if they are UTF-16. None of them is NUL.
+fn obey_mark(bytes: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
+    reject_utf32(bytes)?;
+    let bytes = match has_utf16_mark(bytes) {
+        true => Cow::Owned(from_utf16(bytes)?.into_bytes()),
+        false => Cow::Borrowed(bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)),
+    };
+    match bytes.iter().position(|byte| *byte == 0) {
+        Some(at) => Err(TextError::Nul {
+            line: line_at(&bytes, at),
+        }),
+        None => Ok(bytes),
     }
+}
+
+#[cfg(feature = "utf16")]
+fn from_utf16(marked: &[u8]) -> Result<String, TextError> {
+    // The mark overrides the encoding that is named here.
+    match encoding_rs::UTF_8.decode(marked) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(TextError::IncompleteUtf16),
+    }
+}
+
+#[cfg(not(feature = "utf16"))]
+fn from_utf16(_: &[u8]) -> Result<String, TextError> {
+    Err(TextError::Utf16)
+}
+
+fn line_at(bytes: &[u8], position: usize) -> usize {
+    bytes[..position].split(|byte| *byte == b'\n').count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The text in every supported encoding, with every kind of line end.
-    fn variants(text: &str) -> Vec<Vec<u8>> {
+    const PEM: &str = "-----BEGIN A-----\nAA==\n-----END A-----\n";
+
+    fn utf16(text: &str) -> [Vec<u8>; 2] {
+        [u16::to_le_bytes, u16::to_be_bytes]
+            .map(|order| text.encode_utf16().flat_map(order).collect())
+    }
+
+    /// The text in every supported encoding, with each of the line ends.
+    fn variants(text: &str, line_ends: &[&str]) -> Vec<Vec<u8>> {
         let mut all = Vec::new();
-        for line_end in ["\n", "\r\n", "\r"] {
-            for mark in ["", "\u{feff}"] {
-                let text = format!("{mark}{}", text.replace('\n', line_end));
-                all.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-                all.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-                all.push(text.into_bytes());
+        for line_end in line_ends {
+            let text = text.replace('\n', line_end);
+            let marked = format!("\u{feff}{text}");
+            if cfg!(feature = "utf16") {
+                all.extend(utf16(&marked));
             }
+            all.extend([text.into_bytes(), marked.into_bytes()]);
         }
         all
     }
 
     #[test]
     fn every_variant_gives_the_same_text() {
-        let text = "password = ü\u{10a}𝄞 \n\nlast\n";
-        for bytes in variants(text) {
+        let text = "password = ü\u{10a}𝄞\u{fffd} \n\nlast\n";
+        for bytes in variants(text, &["\n", "\r\n"]) {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
             let first = first_line(&bytes[..]).expect("a line");
-            assert_eq!(first, "password = ü\u{10a}𝄞 ", "{bytes:?}");
+            assert_eq!(first, "password = ü\u{10a}𝄞\u{fffd} ", "{bytes:?}");
         }
         assert_eq!(first_line(&b""[..]).expect("a line"), "");
         assert_eq!(first_line(&b"a\n\xfc"[..]).expect("a line"), "a");
@@ -178,13 +264,37 @@ mod tests {
 
     #[test]
     fn undecodable_input_has_a_specific_error() {
+        let broken = match cfg!(feature = "utf16") {
+            true => TextError::IncompleteUtf16,
+            false => TextError::Utf16,
+        };
         for (bytes, error) in [
             (&b"\xff\xfe\0\0a\0\0\0"[..], TextError::Utf32),
-            (b"\xff\xfea\0b", TextError::IncompleteUtf16),
-            (b"a\nf\xfcr", TextError::NotUtf8 { line: 2 }),
-            (b"\xfc\0b\0", TextError::Nul { line: 1 }),
+            (b"\0\0\xfe\xff\0\0\0a", TextError::Utf32),
+            (b"\xff\xfea\0b", broken),
+            (b"\xfe\xff\xd8\x34\0a", broken),
+            (b"a\0\n\0", TextError::Nul { line: 1 }),
+            (b"\0\xfc\0\n", TextError::Nul { line: 1 }),
+            (b"\xef\xbb\xbff\xfcr", TextError::NotUtf8 { line: 1 }),
         ] {
             assert_eq!(decode(bytes), Err(error));
+            assert_eq!(decode_json(bytes), Err(error));
+            assert_eq!(decode_or_latin1(bytes), Err(error));
+            let first = first_line(bytes).expect_err("no text");
+            assert_eq!(first.to_string(), error.to_string());
+        }
+        assert_eq!(decode(b"a\nf\xfcr"), Err(TextError::NotUtf8 { line: 2 }));
+    }
+
+    #[test]
+    fn a_carriage_return_alone_ends_a_line_only_where_the_format_says_so() {
+        let error = TextError::CarriageReturn { line: 2 };
+        assert_eq!(decode(b"a\r\nb\rc\r"), Err(error));
+        first_line(&b"secret\rmore\r"[..]).expect_err("two lines");
+        assert_eq!(decode_json(b"[1,\r2]").as_deref(), Ok("[1,\r2]"));
+        let properties = "a=ü\n\nb=2\nc=3";
+        for bytes in variants(properties, &["\n", "\r\n", "\r"]) {
+            assert_eq!(decode_or_latin1(&bytes).as_deref(), Ok(properties));
         }
     }
 
@@ -192,16 +302,28 @@ mod tests {
     fn latin1_applies_only_to_lines_that_are_not_utf8() {
         let mixed = decode_or_latin1(b"# f\xfcr\nf\xc3\xbcr");
         assert_eq!(mixed.as_deref(), Ok("# für\nfür"));
+        let euro = decode_or_latin1(b"# \x93a\x94\npassword=\x80");
+        assert_eq!(euro, Err(TextError::NotLatin1 { line: 2 }));
     }
 
     #[test]
     fn pem_is_normalized_and_keystores_are_not() {
-        let pem = "-----BEGIN A-----\nAA==\n-----END A-----\n";
-        let part = pem.replace('\n', " \t\n");
-        for bytes in variants(&format!("{part}\u{feff}{part}")) {
-            assert_eq!(normalize_pem(&bytes), pem.repeat(2).as_bytes());
+        let part = PEM.replace('\n', " \t\n");
+        for bytes in variants(&format!("{part}\u{feff}{part}"), &["\n", "\r\n", "\r"]) {
+            let pem = normalize_pem(&bytes).expect("PEM");
+            assert_eq!(pem, PEM.repeat(2).as_bytes());
         }
         let keystore = b"\xfe\xed\xfe\xed\0\0\0\x02\r\n";
-        assert_eq!(normalize_pem(keystore), &keystore[..]);
+        assert_eq!(normalize_pem(keystore).expect("a store"), &keystore[..]);
+    }
+
+    #[test]
+    fn pem_in_another_encoding_is_rejected_with_the_cause() {
+        for bytes in utf16(PEM) {
+            assert_eq!(normalize_pem(&bytes), Err(TextError::Nul { line: 1 }));
+        }
+        let marked = format!("\u{feff}{PEM}");
+        let utf32 = Vec::from_iter(marked.chars().flat_map(|c| u32::from(c).to_le_bytes()));
+        assert_eq!(normalize_pem(&utf32), Err(TextError::Utf32));
     }
 }

@@ -99,7 +99,7 @@ impl KeySet {
         struct Set {
             keys: Vec<Value>,
         }
-        let text = tidelog_values::text::decode(text).map_err(|error| error.to_string())?;
+        let text = tidelog_values::text::decode_json(text).map_err(|error| error.to_string())?;
         let set: Result<Set, _> = serde_json::from_str(&text);
         let set = set.map_err(|_| {
             r#"the document is not a JWKS, which starts with {"keys": ["#.to_owned()

@@ -38,11 +38,10 @@ fn every_kind_is_documented_and_survives_rendering() {
 #[test]
 fn files_are_read_as_people_save_them() {
     let windows = format!("\u{feff}{}", EXAMPLE.replace('\n', "\r\n"));
-    let variants: [Vec<u8>; 7] = [
+    let variants: [Vec<u8>; 6] = [
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         windows.into_bytes(),
-        EXAMPLE.replace('\n', "\r").into_bytes(),
         EXAMPLE.replace('\n', " \n\n\t").into_bytes(),
         EXAMPLE.trim_end().into(),
         EXAMPLE

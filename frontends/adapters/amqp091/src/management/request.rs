@@ -167,7 +167,7 @@ impl Call {
         let bytes = (upload.read_to_end((body.into_data_stream(), announced), limit)).await?;
         let length = bytes.len();
         let decode = move || {
-            let text = tidelog_values::text::decode(&bytes).map(prepare);
+            let text = tidelog_values::text::decode_json(&bytes).map(prepare);
             text.map(|text| (text.len() + tree_bytes(text.as_bytes()), text))
         };
         let decoded = self.account.work_on(length, decode).await;
