@@ -16,23 +16,38 @@ pub const RESERVE_BYTES: u64 = 8 * MIB;
 /// The size of a disk that the broker's own files fill.
 pub const SMALL_DISK_BYTES: u64 = 96 * MIB;
 
-/// The faults of a case. docs/internals/testing.md describes them.
+/// The faults of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Case {
+    /// The segments of one broker, the victim, have unreadable blocks
     BadBlocks,
+    /// The segments and indexes of all brokers are damaged
     Rot,
+    /// The victim starts with damaged logs
     Start,
+    /// The victim starts with a damaged journal, state file or small file
     Journal,
+    /// A copy meets damage on all brokers
     Copy,
+    /// Compaction meets damage on all brokers
     Compaction,
+    /// An upload meets damage on all brokers
     Upload,
+    /// All reads of the victim's segments fail
     FailingReads,
+    /// The writes or syncs of one kind of the victim's files fail
     FailingWrites,
+    /// A whole volume of the victim fails
     Detached,
+    /// Another program fills the victim's disk, and records are deleted
     Full,
+    /// As `full`, and the disk also hangs
     FullHanging,
+    /// The victim's own files fill its disk
     Overflow,
+    /// The victim catches up on a disk that retention keeps at 60 %
     FullCopy,
+    /// The victim's data disk is full and its journal volume is not, while 320 MiB arrive
     Backlog,
 }
 
