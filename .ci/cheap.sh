@@ -62,12 +62,13 @@ part_unit() {
 
 # These checks of generated files are unit tests, because they use private items.
 GENERATED_UNIT_TESTS=(exposition::tests::the_metrics_reference_is_current
-  exposition::tests::dashboard_and_alerts_use_existing_metrics wire::tests::generated_code_matches_the_proto_file)
+  exposition::tests::dashboard_and_alerts_use_existing_metrics wire::tests::generated_code_matches_the_proto_file
+  reference::the_command_reference_is_current)
 
 documents() {
   local status=0 name
   cargo_test --test documents --test generated || status=1
-  cargo_test --lib -- --exact "${GENERATED_UNIT_TESTS[@]}" || status=1
+  cargo_test --lib --bins -- --exact "${GENERATED_UNIT_TESTS[@]}" || status=1
   for name in "${GENERATED_UNIT_TESTS[@]}"; do
     if ! grep -qF "test $name " "$TEST_RECORDS"/*.output; then
       echo "error: no test is called $name; update GENERATED_UNIT_TESTS in .ci/cheap.sh"
@@ -89,6 +90,7 @@ few_words() {
 
 part_documents() {
   step "the number of words in all Markdown files" few_words
+  step "the links to the manual, and the answers to its questions" tests/manual/links.py
   built_step "generated tables, documents and code" documents
 }
 

@@ -8,7 +8,7 @@
 CLUSTER_SHARDS=(slow largest-requests large-group returning balancing years queues client-limits erasures)
 UPSTREAM_SHARDS=(requests clients admin tools security streams streams-stores quotas connect mirror-maker)
 
-RELEASE_CHECKS=(workflow links alerts features portable macos readme "${CLUSTER_SHARDS[@]/#/cluster:}" model mutants
+RELEASE_CHECKS=(workflow alerts features portable macos readme "${CLUSTER_SHARDS[@]/#/cluster:}" model mutants
   simulation upgrades schemas s3 azure gcs clients applications shop console traces compare teams plans
   "${UPSTREAM_SHARDS[@]/#/upstream:}" large-cluster large-start availability crash-reads repairs helm images systemd
   runbooks power-loss packages)

@@ -15,10 +15,6 @@ part_workflow() {
   fi
 }
 
-part_links() {
-  step "the pages and anchors that the manual and the messages name" tests/runbooks/links.py
-}
-
 # The README's commands build the last commit in a clone. Cargo cannot tell that clone from this checkout, so the other
 # parts reuse that build, unless the checkout has uncommitted changes.
 part_readme() {

@@ -14,6 +14,8 @@ mod health;
 mod journal;
 mod log;
 mod platform;
+#[cfg(test)]
+mod reference;
 #[cfg(target_env = "gnu")]
 mod resolver;
 mod start;

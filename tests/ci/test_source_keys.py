@@ -40,7 +40,7 @@ def runners(path):
 
 class Readers(unittest.TestCase):
     def assert_counts(self, path, parts, user):
-        missing = {part for part in parts - {"links"} if not depends(part, path)}
+        missing = {part for part in parts if not depends(part, path)}
         with self.subTest(f"{user} uses {path}"):
             self.assertEqual(missing, set(), "add these parts in .ci/source-keys")
 

@@ -1,5 +1,4 @@
-//! Runs the commands in the command line's reference, in the longer `tour/transcript.md` and in the
-//! operator pages, and checks their output.
+//! Runs the commands in `tour/transcript.md` and in the operator pages, and checks their output.
 
 use anyhow::{Context, Result, ensure};
 use std::os::unix::fs::symlink;
@@ -122,15 +121,9 @@ pub(super) async fn cluster_and_dir() -> Result<(Cluster, TempDir)> {
 #[slow("run by .ci/full slow")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tour_matches_the_command_output() -> Result<()> {
-    let pages = [
-        ("docs/reference/cli.md", 13),
-        ("cli/tests/cluster/tour/transcript.md", 79),
-    ];
-    for (page, steps) in pages {
-        let (cluster, dir) = cluster_and_dir().await?;
-        check_page(page, steps, dir.path(), &cluster.bootstrap())?;
-    }
-    Ok(())
+    let (cluster, dir) = cluster_and_dir().await?;
+    let page = "cli/tests/cluster/tour/transcript.md";
+    check_page(page, 79, dir.path(), &cluster.bootstrap())
 }
 
 #[slow("run by .ci/run slow")]
