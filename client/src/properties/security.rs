@@ -127,7 +127,7 @@ impl Properties {
     #[cfg(feature = "keystores")]
     fn to_pem(&self, bytes: &[u8], which: &str) -> Result<String> {
         use tidelog_tls::keystore::{Passwords, Store, StoreKind};
-        let bytes = &*normalize_pem(bytes);
+        let bytes = &*normalize_pem(bytes).map_err(|e| e.to_string())?;
         let kind = if contains(bytes, BEGIN) {
             StoreKind::Pem
         } else {
@@ -145,10 +145,11 @@ impl Properties {
     #[cfg(not(feature = "keystores"))]
     #[expect(clippy::unused_self, reason = "only keystores have passwords")]
     fn to_pem(&self, bytes: &[u8], _which: &str) -> Result<String> {
+        let bytes = &*normalize_pem(bytes).map_err(|e| e.to_string())?;
         if !contains(bytes, BEGIN) || contains(bytes, "ENCRYPTED") {
             return Err(needs_feature("a keystore or an encrypted key", "keystores"));
         }
-        Ok(String::from_utf8_lossy(&normalize_pem(bytes)).into_owned())
+        Ok(String::from_utf8_lossy(bytes).into_owned())
     }
 
     #[doc(hidden)]
@@ -326,5 +327,7 @@ fn load(pem_or_file: &str) -> Result<Vec<u8>> {
         "a text that is not PEM"
     };
     let bytes = std::fs::read(pem_or_file).map_err(|e| format!("read {shown}: {e}"))?;
-    Ok(normalize_pem(&bytes).into_owned())
+    Ok(normalize_pem(&bytes)
+        .map_err(|e| format!("read {shown}: {e}"))?
+        .into_owned())
 }
