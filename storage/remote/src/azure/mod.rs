@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::cloud::credentials::Issuer;
+use crate::cloud::credentials::{Issuer, TokenExchange};
 use crate::cloud::error::Rejection;
 use crate::cloud::store::{Cloud, CloudStore};
 use crate::cloud::transport::{Timeouts, Transport};
@@ -64,7 +64,11 @@ fn with_credentials(
         } => {
             let authority = origin(AUTHORITY_HOST, authority)?;
             let issuer = (builder.clone().with_credential_type("workload_identity"))
-                .with_http_connector(Transport::to_issuer(&authority, &config.network, remedy)?)
+                .with_http_connector(TokenExchange(Transport::to_issuer(
+                    &authority,
+                    &config.network,
+                    remedy,
+                )?))
                 .with_authority_host(authority)
                 .with_tenant_id(tenant_id)
                 .with_client_id(client_id)

@@ -62,7 +62,7 @@ async fn a_block_is_retried_for_longer_than_other_requests() {
 async fn the_tokens_of_identities_are_requested_renewed_and_never_shown() {
     let (server, issuer) = (Server::start(None).await, Server::start(None).await);
     let token_file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(token_file.path(), "secret").unwrap();
+    std::fs::write(token_file.path(), "\u{feff}secret\r\n").unwrap();
     let workload = AzureCredentials::WorkloadIdentity {
         authority: issuer.origin.clone(),
         tenant_id: "tenant".to_owned(),
@@ -107,6 +107,12 @@ async fn the_tokens_of_identities_are_requested_renewed_and_never_shown() {
         }
         let uri = issuer.state.lock().requests.last().unwrap().uri.to_string();
         assert!(uri.ends_with(target), "{uri}");
+        let form = String::from_utf8(issuer.state.lock().last_body.to_vec()).unwrap();
+        assert_eq!(
+            form.contains("&client_assertion=secret&"),
+            target.ends_with("token"),
+            "{form}"
+        );
     }
 }
 

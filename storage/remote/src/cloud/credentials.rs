@@ -4,13 +4,18 @@
 //! client, whose transport reaches only the configured issuer, and takes that client's provider.
 
 use super::error::Failure;
+use super::transport::Transport;
 use async_trait::async_trait;
-use object_store::CredentialProvider;
-use object_store::client::{HttpError, HttpErrorKind};
+use hyper::http::uri::InvalidUri;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::{ClientOptions, CredentialProvider};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_http_client::causes;
+use url::form_urlencoded;
 
 /// Leaves time for the request that waits for the credentials.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -54,4 +59,38 @@ fn explain(error: &object_store::Error) -> String {
         true => INVALID_RESPONSE.to_owned(),
         false => causes(error).last().unwrap_or(error).to_string(),
     }
+}
+
+/// The transport of a provider that exchanges the token in a file. `object_store` sends the whole file as
+/// a parameter, including the line end and the byte order mark that an editor adds.
+#[derive(Debug, Clone)]
+pub struct TokenExchange(pub Transport);
+
+impl HttpConnector for TokenExchange {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for TokenExchange {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some((path, query)) = request.uri().to_string().split_once('?') {
+            let uri = format!("{path}?{}", trim_parameters(query.as_bytes())).parse();
+            *request.uri_mut() =
+                uri.map_err(|error: InvalidUri| HttpError::new(HttpErrorKind::Unknown, error))?;
+        }
+        if let Some(form) = request.body().as_bytes() {
+            *request.body_mut() = trim_parameters(form).into();
+        }
+        self.0.call(request).await
+    }
+}
+
+fn trim_parameters(encoded: &[u8]) -> String {
+    let mut trimmed = form_urlencoded::Serializer::new(String::new());
+    for (name, value) in form_urlencoded::parse(encoded) {
+        trimmed.append_pair(&name, value.trim_start_matches('\u{feff}').trim());
+    }
+    trimmed.finish()
 }

@@ -39,6 +39,7 @@ pub enum Script {
 pub struct State {
     pub script: VecDeque<Script>,
     pub requests: Vec<Parts>,
+    pub last_body: Bytes,
     pub connections: usize,
     /// The parts of the unfinished uploads, by key.
     pub uploads: BTreeMap<String, Vec<Bytes>>,
@@ -97,6 +98,7 @@ impl Server {
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         self.state.lock().requests.push(head.clone());
+        self.state.lock().last_body = body.clone();
         let script = self.state.lock().script.pop_front();
         let response = match &script {
             Some(Script::Respond(status, body)) => response(*status, body.clone()),

@@ -60,7 +60,8 @@ impl CredentialProvider for CredentialsFile {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let text = tokio::fs::read_to_string(&self.path).await;
+        let text = tokio::fs::read(&self.path).await;
+        let text = text.and_then(|bytes| Ok(tidelog_values::text::decode(&bytes)?));
         let text = text.map_err(|error| error.to_string());
         let parsed = text.and_then(|text| parse(&text, &self.profile));
         let credential = match parsed {

@@ -2,7 +2,7 @@
 
 use super::remedy;
 use crate::cloud::RETRY;
-use crate::cloud::credentials::Issuer;
+use crate::cloud::credentials::{Issuer, TokenExchange};
 use crate::cloud::transport::Transport;
 use crate::config::{ContainerEndpoint, ContainerToken, Credentials, S3Config};
 use async_trait::async_trait;
@@ -45,7 +45,7 @@ pub fn issuer(config: &S3Config, origin: &str) -> Result<Issuer<AwsCredential>, 
                 .with_config(Key::RoleSessionName, "tidelog")
                 .with_config(Key::WebIdentityTokenFile, token_file.to_string_lossy());
             let transport = Transport::to_issuer(origin, &config.network, remedy)?;
-            ("STS", builder.with_http_connector(transport))
+            ("STS", builder.with_http_connector(TokenExchange(transport)))
         }
         Credentials::Instance => {
             let builder = builder.with_metadata_endpoint(origin);
@@ -79,7 +79,8 @@ impl ContainerService {
             None => return Ok(()),
             Some(ContainerToken::Text(token)) => token.clone(),
             Some(ContainerToken::File(path)) => {
-                let token = tokio::fs::read_to_string(path).await;
+                let token = tokio::fs::read(path).await;
+                let token = token.and_then(|bytes| Ok(tidelog_values::text::decode(&bytes)?));
                 token.map_err(|error| format!("{}: {error}", path.display()))?
             }
         };

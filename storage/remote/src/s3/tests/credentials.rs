@@ -61,7 +61,7 @@ async fn a_renewed_file_takes_effect_with_the_next_request() {
     );
     for key_id in ["FIRST", "SECOND"] {
         let text = format!(
-            "[ logs ] ; renewed\r\naws_access_key_id = {key_id} # new\r\n\
+            "\u{feff}[ logs ] ; renewed\r\naws_access_key_id = {key_id} # new\r\n\
              AWS_SECRET_ACCESS_KEY=a/b+c\r\naws_session_token = {key_id}==\r\n\r\n\
              [default]\naws_access_key_id = OTHER\n"
         );

@@ -220,7 +220,7 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
     let (bucket, _) = start().await;
     let issuer = Server::start(None).await;
     let token_file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(token_file.path(), "identity-token").unwrap();
+    std::fs::write(token_file.path(), "identity-token\n").unwrap();
     let mut config = config(&bucket.origin);
     config.credentials = Credentials::WebIdentity {
         role_arn: "role".to_owned(),
@@ -252,7 +252,7 @@ async fn a_web_identity_token_is_exchanged_and_never_shown() {
     );
     assert_eq!(bucket.last_header("x-amz-security-token"), "session");
     let exchange = issuer.state.lock().requests[1].uri.to_string();
-    assert!(exchange.contains("WebIdentityToken=identity-token"));
+    assert!(exchange.ends_with("WebIdentityToken=identity-token"));
 }
 
 /// The server reads so slowly that the upload takes longer than the limit.
