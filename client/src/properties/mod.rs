@@ -233,10 +233,10 @@ impl Properties {
         }
         for (names, apply) in rules {
             for name in *names {
-                // No rule reads a secret.
                 if let Some(value) = self.get(name) {
-                    let failed =
-                        |reason| error(format!("{name}={}: {reason}", value.escape_debug()));
+                    // No rule reads a secret, but a stray backslash joins the next line to a value.
+                    let shown = value.split('=').next().unwrap_or_default().escape_debug();
+                    let failed = |reason| error(format!("{name}={shown}: {reason}"));
                     apply(&mut config, value).map_err(failed)?;
                 }
             }

@@ -20,7 +20,7 @@ const LIBRDKAFKA: &str = "\
 /// They tune another client's buffers, sockets, pauses, logs or metrics, or ask for what this client does
 /// anyway. A name that ends with a dot stands for all that begin with it.
 const IGNORED: &str = "\
-    api.version. auto.include.jmx.reporter basic.auth. batch.num.messages bearer.auth. \
+    api.version. auto.commit.enable auto.include.jmx.reporter basic.auth. batch.num.messages bearer.auth. \
     broker.address.family broker.address.ttl broker.version.fallback check.crcs client.dns.lookup \
     client.software. compression.lz4.level connections.max.idle.ms consume.callback.max.messages \
     coordinator.query.interval.ms debug delivery.report.only.error enable.metrics.push \

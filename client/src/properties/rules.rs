@@ -15,6 +15,8 @@ pub(super) type Rule<T> = (&'static [&'static str], fn(&mut T, &str) -> Parsed<(
 
 pub(super) const CLIENT: &[Rule<ClientConfig>] = &[
     (&["metadata.broker.list", "bootstrap.servers"], |c, v| {
+        // The error for an address would show a line that a stray backslash has joined to it.
+        require(!v.contains('='), "expected host:port, separated by commas")?;
         set(&mut c.bootstrap, Ok(ClientConfig::new(v).bootstrap))
     }),
     (&["client.id"], |c, v| {
@@ -26,7 +28,7 @@ pub(super) const CLIENT: &[Rule<ClientConfig>] = &[
     (&["request.timeout.ms", "socket.timeout.ms"], |c, v| {
         set(&mut c.request_timeout, timeout(v))
     }),
-    (&["default.api.timeout.ms", "max.block.ms"], |c, v| {
+    (&["default.api.timeout.ms"], |c, v| {
         set(&mut c.call_timeout, timeout(v))
     }),
     (&["metadata.max.age.ms"], |c, v| {
@@ -72,6 +74,12 @@ pub(super) const CLIENT: &[Rule<ClientConfig>] = &[
         ],
         |_, _| Err("this client runs no plugins".to_owned()),
     ),
+    (&["sasl.oauthbearer.grant.type"], |_, v| {
+        require(
+            v == "client_credentials",
+            "this client has only the grant client_credentials",
+        )
+    }),
     (&["sasl.oauthbearer.extensions"], |_, _| {
         Err("this client sends no SASL extensions".to_owned())
     }),
@@ -168,6 +176,14 @@ pub(super) const PRODUCER: &[Rule<ProducerConfig>] = &[
     ),
     (&["allow.auto.create.topics"], |c, v| {
         set(&mut c.create_topics, boolean(v))
+    }),
+    (&["max.block.ms"], |_, v| {
+        let reason = "a send waits up to ClientConfig::call_timeout; remove the property, and cancel the send \
+                      with a timeout";
+        require(millis(v)? >= ClientConfig::new("").call_timeout, reason)
+    }),
+    (&["queuing.strategy"], |_, v| {
+        require(v == "fifo", "this producer keeps the order of records")
     }),
     (&["transactional.id"], |c, v| {
         set(&mut c.transactional_id, Ok(Some(v.to_owned())))
@@ -275,17 +291,23 @@ pub(super) const GROUP: &[Rule<GroupConfig>] = &[
     (&["max.poll.interval.ms"], |c, v| {
         set(&mut c.max_poll_interval, timeout(v))
     }),
+    (&["enable.auto.commit"], |c, v| match boolean(v)? {
+        true => Ok(()),
+        false => set(&mut c.auto_commit, Ok(None)),
+    }),
     // With 0, librdkafka never commits, and Java commits in every poll.
     (&["auto.commit.interval.ms"], |c, v| {
-        set(&mut c.auto_commit, timeout(v).map(Some))
+        match &mut c.auto_commit {
+            Some(interval) => set(interval, timeout(v)),
+            None => Ok(()),
+        }
     }),
-    (
-        &["auto.commit.enable", "enable.auto.commit"],
-        |c, v| match boolean(v)? {
-            true => Ok(()),
-            false => set(&mut c.auto_commit, Ok(None)),
-        },
-    ),
+    (&["group.protocol.type"], |_, v| {
+        require(
+            v == "consumer",
+            "this client joins only groups of consumers",
+        )
+    }),
     (&["enable.auto.offset.store"], |c, v| {
         let reason = "a record is committed once the next one is requested; set \
                       enable.auto.commit=false, and commit other offsets with a Committer";
@@ -394,8 +416,11 @@ pub(super) fn one_of<T: Clone>(value: &str, choices: &[(&str, T)]) -> Parsed<T> 
 /// Sets the level if it is that of the producer's codec. -1 is the default of gzip, and of librdkafka.
 fn level(config: &mut ProducerConfig, codec: Compression, value: &str) -> Parsed<()> {
     let level: i32 = number(value)?;
-    if config.compression == codec && codec.levels().is_some() && level != -1 {
-        config.compression_level = Some(level);
+    if let Some(levels) = codec
+        .levels()
+        .filter(|_| config.compression == codec && level != -1)
+    {
+        config.compression_level = Some(level.min(*levels.end()));
     }
     Ok(())
 }

@@ -319,8 +319,18 @@ fn load(pem_or_file: &str) -> Result<Vec<u8>> {
     if pem_or_file.contains(BEGIN) {
         return Ok(pem_or_file.into());
     }
+    // librdkafka also takes a directory of CA certificates.
+    if let Ok(entries) = std::fs::read_dir(pem_or_file) {
+        let files = entries
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| path.is_file());
+        let files = files.map(|file| load(&file.to_string_lossy()));
+        return Ok(files.collect::<Result<Vec<_>>>()?.join(&b'\n'));
+    }
     // A key that has lost its first line must not be printed.
-    let is_file_name = pem_or_file.len() < 256 && !pem_or_file.contains(['\n', '\r']);
+    let is_file_name =
+        pem_or_file.len() < 40 || (pem_or_file.contains('.') && !pem_or_file.contains('\n'));
     let shown = if is_file_name {
         pem_or_file
     } else {

@@ -147,6 +147,18 @@ fn a_property_that_would_be_ignored_harmfully_is_named_and_no_secret_is() {
             "interceptor.classes",
         ),
         (java("max.poll.records=1"), "next_record"),
+        (java("max.block.ms=100"), "max.block.ms=100"),
+        (
+            java("acks=all\\\nsasl.jaas.config=SECRET"),
+            "acks=allsasl.jaas.config:",
+        ),
+        (
+            rdkafka(&format!(
+                "security.protocol=ssl\nssl.ca.pem={}",
+                "SECRET".repeat(10)
+            )),
+            "not PEM",
+        ),
         (
             java("ssl.truststore.password=SECRET"),
             "without security.protocol",
