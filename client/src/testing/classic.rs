@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -20,6 +20,8 @@ pub(super) struct ClassicGroup {
     leader: String,
     protocol: StrBytes,
     members: BTreeMap<String, Member>,
+    /// The IDs with which new members have yet to join (KIP-394).
+    offered: BTreeSet<String>,
 }
 
 #[derive(Default, Clone, Copy, PartialEq)]
@@ -195,7 +197,7 @@ impl ClassicGroup {
         if id.is_empty() {
             id = Uuid::new_v4().to_string();
             replaced = self.id_of_instance(instance).cloned();
-        } else {
+        } else if !self.offered.remove(&id) {
             self.check_member(&id, instance)?;
         }
         let others = || {
@@ -237,6 +239,17 @@ pub(super) async fn join(
     injected: Outcome,
 ) -> JoinGroupResponse {
     let group_id = request.group_id.clone();
+    let rejected = |code: ErrorCode| JoinGroupResponse::default().with_error_code(code.0);
+    if injected.is_ok() && request.member_id.is_empty() && request.group_instance_id.is_none() {
+        let id = Uuid::new_v4().to_string();
+        shared
+            .lock()
+            .group(&group_id)
+            .classic
+            .offered
+            .insert(id.clone());
+        return rejected(ErrorCode::MEMBER_ID_REQUIRED).with_member_id(text(&id));
+    }
     let added = shared.change(|state| {
         injected?;
         let group = state.group(&group_id);
@@ -245,7 +258,6 @@ pub(super) async fn join(
         }
         group.classic.add(request)
     });
-    let rejected = |code: ErrorCode| JoinGroupResponse::default().with_error_code(code.0);
     let respond = |state: &mut State, _| match &added {
         Err(code) => Some(rejected(*code)),
         Ok(id) => match state.group(&group_id).classic.members.get(id) {

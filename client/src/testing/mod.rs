@@ -31,6 +31,8 @@
 //! - A share group starts at the first record, so that a test need not wait for its workers.
 //! - It has no security, retention, compaction or dead letters, and a transaction never times out. It
 //!   accepts the settings of retention and compaction without any effect, and rejects others.
+//! - It does not check the values of settings, timeouts, timestamps or replication factors, the names of the
+//!   broker's assignors, or that the records of a compacted topic have keys.
 //! - [`Admin`](crate::Admin) can create, describe and delete topics, and read offsets. A call that needs
 //!   another API fails with [`Error::Unsupported`](crate::Error::Unsupported).
 //! - It listens on ports of 127.0.0.1, so the test must not pause tokio's clock.

@@ -98,3 +98,49 @@ async fn a_job_is_delivered_five_times_unless_it_is_acknowledged() {
         assert_eq!(job.ack().await.is_ok(), offset == 1);
     }
 }
+
+#[tokio::test]
+async fn a_lost_response_to_a_join_leaves_no_member_behind() {
+    let (cluster, producer) = start().await;
+    send(&producer).await.unwrap();
+    cluster.inject(Api::JoinGroup, Fault::LostResponse, 2);
+    let config =
+        ConsumerConfig::group(GroupConfig::new("g").with_session_timeout(Duration::from_secs(600)));
+    let mut consumer = Consumer::new(cluster.client(), config).await.unwrap();
+    consumer.subscribe(["t"]).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(60), consumer.next_record())
+        .await
+        .unwrap()
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_stream_returns_the_records_before_a_damaged_batch_first() {
+    let (cluster, producer) = start().await;
+    send(&producer).await.unwrap();
+    let config = ProducerConfig::default().with_compression(crate::Compression::Gzip);
+    let compressing = Producer::new(cluster.client(), config).await.unwrap();
+    compressing
+        .send(Record::new("t", vec![0; 2_000]))
+        .await
+        .unwrap()
+        .await
+        .unwrap();
+    let config = ConsumerConfig {
+        decompressed_batch_bytes_max: 1_000,
+        ..ConsumerConfig::default()
+    };
+    let mut consumer = Consumer::new(cluster.client(), config).await.unwrap();
+    consumer
+        .assign([("t", 0, crate::StartPosition::Earliest)])
+        .await
+        .unwrap();
+    let mut stream = consumer.next_stream().await.unwrap();
+    assert!(futures_util::FutureExt::now_or_never(consumer.next_stream()).is_none());
+    assert_eq!(stream.next_record().await.unwrap().offset, 0);
+    let error = consumer.next_stream().await.unwrap_err();
+    assert!(
+        matches!(error, crate::Error::DamagedBatch { offset: 1, .. }),
+        "{error}"
+    );
+}

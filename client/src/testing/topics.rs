@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 const PARTITIONS_MAX: i32 = 100_000;
 
-/// The beginnings of the settings that no test can observe, because they only act after some time.
+/// The beginnings of the settings of retention, compaction and replication, which are accepted without effect.
 const WITHOUT_EFFECT: [&str; 9] = [
     "retention.",
     "local.retention.",
@@ -33,7 +33,7 @@ const WITHOUT_EFFECT: [&str; 9] = [
     "min.insync.replicas",
 ];
 
-/// Explains why a setting is rejected, unless the cluster behaves as if it had applied it.
+/// Explains why a setting is rejected, unless it is accepted.
 fn unsupported(name: &str, value: Option<&str>) -> Option<StrBytes> {
     let holds = (name, value) == ("share.auto.offset.reset", Some("earliest"))
         || WITHOUT_EFFECT.iter().any(|start| name.starts_with(start));
